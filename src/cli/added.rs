@@ -1,7 +1,8 @@
-//! Commands that are newer than [`Command`](super::Command) and [`UpgradeCommand`](super::upgrade::UpgradeCommand).
+//! Subcommands that are defined outside [`Command`](super::Command) and [`UpgradeCommand`](super::upgrade::UpgradeCommand).
 //!
-//! Callers of the library match those enums exhaustively, so they can't gain a variant. A new command is a variant here, with its
-//! arguments and its code in a module of its own. Help, completions, man pages and the reference include it from here.
+//! Library users match those enums exhaustively, so adding a variant would be a breaking change. To add a command, add a variant
+//! here and put its arguments and implementation in their own module. Help, completions, man pages and the reference pick it up
+//! automatically.
 
 use clap::{ArgMatches, FromArgMatches, Subcommand};
 
@@ -36,7 +37,7 @@ pub enum Added<T = TopLevel, U = OfUpgrade> {
 }
 
 impl<T: Subcommand, U: Subcommand> Added<T, U> {
-    /// Adds the commands to the definition of the released ones.
+    /// Registers the additional subcommands on `released`, the clap definition of the public command enums.
     pub fn extend(released: clap::Command) -> clap::Command {
         // An enum's own description would replace that of its parent, so only its subcommands are taken.
         let subcommands = |augment: fn(clap::Command) -> clap::Command| {
@@ -47,7 +48,7 @@ impl<T: Subcommand, U: Subcommand> Added<T, U> {
             .mut_subcommand("upgrade", |upgrade| upgrade.subcommands(subcommands(U::augment_subcommands)))
     }
 
-    /// Returns `None` for a released command.
+    /// Parses one of the additional subcommands, or returns `None` if `given` holds any other command.
     pub fn parse(given: &ArgMatches) -> Result<Option<Self>, clap::Error> {
         Ok(match given.subcommand() {
             Some(("upgrade", inner)) if inner.subcommand_name().is_some_and(U::has_subcommand) => {

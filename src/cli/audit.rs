@@ -1,4 +1,4 @@
-//! `segue audit`.
+//! `segue audit`: shows the log of operator changes.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,13 +13,13 @@ use super::{
     table::{Align, escape_control, table},
 };
 
-/// End of the year 9999. The formatter refuses later times, which only a damaged record has.
+/// The end of year 9999, in Unix seconds. The formatter rejects later timestamps, which can only come from a corrupt record.
 const TIME_MAX_S: u64 = 253_402_300_799;
 
-/// Prints who changed what, when and why.
+/// Prints the audit log: who changed what, when and why.
 ///
 /// # Errors
-/// No sidecar answers at the address, or its response can't be read.
+/// Fails if the sidecar is unreachable or its response can't be parsed.
 pub async fn run(args: &AuditArgs) -> Result<(), Failure> {
     let mut response = client::get(&args.admin.sidecar()?, "/v1/audit").await?;
     if let (Some(time), Some(entries)) =
@@ -56,7 +56,7 @@ fn row(entry: &AuditEntry) -> [String; 4] {
     ]
 }
 
-/// Formats a time like `2026-11-27 09:12`.
+/// Formats a Unix timestamp in UTC, such as `2026-11-27 09:12`.
 fn when(at_unix_s: u64) -> String {
     let at = UNIX_EPOCH + Duration::from_secs(at_unix_s.min(TIME_MAX_S));
     let text = humantime::format_rfc3339_seconds(at).to_string();

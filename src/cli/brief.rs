@@ -1,16 +1,16 @@
-//! Keeps the output about a large cluster short.
+//! Helpers that abbreviate output for large clusters.
 
 use super::table::{WIDTH_MAX, escape_control};
 use crate::wrapping;
 
-/// Largest number of nodes that are all listed without `--details`.
+/// Maximum cluster size for which every node is listed without `--details`.
 pub(super) const LISTED_MAX: usize = segue_upgrade::topology::SMALL_NODES_MAX;
-/// Largest number of nodes or links that a summary names in one place.
+/// Maximum number of nodes or links shown in a single list within a summary.
 pub(super) const NAMED_MAX: usize = 8;
-/// Length at which a summary cuts a message off. A reason may name every node.
+/// Messages in a summary are truncated to this many characters, since a single message may list every node.
 const MESSAGE_CHARS_MAX: usize = 8 * WIDTH_MAX;
 
-/// Names the first nodes and counts the others: `n1, n2 and 5 more`.
+/// Joins the first few names and summarizes the rest as a count: `n1, n2 and 5 more`.
 pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut names = names.into_iter();
     let named: Vec<_> = names.by_ref().take(NAMED_MAX).map(|name| escape_control(name)).collect();
@@ -20,7 +20,7 @@ pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     }
 }
 
-/// Wraps the lines that are wider than a terminal.
+/// Wraps lines that exceed the terminal width, truncating very long ones.
 pub(super) fn fit(text: &str) -> String {
     let mut fitted = String::new();
     for line in text.lines() {
@@ -33,7 +33,7 @@ pub(super) fn fit(text: &str) -> String {
     fitted
 }
 
-/// Cuts a long message off, and says so.
+/// Truncates an overlong message and appends a pointer to `--details`.
 pub(super) fn cut(message: &str) -> String {
     match message.char_indices().nth(MESSAGE_CHARS_MAX) {
         Some((end, _)) => format!("{} … (see --details)", message.split_at(end).0),

@@ -1,4 +1,4 @@
-//! `segue check`.
+//! `segue check`: validates a config file.
 
 use std::{
     fmt::Write as _,
@@ -12,10 +12,10 @@ use segue_ops::check;
 
 use super::{Failure, print, store_access};
 
-/// Checks a config file and prints a summary of it. Warnings go to stderr, or into the JSON.
+/// Validates a config file and prints a summary. Warnings go to stderr, or are included in the JSON output.
 ///
 /// # Errors
-/// The file is invalid; the error lists all problems.
+/// Fails if the file is invalid. The error lists every problem.
 pub async fn run(file: &Path, protocols: &[KnownProtocol<'_>], json: bool) -> Result<(), Failure> {
     let config = Config::load(file, protocols)?;
     let mut warnings: Vec<_> = config.warnings.iter().map(|warning| format!(":{warning}")).collect();
@@ -44,7 +44,7 @@ fn summary(config: &Config, protocols: &[KnownProtocol<'_>]) -> String {
     text
 }
 
-/// Writes the summary. With `has_no_releases`, the protocol does not distinguish releases.
+/// Writes the config summary to `text`. `has_no_releases` is set for protocols that don't distinguish between releases.
 fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> std::fmt::Result {
     let release = |setting, exception| match has_no_releases {
         true => "any release".to_owned(),

@@ -1,4 +1,4 @@
-//! The way from the operator's machine to the sidecar of a deployed host: an SSH tunnel, and that sidecar's token.
+//! Connects the operator's machine to the sidecar on a deployed host, using an SSH tunnel and the sidecar's admin token.
 
 use segue_config::Secret;
 use segue_ops::{
@@ -9,25 +9,25 @@ use segue_ops::{
 
 use super::{Failure, init::questions::Prompts, laptop::Operator};
 
-/// What a command does with the sidecar.
+/// The level of access that a command needs to the sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It only reads the status, or brings a token of its own.
+    /// The command only reads the status, or supplies its own token.
     Read,
-    /// It changes something, or shows users' data.
+    /// The command makes changes or displays user data, so it needs the admin token.
     Control,
 }
 
 pub struct Connection<'a> {
     pub host: &'a Host,
     pub tunnel: Tunnel,
-    /// The tunnel lasts as long as this shell.
+    /// The SSH session that keeps the tunnel open.
     pub shell: Shell,
     pub token: Option<Secret>,
 }
 
 impl<'a> Connection<'a> {
-    /// Connects to a node, or to the first one whose sidecar answers.
+    /// Connects to `node`, or if none is given, to the first node whose sidecar responds.
     pub async fn open(
         cluster: &'a Cluster,
         node: Option<&str>,
@@ -63,7 +63,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Reads the token on the host as root, for when somebody else has set or replaced it.
+    /// Fetches the current token from the host as root. This is needed when another operator has set or rotated it.
     async fn renew_token(&mut self, operator: &Operator) -> Result<Secret, Error> {
         let name = &self.host.ssh.host;
         self.shell.become_root(&mut None, &Prompts::new(operator.asks)).map_err(|error| {

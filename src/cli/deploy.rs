@@ -1,4 +1,4 @@
-//! `segue deploy` and `segue remove`: a cluster's hosts, over SSH.
+//! `segue deploy` and `segue remove`: install and uninstall the sidecars on a cluster's hosts over SSH.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +36,8 @@ use super::{
 pub use super::ui::{UiArgs, run as ui};
 
 const SKIP: &str = "skip";
-/// Time for a signal to arrive after it has killed `ssh`, whose error would be misleading.
+/// Grace period for noticing a signal that has already killed `ssh`, so that the interruption is reported instead of a misleading
+/// SSH error.
 const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Args)]
@@ -103,10 +104,10 @@ pub struct RemoveArgs {
     pub json: bool,
 }
 
-/// Runs `segue deploy`. `program` is this binary.
+/// Runs `segue deploy`. `program` is the path of the running binary.
 ///
 /// # Errors
-/// A host can't be set up, or the final check fails.
+/// Fails if a host can't be set up or the final check doesn't pass.
 pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Result<(), Failure> {
     let address = args.store.as_deref().and_then(|store| store.parse::<StoreAddress>().ok());
     let host = address.as_ref().map(|address| address.host().to_owned()).or(args.store);
@@ -268,7 +269,8 @@ fn installation_text(plan: &Plan) -> String {
     fit(&format!("Installing adds /usr/bin/segue, {directories}, the user segue{rest}\n"))
 }
 
-/// Runs blocking work until a signal arrives. `state` describes what an interruption leaves.
+/// Runs blocking `work` on a thread, and returns early with an error on a shutdown signal. `state` goes into that error to
+/// describe what the interruption left behind.
 pub(super) async fn interruptible<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     state: &str,
@@ -291,12 +293,13 @@ pub(super) async fn interruptible<T: Send + 'static>(
 /// Runs `segue remove`.
 ///
 /// # Errors
-/// A host can't be reached, or the cluster still needs Segue.
+/// Fails if a host is unreachable or the cluster still depends on Segue.
 pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure> {
     remove_except(args, Vec::new(), operator).await
 }
 
-/// Returns the option `--skip` of `segue remove`, which the released [`RemoveArgs`] can't hold.
+/// Defines the `--skip` option of `segue remove`. It is separate because adding a field to the public [`RemoveArgs`] would be a
+/// breaking change.
 pub(super) fn skip_option() -> Arg {
     Arg::new(SKIP)
         .long(SKIP)
@@ -305,7 +308,7 @@ pub(super) fn skip_option() -> Arg {
         .help("Host or node that can't be reached, and keeps its files; repeatable")
 }
 
-/// Runs `segue remove` with all of its options.
+/// Runs `segue remove` from the raw matches, which include `--skip` as well as [`RemoveArgs`].
 pub(crate) async fn remove_as_given(given: &ArgMatches, operator: Operator) -> Result<(), Failure> {
     let skipped = given.get_many::<String>(SKIP).into_iter().flatten().cloned().collect();
     remove_except(RemoveArgs::from_arg_matches(given).map_err(Failure::failed)?, skipped, operator).await
@@ -379,10 +382,10 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
     print_prose(&text).map(drop)
 }
 
-/// Runs `segue remote`, which answers one request on standard input.
+/// Runs `segue remote`, which reads one request from stdin and prints the response.
 ///
 /// # Errors
-/// The request fails.
+/// Fails if the request can't be parsed or carried out.
 pub async fn answer() -> Result<(), Failure> {
     // The parser's message could quote a secret.
     let request = serde_json::from_reader(io::stdin())

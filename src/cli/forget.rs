@@ -1,4 +1,4 @@
-//! `segue upgrade forget`: drops a node that is gone for good.
+//! `segue upgrade forget`: removes a permanently lost node from the cluster.
 
 use clap::{ArgMatches, Args};
 use hyper::Method;
@@ -86,14 +86,14 @@ async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {
     Ok(typed(client::get(sidecar, "/v1/upgrade").await?)?)
 }
 
-/// Drops the node, and returns the status without it.
+/// Sends the request to forget `node`, and returns the updated upgrade status.
 async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<UpgradeStatus, Failure> {
     let body = json!({ "who": who, "node": node }).to_string();
     client::request(sidecar, Method::POST, "/v1/upgrade/forget", body.into()).await?;
     fetch(sidecar).await
 }
 
-/// Lists who else still counts on the node.
+/// Lists the manual steps that remain after a node is forgotten, such as resetting Sentinels or running `CLUSTER FORGET`.
 fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
     let mut steps = Vec::new();
     if !status.managers.is_empty() {

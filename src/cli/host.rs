@@ -1,4 +1,4 @@
-//! `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks.
+//! `segue host` and `segue hook`: run upgrade steps on a host on behalf of the sidecar or a sample hook.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,7 +16,7 @@ use segue_store::driver::ConnectOptions;
 
 use super::{ConfigArgs, Exit, Failure, print, sample, store_access};
 
-/// Time limit for a server's answer to a hook.
+/// Timeout for server replies in a hook.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Args)]
@@ -26,10 +26,10 @@ pub struct HookArgs {
     pub words: Vec<String>,
 }
 
-/// Answers one request on standard input and output.
+/// Reads one request from stdin and writes the response to stdout.
 ///
 /// # Errors
-/// None: a failure is part of the answer.
+/// Never fails. Errors are reported in the response.
 pub async fn run(args: &ConfigArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let (reporter, request) = Reporter::accept();
     let task = async {
@@ -42,10 +42,10 @@ pub async fn run(args: &ConfigArgs, protocols: &[KnownProtocol<'_>]) -> Result<(
     Ok(())
 }
 
-/// Runs a sample hook. `variable` reads the environment.
+/// Runs a sample hook. `variable` looks up environment variables.
 ///
 /// # Errors
-/// The hook has failed.
+/// Returns an error if the hook fails.
 pub async fn hook(args: &HookArgs, variable: impl Fn(&str) -> Option<String>) -> Result<(), Failure> {
     let words: Vec<_> = args.words.iter().map(String::as_str).collect();
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());

@@ -1,4 +1,4 @@
-//! The operator's names for a deployed cluster and its hosts, which the sidecars don't know.
+//! The cluster name and SSH host names of a deployed cluster, which exist only on the operator's machine.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use segue_ops::deploy::{Cluster, is_numbered};
 
 use super::{brief::names, table::escape_control};
 
-/// Empty for a command that runs on a node.
+/// The name of a deployed cluster and the SSH hosts of its nodes. Empty when the command runs directly on a node.
 #[derive(Clone, Debug, Default)]
 pub struct HostNames {
     pub cluster: Option<String>,
@@ -24,7 +24,7 @@ impl HostNames {
         self.hosts.get(node).map(String::as_str)
     }
 
-    /// Returns a node's ID, followed by its host unless the node is named after that: `db1`, or `n1 (db1)`.
+    /// Formats a node ID for display, adding its host unless the ID is derived from the host name: `db1`, or `n1 (db1)`.
     pub fn label(&self, node: &str) -> String {
         escape_control(&match self.host_of(node) {
             Some(host) if is_numbered(node) => format!("{node} ({host})"),
@@ -32,7 +32,7 @@ impl HostNames {
         })
     }
 
-    /// Lists the hosts of the nodes whose IDs don't reveal them: `n1 is db1, n2 is db2`.
+    /// Returns a legend for node IDs that aren't derived from their host names: `n1 is db1, n2 is db2`.
     pub fn legend(&self) -> Option<String> {
         let numbered = self.hosts.iter().filter(|(node, _)| is_numbered(node));
         let entries: Vec<_> = numbered.map(|(node, host)| format!("{node} is {host}")).collect();

@@ -1,4 +1,4 @@
-//! `segue intercept`.
+//! `segue intercept`: manages the nftables rules that redirect connections to the sidecar.
 
 use std::path::PathBuf;
 
@@ -85,10 +85,10 @@ impl InterceptArgs {
     }
 }
 
-/// Runs a command of `segue intercept`.
+/// Runs a `segue intercept` subcommand.
 ///
 /// # Errors
-/// The config is invalid or has no `[intercept]`, `nft` or `ip` is missing or fails, or a rule fails its test.
+/// Fails if the config is invalid or has no `[intercept]` table, `nft` or `ip` is missing or fails, or a rule fails verification.
 pub fn run(args: &InterceptArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let config = Config::load(args.config(), protocols)?;
     let (Some(plan), Some(settings)) = (replicas::plan(&config), &config.intercept) else {
@@ -124,12 +124,12 @@ pub fn run(args: &InterceptArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), 
     }
 }
 
-/// Prints as JSON what was done with the rules.
+/// Prints the outcome as JSON, such as `{"installed": true}`.
 fn print_done(what: &str, is_done: bool) -> Result<(), Failure> {
     print(&format!("{:#}\n", json!({ what: is_done })))
 }
 
-/// Returns the commands of `install` as a shell script.
+/// Renders the commands that `segue intercept install` would run as a shell script.
 fn script(plan: &Plan) -> String {
     let mut text = String::new();
     for arguments in plan.routes() {
@@ -138,7 +138,7 @@ fn script(plan: &Plan) -> String {
     text + "nft -f - <<'END'\n" + &plan.ruleset() + "END\n"
 }
 
-/// Prints the result of each rule's test. Fails if a rule failed.
+/// Prints the verification result for each rule, and returns an error if any rule failed.
 fn report(proofs: &[Proof], as_json: bool) -> Result<(), Failure> {
     let text = if as_json {
         format!("{:#}\n", proofs.iter().map(to_json).collect::<Value>())

@@ -1,6 +1,6 @@
-//! Leads the operator's commands to a cluster that was deployed from this machine.
+//! Routes CLI commands to a cluster that was deployed from this machine.
 //!
-//! Commands that query a sidecar run here, through an SSH tunnel. `check --live` and `rehearse` run on the hosts.
+//! Commands that query a sidecar run locally, through an SSH tunnel. `check --live` and `rehearse` run on the remote hosts.
 
 use std::{
     collections::BTreeSet,
@@ -33,21 +33,21 @@ use super::{
     upgrade::{self, Caller, StartArgs, Until, UpgradeCommand, confirm},
 };
 
-/// The operator's environment.
+/// The local environment of the user who runs the CLI: name, directories and terminal.
 #[derive(Clone, Debug)]
 pub struct Operator {
     pub user: Option<String>,
     pub home: Option<PathBuf>,
-    /// The directory in which deployed clusters are remembered.
+    /// The directory that stores the inventory of deployed clusters.
     pub clusters: PathBuf,
-    /// True if there is a terminal for questions.
+    /// Whether a terminal is available for interactive prompts.
     pub asks: bool,
     pub has_display: bool,
     pub terminal: Terminal,
 }
 
-/// Returns the whole command line: [`Cli`], with `--cluster` and `--node` wherever they apply. `--to` and `--scratch` of `rehearse`
-/// are optional here, because [`defaults`](super::rehearse::defaults) supplies them.
+/// Builds the complete clap definition: [`Cli`], plus `--cluster` and `--node` wherever they apply. The `--to` and `--scratch`
+/// options of `rehearse` are made optional, because [`defaults`](super::rehearse::defaults) fills them in.
 #[must_use]
 pub fn command() -> clap::Command {
     fn with_target(command: clap::Command, is_top: bool) -> clap::Command {
@@ -71,7 +71,8 @@ pub fn command() -> clap::Command {
         .mut_subcommands(with_added_options)
 }
 
-/// Adds the options that the released argument types can't hold. `mut_subcommand` would move a command to the end of the help.
+/// Applies option changes that can't be made to the public argument structs without breaking the API. It matches on the command's
+/// name because clap's `mut_subcommand` would move the command to the end of the help.
 fn with_added_options(command: clap::Command) -> clap::Command {
     let optional = |argument: Arg| argument.required(false);
     match command.get_name() {
@@ -88,10 +89,11 @@ pub struct Target {
 }
 
 impl Target {
-    /// Returns `None` for a command that concerns this host: it specifies a sidecar, the host has one, or no cluster was deployed.
+    /// Resolves the deployed cluster that a command targets. Returns `None` if the command should run locally: `--admin` or
+    /// `--config` was given, this host has its own sidecar, or no cluster was deployed from here.
     ///
     /// # Errors
-    /// The cluster is unknown or ambiguous.
+    /// Fails if the cluster is unknown or ambiguous.
     pub fn of(given: &ArgMatches, operator: &Operator) -> Result<Option<Self>, Failure> {
         let mut name = "";
         let mut own = given;
@@ -122,10 +124,10 @@ impl Target {
         Ok(Some(Self { cluster: inventory.get(cluster.map(String::as_str))?, node: node.cloned() }))
     }
 
-    /// Runs the command.
+    /// Runs the command against the target cluster.
     ///
     /// # Errors
-    /// No host can be reached, or the command fails.
+    /// Fails if no host is reachable or the command itself fails.
     pub async fn run(self, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
         let hosts = self.cluster.select(self.node.as_deref())?;
         let fleet = || Fleet::open(&hosts, &Prompts::new(operator.asks));
@@ -202,7 +204,8 @@ impl Target {
         }
     }
 
-    /// Finalizes the upgrade, and then upgrades the Sentinels on the witnesses' hosts. A rerun does only the latter.
+    /// Finalizes the upgrade, then upgrades the Sentinels on witness hosts. If the upgrade is already finalized, only the
+    /// Sentinels are upgraded.
     async fn finalize(
         &self,
         finalize: impl Future<Output = Result<(), Failure>>,
@@ -264,7 +267,7 @@ fn access_of(command: &Command) -> Access {
     }
 }
 
-/// Warns about a sidecar of Segue 0.3 that needs no proof of identity. Later ones report that in their status.
+/// Warns if a Segue 0.3 sidecar accepts changes without authentication. Later versions include this warning in their own status.
 async fn warn_if_open(connection: &Connection<'_>) {
     let sidecar = connection.sidecar().without_token();
     let Ok(status) = client::get(&sidecar, "/v1/status").await else { return };
@@ -292,7 +295,7 @@ fn rehearse((mut fleet, failures): (Fleet, Vec<Finding>), given: &ArgMatches) ->
     }
 }
 
-/// Prints each problem once, and a summary.
+/// Prints the deduplicated findings and a summary line, and returns an error if any check failed.
 pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> Result<(), Failure> {
     let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
     if json {

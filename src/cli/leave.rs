@@ -1,4 +1,4 @@
-//! `segue leave`: links this node's server directly again, so that its sidecar can be removed.
+//! `segue leave`: reconnects this node's server directly to its master, so that the sidecar can be removed.
 
 use std::{path::Path, sync::Arc};
 
@@ -36,10 +36,10 @@ pub struct LeaveArgs {
     pub json: bool,
 }
 
-/// Links this node's server directly, and prints what can be removed.
+/// Reconnects this node's server directly to its master, and prints cleanup instructions.
 ///
 /// # Errors
-/// Segue is still needed, or the server could not be linked directly. The server then replicates from its master as before.
+/// Fails if Segue is still needed or the direct connection can't be established. The server then keeps replicating as before.
 pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<(), Failure> {
     let file = &args.config.config;
     let config = Config::load(file, protocols)?;
@@ -68,7 +68,7 @@ pub async fn run(args: &LeaveArgs, protocols: &[KnownProtocol<'_>]) -> Result<()
     print(&format!("{answer:#}\n"))
 }
 
-/// Lists what can be removed from this node.
+/// Returns the instructions for removing Segue from this node.
 fn farewell(config: &Config, file: &Path, report: &Report) -> String {
     let mut text = format!("{} no longer needs Segue. Remove it from this node:\n", config.node.id);
     let set_up = file.with_file_name("set-up.sh");

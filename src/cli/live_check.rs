@@ -1,4 +1,4 @@
-//! `segue check --live`: tries everything that an upgrade needs from this node, and changes nothing.
+//! `segue check --live`: verifies that this node is ready for an upgrade, without changing anything.
 
 use std::{ffi::OsStr, path::Path};
 
@@ -11,10 +11,10 @@ use super::{
     table::{Align, escape_control, table},
 };
 
-/// Runs all checks, and prints a line for each. `search_path` is where programs of hooks are looked up.
+/// Runs all checks and prints one line for each. `search_path` is the `PATH` used to find hook executables.
 ///
 /// # Errors
-/// The config file is invalid, or a check has failed.
+/// Fails if the config file is invalid or any check fails.
 pub async fn run(
     file: &Path,
     protocols: &[KnownProtocol<'_>],
@@ -24,10 +24,10 @@ pub async fn run(
     run_for(file, protocols, search_path, None, json).await
 }
 
-/// Same as [`run`], and also checks an upgrade `to` a release.
+/// Like [`run`], but also checks readiness for an upgrade to the release `to`, if given.
 ///
 /// # Errors
-/// As [`run`].
+/// Same as [`run`].
 pub async fn run_for(
     file: &Path,
     protocols: &[KnownProtocol<'_>],

@@ -1,4 +1,4 @@
-//! `segue losses`.
+//! `segue losses`: lists the content that translation has dropped.
 
 use segue_api::LossesStatus;
 use segue_ops::client;
@@ -6,10 +6,10 @@ use segue_ops::client::typed;
 
 use super::{Failure, LossesArgs, print, render, status::now_unix_s};
 
-/// Prints the content that was omitted since the sidecar started.
+/// Prints the content that translation has dropped since the sidecar started.
 ///
 /// # Errors
-/// No sidecar answers at the address, or its response can't be read.
+/// Fails if the sidecar is unreachable or its response can't be parsed.
 pub async fn run(args: &LossesArgs) -> Result<(), Failure> {
     let response = client::get(&args.admin.sidecar()?, "/v1/losses").await?;
     if args.json {

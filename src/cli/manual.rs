@@ -1,4 +1,4 @@
-//! `segue completions` and `segue man`: what packages install beside the program.
+//! `segue completions` and `segue man`: generate shell completions and man pages for packaging.
 
 use std::{fs, io, path::PathBuf};
 
@@ -24,20 +24,20 @@ pub struct ManArgs {
     pub folder: PathBuf,
 }
 
-/// Prints the script by which a shell completes the commands and flags.
+/// Prints the completion script for the given shell.
 ///
 /// # Errors
-/// Standard output is closed.
+/// Fails if stdout can't be written.
 pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command(), "segue", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Writes the man pages.
+/// Writes the man pages to the given directory.
 ///
 /// # Errors
-/// The directory can't be written.
+/// Fails if the directory isn't writable.
 pub fn write(args: &ManArgs) -> Result<(), Failure> {
     let written: io::Result<()> =
         fs::create_dir_all(&args.folder).and_then(|()| clap_mangen::generate_to(command(), &args.folder));

@@ -1,42 +1,42 @@
-//! The command line, and all commands except `run`.
+//! The command-line definition, and the implementation of every command except `run`.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | this file | [`Cli`], [`Command`] and their arguments |
-//! | `added` | commands that are newer than [`Command`] |
-//! | [`deploy`] | `segue deploy` and `remove`: a cluster's hosts, over SSH |
-//! | `ui` | the status page of a deployed cluster |
-//! | `connection` | the way from the operator's machine to a deployed sidecar |
-//! | [`laptop`] | leads the other commands to a deployed cluster |
-//! | [`init`] | `segue init`: writes the files for a running cluster |
-//! | [`host`] | `segue host` and `segue hook`: the steps on a host, for the sidecar and for the sample hooks |
-//! | [`sample`] | `segue sample`: the example files |
-//! | [`check`], [`live_check`] | `segue check`, without and with `--live` |
-//! | [`leave`] | `segue leave`: links the servers directly again |
-//! | [`status`], [`losses`], [`audit`], [`translate`] | commands that ask a running sidecar |
-//! | [`tap`] | `segue tap`: shows what is translated on live links |
-//! | [`upgrade`] | `segue upgrade`: the upgrade of a whole cluster |
-//! | [`intercept`] | `segue intercept`: rules that redirect connections to the sidecar |
-//! | [`rehearse`] | `segue rehearse`: shows what an older release would hold |
+//! | `added` | subcommands that are defined outside [`Command`] |
+//! | [`deploy`] | `segue deploy` and `remove`: install and uninstall sidecars over SSH |
+//! | `ui` | `segue ui`: the status page of a deployed cluster |
+//! | `connection` | the SSH tunnel from the operator's machine to a deployed sidecar |
+//! | [`laptop`] | routes the other commands to a deployed cluster |
+//! | [`init`] | `segue init`: generates sidecar files for a running cluster |
+//! | [`host`] | `segue host` and `segue hook`: run upgrade steps for the sidecar and the sample hooks |
+//! | [`sample`] | `segue sample`: prints example files |
+//! | [`check`], [`live_check`] | `segue check` and `segue check --live` |
+//! | [`leave`] | `segue leave`: restores direct replication between the servers |
+//! | [`status`], [`losses`], [`audit`], [`translate`] | commands that call a running sidecar's admin API |
+//! | [`tap`] | `segue tap`: shows translated messages on live links |
+//! | [`upgrade`] | `segue upgrade`: upgrades a whole cluster |
+//! | [`intercept`] | `segue intercept`: manages the rules that redirect connections to the sidecar |
+//! | [`rehearse`] | `segue rehearse`: tests a rollback against a scratch server |
 //! | [`convert`] | `segue convert`: translates an RDB file or an AOF |
-//! | [`container`] | `segue prepare`, `inject`, `ready` and `hand-over`: servers in containers |
-//! | [`protocol`] | `segue protocol`: descriptions of protocols |
+//! | [`container`] | `segue prepare`, `inject`, `ready` and `hand-over`, for servers in containers |
+//! | [`protocol`] | `segue protocol`: checks and inspects protocol descriptions |
 //! | [`manual`] | `segue completions` and `segue man` |
-//! | [`verdicts`] | `segue verdicts`: the differences between releases |
-//! | `host_names` | the operator's names for a deployed cluster and its hosts |
-//! | `overview` | the cluster at a glance, for `segue status` |
-//! | `progress` | the progress of an engine |
-//! | `render` | status and losses as text for an operator |
-//! | `saved_report` | the report that `segue remove` keeps |
-//! | `table` | aligned columns |
-//! | `store_access` | the servers, without a running sidecar |
-//! | [`send_later`] | the guard that restores a server's settings |
-//! | `terminal` | the terminal's capabilities |
+//! | [`verdicts`] | `segue verdicts`: compares releases |
+//! | `host_names` | the cluster and host names of a deployed cluster |
+//! | `overview` | the cluster summary that `segue status` prints |
+//! | `progress` | progress output on stderr |
+//! | `render` | text rendering of status and losses |
+//! | `saved_report` | the upgrade report that `segue remove` saves |
+//! | `table` | table layout |
+//! | `store_access` | direct access to the servers, without a running sidecar |
+//! | [`send_later`] | the guard process that restores a server's settings |
+//! | `terminal` | terminal capabilities |
 //!
-//! The engines of `init`, `check`, `leave`, `rehearse` and `convert` are in `segue-ops` and in the Redis family. The modules
-//! here only pass the arguments on and render the reports.
+//! The logic behind `init`, `check`, `leave`, `rehearse` and `convert` lives in `segue-ops` and the Redis family. The modules
+//! here only forward the arguments and render the reports.
 //!
-//! No module here reads the environment: `main.rs` does, and passes the values on.
+//! These modules don't read the environment directly: `main.rs` reads it and passes the values in.
 
 pub(crate) mod added;
 mod brief;
@@ -106,7 +106,7 @@ pub struct Cli {
 /// Config file of the sidecar that `segue.service` runs.
 pub(crate) const SYSTEM_CONFIG: &str = "/etc/segue/segue.toml";
 
-/// Shortest time for which a change of the translation can hold.
+/// Minimum duration of a temporary translation change (`segue translate --for`).
 const TERM_MIN: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
@@ -199,7 +199,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the config file of a command that needs all of it.
+    /// Returns the config path if this command loads the full config file, rather than only its admin API settings.
     #[must_use]
     pub fn config_file(&self) -> Option<&Path> {
         match self {
@@ -248,10 +248,10 @@ pub struct RunArgs {
 }
 
 impl RunArgs {
-    /// Returns whether the config is to be derived from the flags and the environment.
+    /// Returns whether the config should be generated from flags and the environment instead of read from a file.
     ///
     /// # Errors
-    /// There are both such flags and `--config`.
+    /// Fails if those flags are combined with `--config`.
     pub fn lacks_config(&self, is_in_pod: bool) -> Result<bool, Failure> {
         let has_flags = self.pod != Default::default();
         let is_default = self.config.config == Path::new(SYSTEM_CONFIG);
@@ -450,7 +450,7 @@ pub struct VerdictsArgs {
     pub json: bool,
 }
 
-/// Parses a line like `rename-command DEL zap`, with `=` between the names.
+/// Parses a `COMMAND=NAME` argument such as `DEL=zap`, the equivalent of `rename-command DEL zap`.
 fn renamed_command(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((command, name)) if !command.is_empty() && !name.is_empty() => {
@@ -477,17 +477,17 @@ impl From<LossChoice> for LossPolicy {
     }
 }
 
-/// Parses the time for which a change holds.
+/// Parses the duration of a temporary translation change (`--for`).
 fn term(text: &str) -> Result<Duration, String> {
     let time = time(text)?;
     if time < TERM_MIN { Err("expected at least 1s".to_owned()) } else { Ok(time) }
 }
 
-/// Mode that an operator chooses.
+/// The mode argument of `segue translate`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ModeChoice {
     Set(Mode),
-    /// The peer follows the settings of the node again.
+    /// Removes the peer's override, so that it inherits the node's settings.
     Inherit,
 }
 
@@ -532,7 +532,8 @@ impl AdminArgs {
     }
 }
 
-/// Returns the config of a host's only sidecar, unless the host has one with the default name.
+/// Picks the config of the sidecar installed on this host. Returns `None` if the default instance or no sidecar is installed, and
+/// fails if there are several named instances to choose from.
 fn config_of_instance(installed: &[Instance]) -> Result<Option<String>, Failure> {
     if installed.len() > 1 && !installed.iter().any(Instance::is_default) {
         let choices: Vec<_> =
@@ -543,18 +544,19 @@ fn config_of_instance(installed: &[Instance]) -> Result<Option<String>, Failure>
     Ok(installed.first().filter(|first| !first.is_default()).map(|only| only.config()))
 }
 
-/// Returns the sidecar at an address with the socket and the credentials in its config, if this user can read that among `configs`.
+/// Finds the first readable file in `configs` whose sidecar listens at `address`, and returns a client that uses the socket and
+/// credentials from that file.
 fn local_sidecar(configs: &[&str], address: &AdminAddress) -> Option<Sidecar> {
     let readable = configs.iter().filter_map(|file| Config::admin_client(Path::new(file)).ok());
     readable.map(Sidecar::of_config).find(|sidecar| sidecar.is_at(address))
 }
 
-/// Prints to stdout. A reader that closed the pipe, as in `segue status | head`, is not an error.
+/// Prints to stdout. A broken pipe, as in `segue status | head`, is not an error.
 fn print(text: &str) -> Result<(), Failure> {
     print_more(text).map(drop)
 }
 
-/// Like [`print_more`], for sentences, which a terminal shows wrapped between words.
+/// Like [`print_more`], but word-wraps the text if stdout is a terminal.
 fn print_prose(text: &str) -> Result<ControlFlow<()>, Failure> {
     print_more(&crate::wrapping::for_stream(&io::stdout(), text))
 }

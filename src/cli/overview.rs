@@ -1,4 +1,4 @@
-//! The default view of `segue status`: the cluster first, and of one sidecar only what needs attention.
+//! The default view of `segue status`: a cluster summary, followed by anything on the queried sidecar that needs attention.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +15,11 @@ use super::{
     upgrade,
 };
 
-/// Number of nodes that are listed, so that the view fits 24 lines.
+/// Maximum number of nodes listed, chosen so that the view fits in 24 lines.
 const ROWS_MAX: usize = 12;
-/// Number of outside changes and replicas that are shown. `segue upgrade explain` has all.
+/// Maximum number of notices shown about external changes and unmanaged replicas. `segue upgrade explain` lists them all.
 const NOTICES_MAX: usize = 2;
-/// Number and age up to which refusals are shown.
+/// Maximum number of link refusals shown. Those older than `REFUSAL_AGE_S_MAX` seconds are omitted.
 const REFUSALS_MAX: usize = 2;
 const REFUSAL_AGE_S_MAX: u64 = 60;
 
@@ -86,7 +86,8 @@ pub(super) fn of_node(status: Status, now_unix_s: u64) -> String {
     render::brief_status(&attention(status, now_unix_s), now_unix_s)
 }
 
-/// Drops the connections of clients, limits that were never reached, and certificates that will last.
+/// Reduces a status to what needs attention, dropping client connections, limits that were never hit, and certificates that
+/// aren't close to expiry.
 fn attention(mut status: Status, now_unix_s: u64) -> Status {
     status.links.retain(|link| !matches!(&*link.verdict, "client" | "handshake"));
     status.limits.retain(|limit| limit.hits > 0);
@@ -100,7 +101,7 @@ fn link(node: &UpgradeNode) -> Option<LinkState> {
     node.replication.as_ref()?.link
 }
 
-/// A link that bypasses the sidecars matters only between different releases.
+/// Builds a node's table row. A link that bypasses the sidecars is flagged only if the cluster runs mixed releases (`is_mixed`).
 fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();

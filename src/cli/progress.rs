@@ -1,4 +1,4 @@
-//! Shows the progress of an engine on stderr, because stdout may be its output.
+//! Progress output for long-running commands. It goes to stderr because stdout may carry the command's result.
 
 use std::{
     io::{self, Write as _},
@@ -10,7 +10,7 @@ use segue_ops::{Event, Progress};
 
 use crate::wrapping;
 
-/// Prints a line on stderr. The command continues if that is closed.
+/// Prints a line to stderr, ignoring write errors.
 pub(super) fn notify(text: &str) {
     let _closed = writeln!(io::stderr(), "{}", wrapping::for_stream(&io::stderr(), text));
 }

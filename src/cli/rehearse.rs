@@ -1,4 +1,4 @@
-//! `segue rehearse`: shows what an older release would hold of this node's data.
+//! `segue rehearse`: tests how much of this node's data would survive a rollback to an older release.
 
 use std::{
     path::{Path, PathBuf},
@@ -28,9 +28,9 @@ use super::{
     upgrade::shutdown_signal,
 };
 
-/// Number of differing keys that the text names. JSON has all.
+/// Maximum number of differing keys listed in the text report. The JSON report isn't limited by this.
 const KEYS_SHOWN_MAX: usize = 20;
-/// Length of a name in a line, and in the table of losses, so that the text fits 80 columns.
+/// Maximum length of a name in the text report, chosen to fit 80 columns. `EXAMPLE_CHARS_MAX` applies in the loss table.
 const NAME_CHARS_MAX: usize = 52;
 const EXAMPLE_CHARS_MAX: usize = 14;
 /// Largest value of `--keys`.
@@ -75,11 +75,11 @@ pub struct RehearseArgs {
     pub json: bool,
 }
 
-/// Rehearses a rollback to an older release, and prints what that release would hold. `program` is this program, which runs the
-/// sidecar.
+/// Rehearses a rollback to an older release, and reports what data would survive. `program` is the path of this binary, which is
+/// used to run a temporary sidecar.
 ///
 /// # Errors
-/// The older release would lack something, the scratch server is unsuitable, or the live server can't be followed.
+/// Fails if the older release would lose data, the scratch server is unsuitable, or replication from the live server fails.
 pub async fn run(
     args: &RehearseArgs,
     protocols: &[KnownProtocol<'_>],
@@ -106,10 +106,10 @@ pub async fn run(
     report.shortfall().map_or(Ok(()), |shortfall| Err(Failure::failed(shortfall)))
 }
 
-/// Returns the arguments that stand in for a missing `--to` or `--scratch`.
+/// Returns extra command-line arguments that supply defaults for `--to` and `--scratch` if they were omitted.
 ///
 /// # Errors
-/// There has been no upgrade, or the old release can't be obtained.
+/// Fails if there is no previous upgrade to take the release from, or the old release can't be obtained.
 pub async fn defaults(given: &ArgMatches, protocols: &[KnownProtocol<'_>]) -> Result<Vec<String>, Failure> {
     let mut arguments = Vec::new();
     let to = given.get_one::<Release>("to").cloned();
@@ -219,7 +219,7 @@ fn losses_table(report: &Report) -> String {
     table(headers, &report.losses.iter().map(row).collect::<Vec<_>>())
 }
 
-/// Returns the beginning of a text, marked if it is not all.
+/// Truncates `text` to `chars_max` characters, ending with an ellipsis if anything was removed.
 fn cut(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();

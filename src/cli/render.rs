@@ -1,4 +1,4 @@
-//! Status and losses as text for an operator.
+//! Renders sidecar status and losses as human-readable text.
 
 use std::{
     cmp::Reverse,
@@ -17,10 +17,11 @@ use super::{
     table::{Align, escape_control, table},
 };
 
-/// Number of the newest losses that are listed one by one.
+/// Maximum number of recent losses listed individually.
 const LOSSES_SHOWN_MAX: usize = 20;
 
-/// Time before a certificate's end from which on the status asks for a new one, in seconds. The alert begins at the same time.
+/// How long before a certificate expires the status starts recommending renewal, in seconds. The Prometheus alert uses the same
+/// threshold.
 pub(super) const RENEWAL_TIME_S: u64 = 14 * 24 * 60 * 60;
 
 /// Renders the status. `now_unix_s` is the current time in seconds since the epoch.
@@ -28,7 +29,7 @@ pub(super) fn status(status: &Status, now_unix_s: u64) -> String {
     status_with(status, now_unix_s, links)
 }
 
-/// Renders the status, with a summary of the links if they connect many nodes.
+/// Renders the status, summarizing the links instead of listing them if they involve many nodes.
 pub(super) fn brief_status(status: &Status, now_unix_s: u64) -> String {
     let between_stores = status.links.iter().filter(|link| !matches!(&*link.verdict, "client" | "handshake"));
     let ends = between_stores.flat_map(|link| [&link.dialer, &link.listener]);
@@ -84,7 +85,7 @@ pub(super) fn config_problems(status: &Status) -> String {
     text
 }
 
-/// Tells for each table of the config when the first of its certificates ends.
+/// Renders one line per config table, showing when its earliest certificate expires.
 pub(super) fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) -> String {
     let mut ends = BTreeMap::new();
     for CertificateStatus { table, ends_at_unix_s, .. } in certificates {
@@ -103,7 +104,7 @@ pub(super) fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) 
     ends.into_iter().map(line).collect()
 }
 
-/// Describes mode and loss policy, with the release that an upgrade pins the links to.
+/// Describes the translation mode and loss policy, including any release that an upgrade has pinned the links to.
 pub(super) fn settings(translation: &TranslationStatus) -> String {
     let TranslationStatus { mode, loss, mode_ends, loss_ends, without_rules, rules_end, .. } = translation;
     format!(
@@ -117,7 +118,7 @@ pub(super) fn settings(translation: &TranslationStatus) -> String {
     )
 }
 
-/// Returns a line for each peer that has settings of its own.
+/// Renders one line for each peer that overrides the node's translation settings.
 pub(super) fn peer_settings(translation: &TranslationStatus) -> String {
     let line = |each: &PeerTranslation| {
         let PeerTranslation { peer, mode, loss, mode_ends, loss_ends, without_rules, rules_end } = each;
@@ -134,7 +135,7 @@ pub(super) fn peer_settings(translation: &TranslationStatus) -> String {
     translation.peers.iter().map(line).collect()
 }
 
-/// Names the rules that are switched off.
+/// Lists the disabled translation rules, or returns an empty string if there are none.
 fn rules(without: &[String], end: Option<&SettingEnd>) -> String {
     match without {
         [] => String::new(),
@@ -142,7 +143,7 @@ fn rules(without: &[String], end: Option<&SettingEnd>) -> String {
     }
 }
 
-/// Tells when a setting ends, if it holds for a while only.
+/// Describes when a temporary setting expires and what replaces it. Returns an empty string for a permanent setting.
 fn ends(end: Option<&SettingEnd>) -> String {
     end.map(|SettingEnd { in_s, then, .. }| {
         format!(" (for {}, then {})", seconds(*in_s), escape_control(then))
@@ -150,7 +151,7 @@ fn ends(end: Option<&SettingEnd>) -> String {
     .unwrap_or_default()
 }
 
-/// Returns the setting if it differs from the default.
+/// Describes the `second_connection` setting, or returns an empty string if it has its default value.
 fn second_connection(status: &Status) -> String {
     match &*status.second_connection {
         "" | "strip" => String::new(),
@@ -213,7 +214,7 @@ fn links(links: &[LinkStatus]) -> String {
     format!("{}\n{}{}", table(headers, &rows), traffic(links), unknowns(links))
 }
 
-/// Counts the links by releases and verdict, and lists the first that need attention.
+/// Summarizes the links by release pair and verdict, then lists the first few that need attention.
 fn link_summary(all: &[LinkStatus]) -> String {
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for link in all {
@@ -279,7 +280,7 @@ fn traffic(links: &[LinkStatus]) -> String {
     table(headers, &rows)
 }
 
-/// Lists what one server lacks or did not report, a line each.
+/// Renders a line for each capability that the server at either end of a link lacks or failed to report.
 fn unknowns(links: &[LinkStatus]) -> String {
     let mut text = String::new();
     for link in links {

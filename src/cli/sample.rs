@@ -1,4 +1,4 @@
-//! `segue sample`: prints the example files of `config/`, which are part of the program.
+//! `segue sample`: prints the example files from `config/`, which are embedded in the binary.
 
 use std::fmt::Write as _;
 
@@ -68,16 +68,16 @@ pub const SAMPLES: &[Sample] = samples![
     "examples" / "upgrade.toml",
 ];
 
-/// Returns the text of a sample. `None` means that there is no file with this name.
+/// Returns the contents of the named sample, or `None` if it doesn't exist.
 #[must_use]
 pub fn text(name: &str) -> Option<&'static str> {
     SAMPLES.iter().find(|sample| sample.name == name).map(|sample| sample.text)
 }
 
-/// Prints a sample, or the names of all.
+/// Prints the named sample, or lists all samples if no name is given.
 ///
 /// # Errors
-/// There is no sample with this name.
+/// Fails if there is no sample with that name.
 pub fn run(args: &SampleArgs) -> Result<(), Failure> {
     let in_json = |value: Value| print(&format!("{value:#}\n"));
     let Some(name) = &args.name else {

@@ -18,7 +18,7 @@ use super::{
 
 pub struct Saved {
     pub file: PathBuf,
-    /// The node and the path of each snapshot from before the upgrade.
+    /// The node and path of each pre-upgrade snapshot.
     snapshots: Vec<String>,
 }
 
@@ -32,10 +32,11 @@ impl Saved {
     }
 }
 
-/// Returns `None` if there is no finished upgrade. Sidecars that don't answer can still be removed, so that is only a warning.
+/// Saves the report of the latest upgrade, or returns `None` if no upgrade has finished. Unreachable sidecars only cause a
+/// warning, since they can still be removed.
 ///
 /// # Errors
-/// The file can't be written.
+/// Fails if the file can't be written.
 pub async fn save(cluster: &Cluster, operator: &Operator) -> Result<Option<Saved>, Failure> {
     let record = match fetch(cluster, operator).await {
         Ok(Some(record)) => record,

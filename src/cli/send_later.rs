@@ -1,4 +1,4 @@
-//! `segue send-later`: the process that restores a server's settings if the sidecar ends during a switchover.
+//! `segue send-later`: a guard process that restores a server's settings if the sidecar dies during a switchover.
 
 use std::{
     io::{self, Read, Write},
@@ -19,17 +19,18 @@ use tokio::{
 
 use super::{Failure, SendLaterArgs};
 
-/// Time limit for the TLS handshake with the server, and for its last answers.
+/// Timeout for the TLS handshake with the server, and for draining its final replies.
 const STORE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Bytes that are read at once. A login and its answer are shorter.
+/// Read buffer size. It is large enough for a login request or its reply.
 const READ_BYTES: usize = 4096;
 
-/// Writes the text to standard output once standard input ends, on SIGTERM, or after the given time.
+/// Writes the text to stdout as soon as stdin closes, SIGTERM arrives or the timeout expires.
 ///
-/// Standard output is a connection to a server. With TLS, this process begins that, so the sidecar can log in only through it.
+/// Stdout is a socket connected to the server. With TLS, this process performs the handshake, so the sidecar has to relay its
+/// login through this process.
 ///
 /// # Errors
-/// Standard output is closed, or the server refuses the TLS handshake.
+/// Fails if stdout is closed or the server rejects the TLS handshake.
 pub async fn run(args: &SendLaterArgs) -> Result<(), Failure> {
     let (sender, mut input) = mpsc::channel(1);
     thread::spawn(move || {
@@ -61,7 +62,7 @@ pub async fn run(args: &SendLaterArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Begins TLS on the connection that is standard output.
+/// Performs the TLS handshake on the socket inherited as stdout.
 async fn connect(host: &str, args: &SendLaterArgs) -> Result<Box<dyn Duplex>, Failure> {
     let (Some(certificate), Some(key), Some(ca)) = (&args.certificate, &args.key, &args.ca) else {
         return Err(Failure::failed("--tls-host needs --certificate, --key and --ca"));
@@ -79,7 +80,7 @@ async fn connect(host: &str, args: &SendLaterArgs) -> Result<Box<dyn Duplex>, Fa
     Ok(store.into_parts().0)
 }
 
-/// Sends what arrives to the server, and its answers to standard error, until nothing more arrives.
+/// Relays requests from `input` to the server and writes its replies to stderr, until `input` closes.
 async fn forward(input: &mut mpsc::Receiver<Vec<u8>>, mut store: Option<&mut Box<dyn Duplex>>) {
     while let Some(request) = input.recv().await {
         let Some(store) = &mut store else { continue };

@@ -1,4 +1,4 @@
-//! `segue status`.
+//! `segue status`: shows the state of the cluster or of one sidecar.
 
 use std::{
     io::{self, IsTerminal},
@@ -15,11 +15,11 @@ const REFRESH: Duration = Duration::from_secs(1);
 /// Moves the cursor to the top left and clears everything below it (ECMA-48 CUP and ED), which does not flicker.
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
-/// Prints the status once, or every second until ctrl-c.
+/// Prints the status once, or with `--watch`, every second until Ctrl-C.
 ///
 /// # Errors
-/// No sidecar answers at the address, or its response can't be read. While a table is watched, it shows the error and
-/// asks again.
+/// Fails if the sidecar is unreachable or its response can't be parsed. With `--watch` and text output, the error is displayed
+/// instead and polling continues.
 pub async fn run(args: &StatusArgs, terminal: Terminal) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
     if !args.watch {

@@ -21,13 +21,14 @@ pub(super) fn servers(config: &Config) -> Servers {
     }
 }
 
-/// Returns the driver of the node's server, or `None` for a witness. It logs in as the sidecar does.
+/// Returns the driver for this node's server, or `None` for a witness. The driver uses the same credentials as the sidecar.
 fn driver(config: &Config) -> Result<Option<Arc<dyn Store>>, Error> {
     let Some(directory) = directory(config)? else { return Ok(None) };
     Ok(registry::store(config, Arc::new(directory), None))
 }
 
-/// Returns how to reach the servers. They are reached as the sidecar does.
+/// Builds the directory of server addresses and credentials, the same way that the sidecar does. Returns `None` for an unknown
+/// protocol.
 pub(super) fn directory(config: &Config) -> Result<Option<NodeDirectory>, Error> {
     let Some(family) = registry::find(&config.node.protocol) else { return Ok(None) };
     // Only the sidecar marks its connections: interception redirects those of the server's user, and a mark needs rights.

@@ -1,12 +1,12 @@
-//! Text in aligned columns that fit a usual terminal.
+//! Renders text tables that fit a standard terminal.
 
 pub(super) use segue_ops::escape_control;
 
 use crate::wrapping::wrap;
 
-/// Largest width of a table, in characters, if its columns can be narrowed that far.
+/// Target table width, in characters. A table exceeds it only if its columns can't be narrowed any further.
 pub(super) const WIDTH_MAX: usize = 80;
-/// Width below which no column is narrowed.
+/// Columns are not narrowed once they are down to this width.
 const COLUMN_MIN: usize = 12;
 /// Space between two columns.
 const GAP: &str = "  ";
@@ -17,8 +17,8 @@ pub(super) enum Align {
     Right,
 }
 
-/// Renders a table with two spaces between its columns. A cell may have several lines. If the table is too wide, the text in
-/// its widest columns is wrapped, and the lines that continue are indented.
+/// Renders a table with two spaces between columns. Cells may span multiple lines. If the table is too wide, its widest columns
+/// are wrapped, with continuation lines indented.
 pub(super) fn table<const COLUMNS: usize>(
     headers: [(&str, Align); COLUMNS],
     rows: &[[String; COLUMNS]],
@@ -44,7 +44,7 @@ pub(super) fn table<const COLUMNS: usize>(
     text
 }
 
-/// Narrows the widest columns of text, each to its next shorter line break, until the table fits. Numbers are never wrapped.
+/// Repeatedly shrinks the widest text column to its next wrap point until the table fits. Numeric columns are never wrapped.
 fn narrow<const COLUMNS: usize>(
     widths: &mut [usize; COLUMNS],
     headers: [(&str, Align); COLUMNS],

@@ -1,4 +1,4 @@
-//! `segue tap`.
+//! `segue tap`: shows live messages before and after translation.
 
 use std::{
     fmt::Write as _,
@@ -11,7 +11,7 @@ use segue_ops::client;
 
 use super::{AdminArgs, Failure, print_more, table::escape_control};
 
-/// Latest time that can be written with four digits for the year, in milliseconds.
+/// The last timestamp with a four-digit year, in Unix milliseconds.
 const TIME_MAX_MS: u64 = 253_402_300_799_999;
 
 #[derive(Args, Clone, Debug)]
@@ -45,10 +45,10 @@ pub struct TapArgs {
     pub admin: AdminArgs,
 }
 
-/// Prints messages before and after their translation, until the limit or ctrl-c.
+/// Prints messages before and after translation, until `--limit` is reached or Ctrl-C is pressed.
 ///
 /// # Errors
-/// No sidecar answers at the address, it refuses the request, or it ends the response before the limit.
+/// Fails if the sidecar is unreachable, rejects the request, or closes the stream before the limit is reached.
 pub async fn run(args: &TapArgs) -> Result<(), Failure> {
     tokio::select! {
         shown = show(args) => shown,

@@ -1,17 +1,18 @@
-//! Capabilities of the terminal.
+//! Terminal capability detection.
 
 use std::ffi::OsStr;
 
-/// Capabilities of a terminal according to the environment. The caller checks whether its output is a terminal at all.
+/// Terminal capabilities, as derived from environment variables. Callers must check separately that their output is a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terminal {
-    /// True if the cursor can be moved.
+    /// Whether the terminal supports cursor movement.
     pub draws: bool,
     pub colors: bool,
 }
 
 impl Terminal {
-    /// Evaluates `TERM`, which is unset or `dumb` without capabilities, and `NO_COLOR` (<https://no-color.org>).
+    /// Derives the capabilities from `TERM` and `NO_COLOR` (<https://no-color.org>). An unset or `dumb` `TERM` disables all of
+    /// them.
     #[must_use]
     pub fn of(term: Option<&OsStr>, no_color: Option<&OsStr>) -> Self {
         let draws = term.is_some_and(|term| term != "dumb");

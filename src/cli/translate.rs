@@ -1,4 +1,4 @@
-//! `segue translate`.
+//! `segue translate`: changes the translation settings of a running sidecar.
 
 use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
@@ -8,10 +8,10 @@ use segue_ops::client::typed;
 
 use super::{Failure, TranslateArgs, print, render};
 
-/// Changes the translation mode of a sidecar, or of all. `user` is recorded as the author.
+/// Changes the translation mode of one sidecar, or of all sidecars with `--all`. `user` is recorded as the author of the change.
 ///
 /// # Errors
-/// No sidecar answers at the address, or it refuses the change.
+/// Fails if the sidecar is unreachable or rejects the change.
 pub async fn run(args: &TranslateArgs, user: Option<String>) -> Result<(), Failure> {
     let change = TranslationChange {
         mode: Some(args.mode.to_string()),

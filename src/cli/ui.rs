@@ -1,4 +1,4 @@
-//! `segue ui`: the status page of a deployed cluster, on the operator's machine.
+//! `segue ui`: serves the status page of a deployed cluster on the operator's machine.
 
 use std::{fs, io, net::Ipv4Addr, path::Path, process::Stdio};
 
@@ -30,10 +30,10 @@ pub struct UiArgs {
     pub port: Option<u16>,
 }
 
-/// Runs `segue ui` until ctrl-c.
+/// Runs `segue ui` until Ctrl-C is pressed.
 ///
 /// # Errors
-/// No sidecar can be reached, or the tunnel breaks.
+/// Fails if no sidecar is reachable or the tunnel breaks.
 pub async fn run(args: &UiArgs, operator: &Operator) -> Result<(), Failure> {
     let cluster = Inventory(operator.clusters.clone()).get(args.cluster.as_deref())?;
     // This process owns the port, so it closes with the command, whatever becomes of ssh.
@@ -64,7 +64,8 @@ pub async fn run(args: &UiArgs, operator: &Operator) -> Result<(), Failure> {
     }
 }
 
-/// Opens a link of its own by way of a private file, because every user can read a command line.
+/// Opens a fresh one-time login URL in the browser. The URL is passed through a private redirect file, because command lines are
+/// visible to all users.
 fn open_browser(gateway: &Gateway, file: &Path) -> io::Result<()> {
     let link = gateway.new_link()?;
     fs::write(

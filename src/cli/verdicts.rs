@@ -1,4 +1,4 @@
-//! `segue verdicts`.
+//! `segue verdicts`: shows how each pair of releases is translated.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use super::{
     table::{Align, table},
 };
 
-/// Labels of the verdicts with headers for their columns. No pair has the verdict `downshift`; its column stays for
+/// Verdict labels and their column headers. No pair has the `downshift` verdict, but its column is kept for compatibility with
 /// scripts.
 const VERDICTS: [(&str, &str); 4] = [
     ("same", "passes unchanged to"),
@@ -19,10 +19,10 @@ const VERDICTS: [(&str, &str); 4] = [
     ("refuse", "is refused to"),
 ];
 
-/// Prints the differences between releases, from the tables that the translator uses.
+/// Prints the differences between releases, based on the same tables that the translator uses.
 ///
 /// # Errors
-/// A release is unknown.
+/// Fails if a release is unknown.
 pub fn run(args: &VerdictsArgs, protocol: &dyn Protocol) -> Result<(), Failure> {
     if protocol.releases().is_empty() && !args.json {
         return print(&format!(
@@ -53,7 +53,7 @@ fn unknown(protocol: &dyn Protocol, release: &Release) -> Failure {
 /// Verdicts for one sending release.
 pub struct Row {
     pub from: Release,
-    /// Receivers with each verdict, in the order of [`Row::HEADERS`].
+    /// The receiving releases for each verdict, in the order of [`Row::HEADERS`].
     pub to: [String; 4],
 }
 
@@ -62,7 +62,7 @@ impl Row {
         ["what this sends", VERDICTS[0].1, VERDICTS[1].1, VERDICTS[2].1, VERDICTS[3].1];
 }
 
-/// Returns the matrix of all pairs, or of those with one sender or receiver.
+/// Returns the verdict matrix for all release pairs, optionally restricted to one sender or receiver.
 #[must_use]
 pub fn rows(protocol: &dyn Protocol, from: Option<&Release>, to: Option<&Release>) -> Vec<Row> {
     let senders = selected(protocol, from);
@@ -81,8 +81,8 @@ fn selected(protocol: &dyn Protocol, release: Option<&Release>) -> Vec<Release> 
     release.map_or_else(|| protocol.releases().to_vec(), |release| vec![release.clone()])
 }
 
-/// Abbreviates a list of releases: `redis 5.0 to 7.2, 8.0; valkey 9.0`. `all` has the releases of each server in a row,
-/// from old to new.
+/// Abbreviates a list of releases as ranges: `redis 5.0 to 7.2, 8.0; valkey 9.0`. `all` must be grouped by product and sorted
+/// from oldest to newest.
 fn spans<'a>(all: &[Release], selected: impl Iterator<Item = &'a Release>) -> String {
     let index = |release: &Release| all.iter().position(|other| *other == release.short());
     let number = |release: &Release| release.to_string().replacen(&format!("{}-", release.store()), "", 1);
@@ -176,7 +176,7 @@ fn write_refusal(refusal: &Refusal, text: &mut String) -> std::fmt::Result {
     }
 }
 
-/// Returns the kinds of losses with this grade, in the order of their first appearance.
+/// Returns the distinct loss kinds of the given grade, in order of first appearance.
 fn kinds(changes: &[Change], grade: Grade) -> Vec<&'static str> {
     let mut kinds = Vec::new();
     for loss in changes.iter().flat_map(|change| &change.losses).filter(|loss| loss.grade == grade) {
@@ -194,7 +194,7 @@ const fn effect(policy: LossPolicy) -> &'static str {
     }
 }
 
-/// Returns the selected pairs. The changes are included if there is only one.
+/// Returns the selected release pairs as JSON. The detailed changes are included only if a single pair is selected.
 fn as_json(args: &VerdictsArgs, protocol: &dyn Protocol) -> Value {
     let senders = selected(protocol, args.from.as_ref());
     let receivers = selected(protocol, args.to.as_ref());

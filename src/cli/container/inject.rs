@@ -1,4 +1,4 @@
-//! `segue inject`: prints an admission policy, or filters manifests.
+//! `segue inject`: prints an admission policy, or adds Segue to Kubernetes manifests.
 
 use std::{
     io::{self, Read, Write},
@@ -50,10 +50,10 @@ pub enum Mode {
     Front,
 }
 
-/// Prints the policy, or the manifests with Segue in them.
+/// Prints the admission policy, or the given manifests with Segue injected.
 ///
 /// # Errors
-/// The manifests can't be read, or are not YAML.
+/// Fails if the manifests can't be read or are not valid YAML.
 pub fn run(args: &InjectArgs) -> Result<(), Failure> {
     let is_front = args.mode == Mode::Front;
     let Some(file) = &args.manifests else {

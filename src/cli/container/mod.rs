@@ -1,13 +1,13 @@
-//! The commands for a server in a container.
+//! Commands for servers that run in containers.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | this file | `segue ready`, `hand-over` and `set-up-pod` |
 //! | `preparation` | `segue prepare` |
 //! | `pods` | `segue pods` |
 //! | [`inject`] | `segue inject` |
-//! | [`server`] | the config of a sidecar that has no config file |
-//! | `upkeep` | adapts that config while the sidecar runs |
+//! | [`server`] | generates a config for a sidecar that has no config file |
+//! | `upkeep` | updates that config while the sidecar runs |
 
 pub mod inject;
 pub(super) mod pods;
@@ -47,7 +47,8 @@ pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
 
-/// Time for which a pod waits for its server to listen. After that, there may be none, and the pod's own probes decide.
+/// How long the readiness check waits for the pod's server to start listening. After that, the pod may not have a server at all,
+/// so readiness is left to its own probes.
 const SERVER_WAIT: Duration = Duration::from_secs(30);
 
 /// The server that a command works on.
@@ -112,10 +113,10 @@ fn cannot_run(program: &Path, error: &io::Error) -> Failure {
     Failure::failed(format_args!("cannot run {}: {error}", program.display()))
 }
 
-/// Fails while a rollout must not go on.
+/// Runs `segue ready`, a readiness probe that fails while it is unsafe for a rollout to continue.
 ///
 /// # Errors
-/// The reason, with the sidecar's last refusal of a link.
+/// Returns the reason that the server isn't ready, along with the sidecar's most recent link refusal.
 pub async fn ready(
     args: &ReadyArgs,
     known: &[KnownProtocol<'_>],
@@ -153,16 +154,17 @@ pub async fn ready(
     checked.map_err(Failure::failed)
 }
 
-/// Returns whether a pod's server may still be starting. The token is as old as the pod's first sidecar.
+/// Returns whether the pod's server may still be starting up. The pod's age is taken from the token file, which is written when
+/// its sidecar first starts.
 fn is_starting(config: &Config) -> bool {
     let created = fs::metadata(config.state.dir.join(TOKEN_FILE)).and_then(|token| token.modified());
     created.is_ok_and(|created| created.elapsed().unwrap_or_default() < SERVER_WAIT)
 }
 
-/// Moves the master role away, and replaces this process with the command if there is one.
+/// Runs `segue hand-over`: moves the master role to a replica, then execs the trailing command, if any.
 ///
 /// # Errors
-/// The role has not moved, or the command can't be run.
+/// Fails if the switchover fails or the command can't be executed.
 pub async fn hand_over(
     args: &HandOverArgs,
     known: &[KnownProtocol<'_>],
@@ -231,7 +233,7 @@ pub async fn hand_over(
     execute(&args.command)
 }
 
-/// Returns the config in a file, or else one that lives in a temporary directory.
+/// Loads the config file, or generates a config in a temporary directory if no file was given.
 fn load(
     TargetArgs { config: file, server }: &TargetArgs,
     known: &[KnownProtocol<'_>],
@@ -259,10 +261,10 @@ fn load(
     ))
 }
 
-/// Copies this binary to where the other containers of the pod find it, and installs the pod's rules.
+/// Copies this binary to a directory shared with the pod's other containers, and installs the pod's nftables rules.
 ///
 /// # Errors
-/// The directory can't be written, or the rules can't be installed.
+/// Fails if the directory isn't writable or the rules can't be installed.
 pub fn set_up_pod(args: &SetUpPodArgs, program: &Path) -> Result<(), Failure> {
     let copy = args.dir.join("segue");
     fs::copy(program, &copy).map_err(Error::cannot("write", &copy))?;

@@ -1,4 +1,4 @@
-//! `segue pods`, and the command that it runs in each sidecar.
+//! `segue pods`, and the hidden `describe-pod` command that it runs in each sidecar container.
 
 use std::{fs, path::PathBuf};
 
@@ -122,7 +122,7 @@ fn row(server: &Server) -> [String; 5] {
     [&*server.pod, role, release, sync, if server.has_segue { "yes" } else { "no" }].map(escape_control)
 }
 
-/// Prints what this pod's server runs, and what its data would lose in another release, as JSON.
+/// Prints a JSON report on this pod's server: its current release, and what its data would lose in the target release.
 pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
     let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let redis: &dyn Protocol = &Redis;

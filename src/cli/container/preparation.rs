@@ -1,4 +1,4 @@
-//! `segue prepare`, as an entrypoint, in an init container, or as a stand-in for the server.
+//! `segue prepare`, which can run as an entrypoint, in an init container, or as a shim for the server binary.
 
 use std::{
     env,
@@ -23,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{cannot_run, execute, server};
 use crate::cli::{Failure, LossChoice, progress};
 
-/// Time between two lines of progress in a log.
+/// Interval between progress lines when stderr is not a terminal.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Args)]
@@ -55,10 +55,10 @@ pub struct PrepareArgs {
     pub command: Vec<OsString>,
 }
 
-/// Makes the data directory fit the server, and replaces this process with the command.
+/// Converts the data directory to a format that the server can load, then execs the given command.
 ///
 /// # Errors
-/// The files can't be made to fit, or the command can't be run.
+/// Fails if the files can't be converted or the command can't be executed.
 pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result<(), Failure> {
     let progress = conversion_progress();
     let loss = args.loss.unwrap_or_else(|| server::loss_or_default(environment, &progress));
@@ -95,7 +95,8 @@ pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result
     execute(&args.command)
 }
 
-/// Returns the `PATH` with which the command's script calls `segue` in place of the server, if that works for it.
+/// Installs shims so that the start script invokes `segue` instead of the server, and returns the `PATH` to run the script with.
+/// Returns `None` if shims can't be used with this command.
 fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsString) -> Option<OsString> {
     if args.program.is_some() || !stand_in::fits(&args.command, search_path) {
         return None;
@@ -108,7 +109,8 @@ fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsStrin
     stand_in::install(&env::current_exe().ok()?, arguments, search_path).ok()
 }
 
-/// If a start script has called this binary in place of the server, returns the work of preparing for that server and starting it.
+/// If a start script invoked this binary as a shim for the server, returns a future that prepares the data directory and execs
+/// the real server.
 pub(crate) fn as_stand_in(environment: Environment<'_>) -> Option<impl Future<Output = Result<(), Failure>>> {
     let command: Vec<_> = env::args_os().collect();
     let call = stand_in::call(command.first()?.as_ref(), &env::var_os("PATH").unwrap_or_default())?;
@@ -170,7 +172,7 @@ fn how_to_accept(environment: Environment<'_>) -> String {
     format!("To accept the loss, run: kubectl {namespace}annotate pod {pod} segue/loss=degrade")
 }
 
-/// Shows a bar for each file on a terminal, and otherwise logs the percentage.
+/// Returns a progress reporter that draws a bar per file on a terminal, and logs percentages otherwise.
 fn conversion_progress() -> Progress {
     let state = Mutex::new((progress::on_stderr(), 0, 0, Instant::now()));
     let is_terminal = io::stderr().is_terminal();

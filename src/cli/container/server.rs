@@ -24,9 +24,10 @@ use crate::cli::{Failure, LossChoice, progress};
 
 pub(super) const PROTOCOL: &str = "redis";
 const CONFIG: &str = "segue.toml";
-/// File in the state directory with the path of the directory that the pod's init container has prepared.
+/// Name of the file in the state directory that records which data directory the init container prepared.
 pub(super) const PREPARED_DIR: &str = "prepared-dir";
-/// Limit of a sidecar that only the pod's outgoing connections pass through. The default needs more open files than some nodes allow.
+/// Connection limit for a sidecar that only handles the pod's outgoing connections. The default limit needs more file descriptors
+/// than some Kubernetes nodes allow.
 const SERVER_LINKS_MAX: u32 = 8192;
 
 /// The server of a command that has no config file.
@@ -61,7 +62,8 @@ pub struct PodArgs {
     pub command: Vec<OsString>,
 }
 
-/// Returns the policy in `SEGUE_LOSS`. A typing error there must not stop a server that has nothing to lose.
+/// Returns the loss policy from `SEGUE_LOSS`. An invalid value only logs a warning and falls back to `refuse`, so that a typo
+/// doesn't stop a server with no data at risk.
 pub(super) fn loss_or_default(environment: Environment<'_>, progress: &Progress) -> LossChoice {
     let Some(text) = environment("SEGUE_LOSS") else { return LossChoice::Refuse };
     LossChoice::from_str(&text, true).unwrap_or_else(|_| {
@@ -85,10 +87,10 @@ impl ServerArgs {
 }
 
 impl PodArgs {
-    /// Writes the config, the passwords and the token, and returns the config's path.
+    /// Writes the config, password files and token to the state directory, and returns the config's path.
     ///
     /// # Errors
-    /// The given password file can't be read, or the state directory can't be written.
+    /// Fails if the given password file can't be read or the state directory isn't writable.
     pub fn write_config(&self, environment: Environment<'_>) -> Result<PathBuf, Failure> {
         let dir = &self.state_dir.clone().unwrap_or_else(|| std::env::temp_dir().join("segue"));
         fs::DirBuilder::new()
@@ -154,15 +156,16 @@ impl PodArgs {
         ServerCommand::parse_with_script(&self.command, &std::env::current_dir().unwrap_or_default())
     }
 
-    /// With `--front`, starts a thread that moves the sidecar's link to the server's address whenever the server runs.
+    /// If `--front` is set, starts a thread that rebinds the sidecar's link to the server's address whenever the server is
+    /// running.
     ///
     /// # Errors
-    /// The thread can't be started.
+    /// Fails if the thread can't be spawned.
     pub fn start_front(&self, config: &Config, file: &Path) -> Result<(), Failure> {
         upkeep::start(self, config, file, None)
     }
 
-    /// Starts the thread that adapts a derived config to its server.
+    /// Starts the background thread that keeps the generated config in step with the server.
     pub(crate) fn start_upkeep(
         &self,
         config: &Config,
@@ -204,8 +207,8 @@ pub(super) fn set_login(
     Ok(())
 }
 
-/// Returns the addresses of the metrics and of the admin API. If the metrics leave their default port, so does the API, whose default
-/// is also Envoy's.
+/// Returns the listen addresses for metrics and the admin API. If the metrics port is overridden, the admin API moves to the next
+/// port up, because its default port conflicts with Envoy's.
 fn listen_addresses(environment: Environment<'_>) -> [SocketAddr; 2] {
     let given = environment("SEGUE_METRICS_PORT").and_then(|text| text.parse::<u16>().ok());
     let (metrics_port, admin_port) = match given.filter(|port| *port != METRICS_DEFAULT.port()) {
@@ -217,13 +220,13 @@ fn listen_addresses(environment: Environment<'_>) -> [SocketAddr; 2] {
     [SocketAddr::new(any, metrics_port), SocketAddr::new(ADMIN_DEFAULT.ip(), admin_port)]
 }
 
-/// Returns this address, or one with a free port if its own is 0 or in use.
+/// Returns `wanted` if it can be bound, or the same IP with a free port if its port is 0 or in use.
 fn free_address(wanted: SocketAddr) -> SocketAddr {
     let bind = |port| TcpListener::bind((wanted.ip(), port)).and_then(|listener| listener.local_addr());
     bind(wanted.port()).or_else(|_| bind(0)).unwrap_or(wanted)
 }
 
-/// Generates a token, unless an earlier start has: its clients keep working when the sidecar restarts.
+/// Generates an admin token unless one already exists, so that clients keep working across sidecar restarts.
 fn provide_token(file: &Path) -> Result<(), Error> {
     if Secret::from_file(file).is_ok() {
         return Ok(());

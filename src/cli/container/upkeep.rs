@@ -1,4 +1,4 @@
-//! Adapts the config of a pod's sidecar to its server, by editing the file and reloading it.
+//! Keeps a pod sidecar's config in step with its server by editing and reloading the config file.
 
 use std::{
     fs,
@@ -25,11 +25,12 @@ use toml::{Table, Value};
 use super::server::{PodArgs, link, set_login, write};
 use crate::cli::{Failure, store_access};
 
-/// Time between two checks of the login while the server is down, and while it runs.
+/// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
 const START_PERIOD: Duration = Duration::from_millis(250);
 const LOGIN_PERIOD: Duration = Duration::from_secs(3);
 
-/// Starts the thread. With an `environment`, it also keeps the login up to date, and holds the lock of the server's directory.
+/// Starts the upkeep thread. If `environment` is given, the thread also keeps the credentials current and holds the lock on the
+/// server's data directory.
 pub(super) fn start(
     args: &PodArgs,
     config: &Config,
@@ -61,7 +62,8 @@ pub(super) fn start(
     spawned.map(drop).map_err(Failure::failed)
 }
 
-/// Keeps another pod from converting the server's files. The sidecar starts before the server, and stops after it.
+/// Holds a shared lock on the data directory so that no other pod can convert the files. This covers the server's whole lifetime,
+/// because the sidecar starts before it and stops after it.
 async fn hold_lock(dir: Option<String>) {
     let Some(lock) = dir.map(|dir| Lock::open(dir.as_ref())) else { return };
     while !lock.try_shared() {
@@ -70,7 +72,8 @@ async fn hold_lock(dir: Option<String>) {
     std::future::pending().await
 }
 
-/// Uses whichever of the container's logins works. While none does, links pass unchanged, as they would without Segue.
+/// Keeps the sidecar configured with whichever of the container's credentials the server accepts. If it rejects all of them,
+/// translation is turned off and traffic passes through unchanged.
 async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> Option<String>) {
     let mut applied = None;
     let mut warn_at = Some(Instant::now() + super::SERVER_WAIT);
@@ -121,11 +124,11 @@ fn apply(
     Ok(())
 }
 
-/// The config of the running sidecar.
+/// A handle for editing and reloading the running sidecar's config file.
 struct LiveConfig {
     file: PathBuf,
     sidecar: client::Sidecar,
-    /// Follows the file, for this thread's own connections.
+    /// Connection settings for this thread's own use, refreshed whenever the config file is edited.
     directory: NodeDirectory,
     editing: Mutex<()>,
 }
@@ -136,7 +139,7 @@ impl LiveConfig {
         text.parse().map_err(|error: toml::de::Error| error.to_string())
     }
 
-    /// Changes the file and reloads it. If the sidecar refuses, the change is taken back, so that it doesn't block later ones.
+    /// Edits the config file and has the sidecar reload it. A rejected change is reverted so that it doesn't block later edits.
     async fn edit(&self, change: impl FnOnce(&mut Table, &Path) -> Result<(), String>) -> Result<(), String> {
         let _one_at_a_time = self.editing.lock().await;
         let before = self.read()?;
@@ -156,11 +159,11 @@ impl LiveConfig {
     }
 }
 
-/// The sidecar's link in front mode.
+/// Opens and closes the sidecar's listener on the server's address in front mode.
 struct Front<'a> {
     live: &'a LiveConfig,
     address: SocketAddr,
-    /// The link while it is out of the server's way.
+    /// The placeholder `link` config, which is used while the sidecar isn't listening on the server's address.
     closed: Option<Value>,
     is_open: bool,
 }

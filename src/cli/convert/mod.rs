@@ -10,11 +10,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{ConvertArgs, Failure, progress};
 
-/// Rewrites IN for a release, and writes the result to OUT. Ctrl-c and SIGTERM end it without changing OUT.
+/// Converts the file IN for the target release and writes the result to OUT. Ctrl-C or SIGTERM aborts the conversion and leaves
+/// OUT unchanged.
 ///
 /// # Errors
-/// A release is unknown, IN or OUT can't be used, content is damaged, or the release can't represent some content and
-/// `--loss refuse` applies. OUT is unchanged then, unless it is a stream.
+/// Fails if a release is unknown, IN or OUT is inaccessible, the input is corrupt, or `--loss refuse` applies and the target
+/// release can't represent some content. On failure, OUT is unchanged unless it is a stream.
 pub async fn run(args: &ConvertArgs) -> Result<(), Failure> {
     let report = convert(args, &progress::on_stderr()).await?;
     // On stderr, because stdout may be OUT.
@@ -48,7 +49,7 @@ async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Fail
     Ok(if json { json_report(&report) } else { text_report(args, &report) })
 }
 
-/// Describes the result for a program.
+/// Formats the conversion report as JSON.
 fn json_report(report: &Report) -> String {
     let Report {
         copied, read_bytes, written_bytes, losses, cut_off, ignored_bytes, highest_database, ..
@@ -65,7 +66,7 @@ fn json_report(report: &Report) -> String {
     format!("{report:#}\n")
 }
 
-/// Describes the result.
+/// Formats the conversion report as human-readable text.
 fn text_report(args: &ConvertArgs, report: &Report) -> String {
     let Report {
         copied, read_bytes, written_bytes, losses, cut_off, ignored_bytes, highest_database, ..

@@ -1,4 +1,4 @@
-//! `segue init`: writes what the sidecars of a running cluster need. Nothing in the cluster is changed.
+//! `segue init`: generates the sidecar files for a running cluster, without modifying the cluster.
 
 mod next_steps;
 pub(super) mod questions;
@@ -22,7 +22,7 @@ use super::{Failure, print, sample};
 use crate::registry;
 use questions::Prompts;
 
-/// Protocol of the servers that can describe their cluster.
+/// The protocol whose servers support cluster discovery.
 const PROTOCOL: &str = "redis";
 
 #[derive(Clone, Debug, Args)]
@@ -100,7 +100,7 @@ fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError>
     text.parse().or_else(|error| StoreAddress::from_parts(text, "6379").ok_or(error))
 }
 
-/// Returns the family that `init` and `deploy` set up.
+/// Returns the discovery probe of the protocol family that `init` and `deploy` support.
 pub(super) fn probe() -> Result<Arc<dyn Probe>, Failure> {
     registry::family(PROTOCOL)
         .and_then(|family| family.probe)
@@ -124,10 +124,10 @@ pub(super) fn context<'a>(
     }
 }
 
-/// Writes the directories, or renews their certificates. With `asks`, questions can be put to the operator.
+/// Generates a directory for each node, or renews the certificates in existing ones. `asks` enables interactive prompts.
 ///
 /// # Errors
-/// A server can't be reached, something must be given as an option, or the directory can't be written.
+/// Fails if a server is unreachable, a required option is missing, or the output directory isn't writable.
 pub async fn run(args: &InitArgs, protocols: &[KnownProtocol<'_>], asks: bool) -> Result<(), Failure> {
     let out = &args.out;
     let (json, text) = if let Some(store) = &args.store {

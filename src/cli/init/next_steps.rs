@@ -1,4 +1,4 @@
-//! Tells what was found and written, and what the operator does next.
+//! Formats the output of `segue init`: the discovered nodes, the generated files and the operator's next steps.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cli::table::{Align, table};
 
-/// Returns what was written, for scripts.
+/// Returns the `--json` output: the nodes, their generated files and the remaining setup steps.
 pub fn json(plan: &Plan, out: &Path) -> Value {
     let node = |planned: &PlannedNode| {
         let node = &planned.node;
@@ -96,7 +96,7 @@ fn start(plan: &Plan, out: &Path, member: &Member) -> String {
     }
 }
 
-/// Returns what the operator should know about this cluster.
+/// Returns advisory notes about this cluster's setup, such as a missing witness or required modules.
 fn notes(plan: &Plan) -> Vec<String> {
     let mut notes = Vec::new();
     if plan.members.len() == 2 {
@@ -157,7 +157,7 @@ fn release(planned: &PlannedNode) -> String {
     format!("{}-{}", version.store, version.version)
 }
 
-/// Tells how the renewed certificates reach the sidecars.
+/// Returns instructions for copying the renewed certificates to the sidecars.
 pub fn after_renewal(out: &Path, nodes: &[String]) -> String {
     format!(
         "new certificates, which expire in {CERTIFICATE_DAYS} days, for: {}\n\n\

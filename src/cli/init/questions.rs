@@ -1,4 +1,4 @@
-//! Questions to the operator.
+//! Interactive prompts for the operator.
 
 use std::{
     cell::RefCell,
@@ -8,7 +8,7 @@ use std::{
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use segue_ops::init::Questions;
 
-/// Puts questions to the operator, if there is a terminal.
+/// Prompts the operator for input when a terminal is available.
 pub struct Prompts {
     terminal: Option<RefCell<Terminal>>,
 }
@@ -16,12 +16,12 @@ pub struct Prompts {
 struct Terminal {
     shown: Box<dyn Write>,
     typed: Box<dyn BufRead>,
-    /// True if the system shows what is typed.
+    /// Whether the terminal echoes typed input.
     echoes: bool,
 }
 
 impl Prompts {
-    /// With `asks`, standard input and standard error are a terminal.
+    /// Creates a prompter. Pass `asks = true` only if stdin and stderr are a terminal; otherwise nothing is ever prompted.
     pub fn new(asks: bool) -> Self {
         let terminal = || Terminal {
             shown: Box::new(io::stderr()),
@@ -31,7 +31,7 @@ impl Prompts {
         Self { terminal: asks.then(|| RefCell::new(terminal())) }
     }
 
-    /// Returns questions that are answered by the lines of a text.
+    /// Creates a prompter for tests that takes its answers from `lines`, one per line.
     #[cfg(test)]
     pub fn answered_by(lines: &'static str) -> Self {
         let terminal =
@@ -50,7 +50,7 @@ impl Prompts {
 }
 
 impl Prompts {
-    /// Asks whether to continue. Without a terminal, the answer is yes.
+    /// Prompts for confirmation, and fails if the operator declines. Succeeds immediately if there is no terminal.
     pub fn confirm(&self) -> Result<(), crate::cli::Failure> {
         if !self.is_interactive() {
             return Ok(());
@@ -83,13 +83,13 @@ impl Questions for Prompts {
     }
 }
 
-/// Keeps the terminal from showing what is typed, until it is dropped.
+/// A guard that disables terminal echo until it is dropped.
 struct HiddenInput {
     before: Termios,
 }
 
 impl HiddenInput {
-    /// Returns `None` without a terminal.
+    /// Disables echo, or returns `None` if stdin is not a terminal.
     fn begin() -> Option<Self> {
         let before = tcgetattr(io::stdin()).ok()?;
         let mut hidden = before.clone();

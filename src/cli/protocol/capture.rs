@@ -1,4 +1,4 @@
-//! Reassembles the TCP streams in a packet capture, as the file is read.
+//! Reassembles TCP streams incrementally from a packet capture file.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,17 +15,17 @@ use flate2::bufread::MultiGzDecoder;
 use pcap_parser::{Block, Linktype, PcapBlockOwned, PcapError, create_reader};
 use segue_core::Side;
 
-/// Size of the buffer for a packet, in bytes.
+/// Size of the packet read buffer, in bytes.
 const PACKET_BYTES_MAX: usize = 1 << 20;
-/// Most bytes, over all connections, that wait for an earlier segment.
+/// Maximum bytes of out-of-order segments to buffer, across all connections.
 const EARLY_BYTES_MAX: usize = 64 << 20;
-/// Memory that a waiting segment takes besides its bytes.
+/// Estimated memory overhead of each buffered segment, on top of its payload.
 const SEGMENT_OVERHEAD_BYTES: usize = 64;
 const GZIP: [u8; 3] = [0x1f, 0x8b, 8];
-/// First bytes of compressed formats that are not supported.
+/// Magic numbers of unsupported compression formats.
 const COMPRESSED: [(&[u8], &str); 3] =
     [(b"\x28\xb5\x2f\xfd", "zstd"), (b"\xfd7zXZ\0", "xz"), (b"\x04\x22\x4d\x18", "lz4")];
-/// First bytes of the formats: pcap with times in µs and in ns, in both byte orders, and pcapng.
+/// Magic numbers of the capture formats: pcap with µs and ns timestamps in both byte orders, and pcapng.
 const MARKS: [[u8; 4]; 5] = [
     [0xa1, 0xb2, 0xc3, 0xd4],
     [0xd4, 0xc3, 0xb2, 0xa1],
@@ -34,14 +34,14 @@ const MARKS: [[u8; 4]; 5] = [
     [0x0a, 0x0d, 0x0d, 0x0a],
 ];
 
-/// A TCP connection in a capture, or the unknown one of a file with raw bytes.
+/// A TCP connection in a capture. A file of raw bytes is treated as a single connection with unknown endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Connection {
-    /// Connections are numbered in the order of their first packets.
+    /// The connection's sequence number, in order of first appearance in the capture.
     pub number: usize,
-    /// The dialer and the listener.
+    /// The addresses of the dialer and the listener, if known.
     pub ends: Option<[SocketAddr; 2]>,
-    /// The capture includes the start of the connection.
+    /// Whether the capture includes the start of the connection.
     pub has_start: bool,
 }
 
@@ -53,21 +53,21 @@ impl fmt::Display for Connection {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event<'a> {
-    /// The next bytes of one end: a TCP segment, or a piece of a raw file.
+    /// The next bytes sent by one side: a TCP segment's payload, or a chunk of a raw file.
     Sent(Side, &'a [u8]),
-    /// The capture lacks a packet of this end, so its later bytes are skipped.
+    /// A packet from this side is missing from the capture, so the rest of its stream is skipped.
     Gap(Side),
     Closed,
 }
 
-/// The receiver of a capture's events, which can stop the reading.
+/// A callback for capture events. It returns `Break` to stop reading.
 pub type Sink<'a> = &'a mut dyn FnMut(&Connection, Event<'_>) -> ControlFlow<()>;
 
-/// Reads the connections to `port`, or all. A file that is no packet capture holds the bytes that `sender` sent. Returns true if
-/// the file is truncated.
+/// Reads a capture and passes the events of each connection to `sink`, optionally filtered by `port`. A file that isn't a packet
+/// capture is treated as raw bytes sent by `sender`. Returns true if the file is truncated.
 ///
 /// # Errors
-/// The file can't be read, or is a damaged capture.
+/// Fails if the file can't be read or the capture is corrupt.
 pub fn read(file: &Path, sender: Side, port: Option<u16>, sink: Sink<'_>) -> Result<bool, String> {
     let unreadable = |error: io::Error| format!("cannot read {}: {error}", file.display());
     let mut stored = BufReader::new(File::open(file).map_err(unreadable)?);
@@ -100,7 +100,7 @@ pub fn read(file: &Path, sender: Side, port: Option<u16>, sink: Sink<'_>) -> Res
     }
 }
 
-/// A reader that fills each buffer as far as it can, and ends where a compressed file is cut off.
+/// A reader that fills each buffer as far as possible, and treats a truncated compressed file as EOF while setting `is_cut`.
 struct Filling<'a> {
     bytes: Box<dyn Read + Send>,
     is_cut: &'a mut bool,
@@ -123,7 +123,7 @@ impl Read for Filling<'_> {
 struct Streams<'a> {
     port: Option<u16>,
     sink: Sink<'a>,
-    /// The latest connection between each pair of addresses, the lower one first.
+    /// The most recent connection for each address pair, keyed with the lower address first.
     open: HashMap<[SocketAddr; 2], Stream>,
     count: usize,
     early_bytes: usize,
@@ -135,22 +135,22 @@ struct Stream {
     is_closed: bool,
 }
 
-/// The state of one direction.
+/// Reassembly state for one direction of a TCP connection.
 #[derive(Default)]
 struct Sent {
     /// Sequence number of the first byte.
     first: Option<u32>,
-    /// Number of bytes that were passed on.
+    /// Number of bytes delivered to the sink so far.
     passed: u64,
-    /// Segments that wait for an earlier one, by their offset.
+    /// Buffered out-of-order segments, keyed by stream offset.
     early: BTreeMap<u64, Vec<u8>>,
-    /// The offset up to which the end has sent bytes, whether or not the capture has them.
+    /// The highest stream offset that the sender is known to have reached, even if earlier bytes are missing from the capture.
     seen: u64,
     has_finished: bool,
 }
 
 impl Streams<'_> {
-    /// Returns true if the last packet is cut off.
+    /// Processes every packet in the capture. Returns true if the last packet is truncated.
     fn read(&mut self, input: impl Read + Send) -> Result<bool, String> {
         let mut reader = create_reader(PACKET_BYTES_MAX, input).map_err(|error| error.to_string())?;
         let mut interfaces = Vec::new();
@@ -193,7 +193,7 @@ impl Streams<'_> {
         result
     }
 
-    /// Takes a packet. Anything but TCP is skipped.
+    /// Processes one packet, ignoring anything that isn't TCP.
     fn packet(&mut self, link: Linktype, data: &[u8]) -> ControlFlow<()> {
         let Some(LaxSlicedPacket { net: Some(net), transport: Some(TransportSlice::Tcp(tcp)), .. }) =
             slice(link, data)
@@ -257,7 +257,7 @@ impl Streams<'_> {
     }
 }
 
-/// Finds the headers behind that of the link. `None` for a link of another kind.
+/// Strips the link-layer header and parses the rest of the packet. Returns `None` if the packet can't be parsed.
 fn slice(link: Linktype, data: &[u8]) -> Option<LaxSlicedPacket<'_>> {
     let behind = |type_at: usize, header: usize| {
         let ether_type = data.get(type_at..type_at + 2)?.try_into().ok().map(u16::from_be_bytes)?;
@@ -288,7 +288,7 @@ impl Stream {
 }
 
 impl Sent {
-    /// Passes on the bytes that this segment makes contiguous. Retransmitted bytes are skipped.
+    /// Buffers a segment and delivers any bytes that are now contiguous. Retransmitted bytes are skipped.
     fn take(
         &mut self,
         sequence: u32,
@@ -351,7 +351,7 @@ mod tests {
         packet
     }
 
-    /// Writes a capture of IP packets.
+    /// Builds a pcap file from raw IP packets.
     fn capture(packets: &[Vec<u8>]) -> Vec<u8> {
         let mut capture =
             vec![0xd4, 0xc3, 0xb2, 0xa1, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 0, 0, 101, 0, 0, 0];

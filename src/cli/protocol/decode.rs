@@ -1,4 +1,4 @@
-//! `segue protocol decode`: prints the messages of a capture while it is read.
+//! `segue protocol decode`: streams through a capture and prints its messages.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -13,11 +13,11 @@ use super::{
 };
 use crate::cli::{Failure, print, print_more};
 
-/// Bytes of a connection in which the first message boundary is looked for at a time, if its start was not captured.
+/// Size of the window, in bytes, that is searched for the first message boundary when a capture starts mid-connection.
 const SEARCHED_BYTES: usize = 8 << 20;
-/// Most bytes that are held for that search, over all connections.
+/// Maximum bytes buffered while searching for message boundaries, across all connections.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Amount of text that is collected before it is printed, in bytes.
+/// Output is flushed once this many bytes of text have accumulated.
 const PRINTED_BYTES: usize = 64 << 10;
 
 pub(super) fn run(args: &DecodeArgs) -> Result<(), Failure> {
@@ -74,13 +74,14 @@ struct Decoding<'a> {
     output: Output,
 }
 
-/// The state of one connection.
+/// Decoding state for one connection.
 struct Link<'a> {
     connection: Connection,
     decoder: Decoder<'a>,
-    /// For each end whose first message boundary is unknown, the number of bytes that were skipped.
+    /// For each side, the number of bytes skipped so far while looking for the first message boundary, or `None` once that is
+    /// known.
     skipped: [Option<usize>; 2],
-    /// Segments that wait until the boundaries have been looked for.
+    /// Segments buffered for the next message boundary search.
     held: Vec<(Side, Vec<u8>)>,
     held_bytes: usize,
 }
@@ -139,7 +140,7 @@ impl Link<'_> {
         }
     }
 
-    /// Decodes the held segments, from the first message boundary of each end on. Returns the memory that they took.
+    /// Decodes the buffered segments, starting at each side's first message boundary. Returns the number of buffered bytes freed.
     fn release(&mut self, output: &mut Output) -> usize {
         let held = std::mem::take(&mut self.held);
         let mut skipping = [0; 2];
@@ -193,13 +194,13 @@ const MID_STREAM: &str = "the capture begins in the middle of the connection";
 #[derive(Default)]
 struct Output {
     is_json: bool,
-    /// Lines that are not printed yet.
+    /// Output that hasn't been printed yet.
     text: String,
-    /// The connection that the last line is about.
+    /// The number of the connection that the previous output line belongs to.
     connection: Option<usize>,
     has_connections: bool,
     has_messages: bool,
-    /// Number of streams whose start was not captured, and whose first segment seems to start a message.
+    /// Number of streams that were captured mid-connection but whose first segment appears to begin at a message boundary.
     late_starts: usize,
 }
 

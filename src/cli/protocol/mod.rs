@@ -1,4 +1,4 @@
-//! `segue protocol`: checks descriptions of protocols, and shows what they do.
+//! `segue protocol`: validates and inspects protocol descriptions.
 
 mod capture;
 mod decode;
@@ -102,8 +102,10 @@ fn side(text: &str) -> Result<Side, String> {
         .ok_or_else(|| "expected dialer or listener".to_owned())
 }
 
+/// Runs a `segue protocol` subcommand.
+///
 /// # Errors
-/// A file can't be read, a description has mistakes, a release is unknown, or the new description differs.
+/// Fails if a file can't be read, a description is invalid, a release is unknown, or `diff` finds an incompatible change.
 pub fn run(args: &ProtocolArgs) -> Result<(), Failure> {
     match &args.command {
         ProtocolCommand::Check(args) => check(args),
@@ -164,7 +166,8 @@ fn show_pair(args: &ShowArgs) -> Result<(), Failure> {
     print(&render(&name(&args.from, from_taken_for), &name(&args.to, to_taken_for), &messages))
 }
 
-/// Returns the release that stands in for one that the description does not list, as for one in a config.
+/// Returns the listed release that is substituted for `release` if the description doesn't list it, following the same rules as
+/// releases in a config file. Fails if there is no substitute.
 fn taken_for(described: &Described, release: &Release) -> Result<Option<Release>, Failure> {
     let stand_in = described.stand_in(release);
     let is_listed = described.releases().contains(&release.short()) || described.releases().contains(release);
@@ -215,7 +218,7 @@ fn render(from: &str, to: &str, messages: &[ShownMessage]) -> String {
     text
 }
 
-/// Names the end that sends a message, if only one does.
+/// Returns a suffix such as ` (from the dialer)` for a message that only one side sends.
 fn sent_by(message: &ShownMessage) -> String {
     match &*message.from {
         [side] => format!(" (from the {side})"),

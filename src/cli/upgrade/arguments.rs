@@ -1,4 +1,4 @@
-//! Command line of `segue upgrade`.
+//! Command-line arguments of `segue upgrade`.
 
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ pub struct StartArgs {
     pub waiting: WaitArgs,
 }
 
-/// Exit codes of commands with `--wait`, for their help.
+/// Help text that lists the exit codes of commands run with `--wait`.
 const WAIT_EXITS: &str = "\
 Exit codes with --wait:
   0  the goal is reached: `upgraded` after start and resume, `rolled-back` after rollback, `done` after finalize
@@ -209,7 +209,7 @@ pub enum OnFailureChoice {
 }
 
 impl RequestArgs {
-    /// Returns the request for the admin API. `who` is recorded as its author.
+    /// Builds the admin API request from these arguments. `who` is recorded as its author.
     pub fn request(&self, who: Option<String>) -> UpgradeRequest {
         let rules = StrategyOverride {
             order: self.order.map(|order| match order {
@@ -242,7 +242,7 @@ impl RequestArgs {
     }
 }
 
-/// Parses the release to upgrade to. A misspelled one is answered with the known releases that look like it.
+/// Parses the target release. If it is invalid, the error suggests similar known releases.
 fn target(text: &str) -> Result<Release, String> {
     text.parse().map_err(|error| {
         let protocols = registry::protocols();

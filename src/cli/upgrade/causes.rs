@@ -1,10 +1,10 @@
-//! What `segue upgrade explain` lists, and the codes of reasons that were stored without one.
+//! The causes that `segue upgrade explain` lists, and a fallback that derives a cause code from a plain-text reason.
 
 use segue_api::{code::Code, upgrade::TransactionStatus};
 use serde::Serialize;
 
-/// Phrases in the reasons of sidecars up to format level 8, which store no codes. The first match applies. This table is
-/// frozen: a new cause gets a variant of [`segue_store::cause::Cause`].
+/// Maps phrases in a reason to cause codes, for sidecars up to format level 8, which store only the text. The first match wins.
+/// This table is frozen: add new causes as variants of [`segue_store::cause::Cause`] instead.
 const RELEASED_PHRASES: [(Code, &str); 45] = [
     // Also contains what the hook said.
     (Code::ClientsMisled, "clients may not find the new master"),
@@ -54,10 +54,10 @@ const RELEASED_PHRASES: [(Code, &str); 45] = [
     (Code::GateNode, " does not answer"),
 ];
 
-/// Something that an upgrade waits for.
+/// A problem that is blocking an upgrade, along with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(in crate::cli) struct Cause {
-    /// Stable: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
+    /// A stable identifier: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
     pub code: String,
     pub problem: String,
     pub remedy: String,
@@ -69,12 +69,12 @@ impl Cause {
     }
 }
 
-/// Returns the code of the reason why the transaction is paused or has failed.
+/// Returns the cause code for a paused or failed transaction, deriving it from `reason` if none was stored.
 pub(super) fn of_halt(transaction: &TransactionStatus, reason: &str) -> Option<Code> {
     transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.halt)
 }
 
-/// Returns the code of the reason why a node waits or is blocked.
+/// Returns the cause code for a waiting or blocked node, deriving it from `reason` if none was stored.
 pub(super) fn of_node(transaction: &TransactionStatus, node: &str, reason: &str) -> Option<Code> {
     transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.nodes.get(node).copied())
 }
@@ -87,7 +87,8 @@ fn of_released(reason: &str) -> Option<Code> {
 mod tests {
     use super::*;
 
-    /// Below format level 9, today's sidecars send only the text.
+    /// In a mesh below format level 9, even current sidecars send only the reason text, so the phrase table must yield the same
+    /// codes.
     #[test]
     fn a_mixed_mesh_derives_the_same_codes() {
         use segue_store::{cause::Cause::*, driver::DriverError};

@@ -1,4 +1,4 @@
-//! Asks the operator before an upgrade that has downtime, and before `finalize`. Without a terminal, there is no question.
+//! Confirmation prompts before `finalize` and before an upgrade that involves downtime. They are skipped if there is no terminal.
 
 use clap::{Arg, ArgAction, ArgMatches};
 use hyper::Method;
@@ -12,7 +12,8 @@ use crate::cli::{
 
 const YES: &str = "yes";
 
-/// Adds `--yes` to the commands of `segue upgrade` that may ask. The released argument types can't hold it.
+/// Adds `--yes` to the `segue upgrade` subcommands that may prompt. It can't be a field of the public argument structs without
+/// breaking the API.
 pub fn with_yes_option(command: clap::Command) -> clap::Command {
     let help = match command.get_name() {
         "start" => "Don't ask before an upgrade with downtime. Without a terminal, there is no question",
@@ -22,17 +23,18 @@ pub fn with_yes_option(command: clap::Command) -> clap::Command {
     command.arg(Arg::new(YES).long(YES).action(ArgAction::SetTrue).help(help))
 }
 
-/// Returns whether the operator has to be asked, given the whole command line.
+/// Returns whether to prompt for confirmation: there is a terminal, and the subcommand accepts `--yes` but wasn't given it.
 pub fn is_wanted(given: &ArgMatches, has_terminal: bool) -> bool {
     let own = given.subcommand_matches("upgrade").and_then(ArgMatches::subcommand);
     let yes = own.and_then(|(_, own)| own.try_get_one::<bool>(YES).ok().flatten());
     has_terminal && yes == Some(&false)
 }
 
-/// Explains the consequence of a command that can't be undone, and asks. A command with `--json` counts as a script's.
+/// Explains the consequences of an irreversible command and prompts for confirmation. With `--json`, the caller is assumed to be
+/// a script and isn't prompted.
 ///
 /// # Errors
-/// The sidecar doesn't answer or has no plan, or the operator declines.
+/// Fails if the sidecar is unreachable or can't produce a plan, or if the operator declines.
 pub async fn ask(args: &UpgradeArgs) -> Result<(), Failure> {
     let consequence = match &args.command {
         UpgradeCommand::Start(start) if !start.request.json => downtime(&start.request).await?,
@@ -52,7 +54,8 @@ async fn downtime(args: &RequestArgs) -> Result<Option<String>, Failure> {
     Ok(remarks.restarts_master.then(|| remarks_text(&remarks)))
 }
 
-/// Returns `None` if `finalize` would be refused anyway, or has already begun.
+/// Returns a warning that finalizing rules out a rollback, or `None` if `finalize` would be rejected anyway or has already
+/// started.
 async fn no_return(args: &ActionArgs) -> Result<Option<String>, Failure> {
     let status = watch::fetch(&args.admin.sidecar()?).await?;
     let upgraded = status.transaction.filter(|transaction| transaction.phase == "upgraded");

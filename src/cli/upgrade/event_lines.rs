@@ -1,4 +1,4 @@
-//! The running output of `--wait`, and of `--watch` without a terminal: a line for each node and phase.
+//! Line-by-line progress output for `--wait`, and for `--watch` without a terminal. It prints one line per node and phase.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::{
     view::View,
 };
 
-/// Remembers what it has printed, so that each event appears once.
+/// Turns successive upgrade statuses into progress lines, tracking what has been printed so that each event appears only once.
 #[derive(Default)]
 pub(super) struct EventLines {
     view: View,
@@ -19,27 +19,27 @@ pub(super) struct EventLines {
     narrator: Narrator,
     /// False until the first status has been read.
     has_begun: bool,
-    /// True if the command's error reports a pause.
+    /// Whether to suppress pause messages, because the command reports a pause as its error instead.
     omits_pauses: bool,
     newest: Option<JournalLine>,
-    /// The ID and the phase of the upgrade in the last status.
+    /// The upgrade's ID and phase as of the previous status.
     phase: Option<(u64, String)>,
     pause: Option<PauseStatus>,
     alarm: Vec<String>,
     notices: Vec<String>,
-    /// IDs of the pending steps that were reported as slow.
+    /// IDs of the pending steps that have already been reported as slow.
     slow_steps: BTreeSet<String>,
-    /// True if the sidecar did not answer the last request.
+    /// Whether the last request to the sidecar failed.
     is_silent: bool,
 }
 
 impl EventLines {
-    /// Creates lines that begin with a description of the first status.
+    /// Creates a formatter whose first update prints an overview of the current status.
     pub fn new(view: View, hosts: &HostNames) -> Self {
         Self { view, hosts: hosts.clone(), ..Self::default() }
     }
 
-    /// Makes the lines begin with what happens after this status.
+    /// Uses `status` as the baseline, so that only later events are printed.
     pub fn after(mut self, status: &UpgradeStatus) -> Self {
         self.update(status);
         // These still apply, and the operator hasn't seen them.
@@ -72,7 +72,7 @@ impl EventLines {
         alarm + &stamped(status.at_ms, overview)
     }
 
-    /// Returns the message of a failed request, unless the previous one failed as well.
+    /// Returns the error line for a failed request, or an empty string if the previous request failed too.
     pub fn on_failure(&mut self, failure: &Failure) -> String {
         if std::mem::replace(&mut self.is_silent, true) {
             return String::new();
@@ -80,7 +80,7 @@ impl EventLines {
         format!("{}\n", failure.message)
     }
 
-    /// Shortens a message that repeats the reason of a failure which these lines have spelled out.
+    /// Shortens `message` by replacing a failure reason that has already been printed with "(see above)".
     pub fn abbreviate(&self, message: &str) -> String {
         self.narrator.abbreviate(message)
     }

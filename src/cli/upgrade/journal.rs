@@ -1,7 +1,7 @@
-//! Condenses the journal into the events that an operator needs.
+//! Condenses the upgrade journal into the events that matter to an operator.
 //!
-//! The journal has a line for the start, the output and the result of every step. Its wording is frozen, because sidecars of all
-//! releases must write the same lines, so this module can parse them.
+//! The journal records the start, output and result of every step. This module can parse those lines because their wording is
+//! frozen: all sidecar versions must write identical lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,22 +13,23 @@ use segue_upgrade::{
 
 use super::super::{host_names::HostNames, render::seconds, table::escape_control};
 
-/// Longest wait that is part of a healthy upgrade, such as for a restarted Sentinel's first hello. Shorter ones are not reported.
+/// The longest wait expected in a healthy upgrade, such as for a restarted Sentinel's first hello message. Shorter waits are not
+/// reported.
 pub(super) const NORMAL_WAIT_MS_MAX: u64 = 10_000;
 
-/// The meaning of a journal line.
+/// A parsed journal line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Line<'a> {
     Begins(Step),
     Waits(Step, &'a str),
     Done(Step),
     Failed(Step, &'a str),
-    /// Output of a step, which precedes the step's result.
+    /// Output from a step, which is logged before the step's result.
     Output,
     Phase(&'a str),
     Paused(&'a str),
     Resumed,
-    /// The line's node is the master in the agreed state.
+    /// The node was recorded as the master in the agreed state.
     Appointed,
     /// An operator's command, other than `start` and `forget`.
     Command,
@@ -83,10 +84,10 @@ pub(super) struct Event {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Topic {
-    /// A new phase, a restarted node, a failure, or a change by somebody else.
+    /// A phase change, a node restart, a failure, or a change made outside Segue.
     Progress,
     Switchover,
-    /// Belongs in the record, but not in the running output of a command.
+    /// Included in the report, but omitted from a command's progress output.
     Detail,
 }
 
@@ -99,7 +100,7 @@ impl Event {
     }
 }
 
-/// A step that has begun.
+/// A step that is in progress.
 #[derive(Default)]
 struct Running {
     began_at_ms: Option<u64>,
@@ -108,15 +109,16 @@ struct Running {
     last_wait: Option<String>,
 }
 
-/// Turns journal lines into events. It must get them oldest first.
+/// Turns journal lines into events. Lines must be fed in chronological order.
 #[derive(Default)]
 pub(super) struct Narrator {
     /// The current step of each node.
     running: BTreeMap<String, Running>,
     stopped_at_ms: BTreeMap<String, u64>,
-    /// The preflight's notes so far. Most nodes report the same ones.
+    /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
-    /// The node and the reason of each failure since the last command. A retry usually repeats them.
+    /// The node and reason of each failure since the last operator command, kept for deduplication because retries usually fail
+    /// the same way.
     failures: BTreeSet<(String, String)>,
     has_passed_preflight: bool,
 }
@@ -174,7 +176,7 @@ impl Narrator {
         events
     }
 
-    /// Replaces the reason of a failure that was already reported with a reference to it.
+    /// Replaces an already reported failure reason in `text` with "(see above)".
     pub fn abbreviate(&self, text: &str) -> String {
         let reasons = self.failures.iter().map(|(_, why)| format!(": {why}"));
         match reasons.filter(|reason| text.contains(reason)).max_by_key(String::len) {
@@ -183,7 +185,7 @@ impl Narrator {
         }
     }
 
-    /// Forgets what was reported, because the reader has not seen it.
+    /// Resets the deduplication state. Used when the earlier events were never shown to the user.
     pub fn forget_reported(&mut self) {
         self.failures.clear();
         self.notes.clear();
@@ -245,7 +247,7 @@ impl Narrator {
     }
 }
 
-/// Returns the events in these lines, which must come oldest first.
+/// Converts journal lines, which must be in chronological order, into events.
 pub(super) fn events<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Vec<Event> {
     let mut narrator = Narrator::default();
     lines.into_iter().flat_map(|line| narrator.read(line)).collect()
@@ -264,7 +266,7 @@ fn latest_lines(status: &UpgradeStatus) -> impl Iterator<Item = &JournalLine> {
     status.journal.iter().take_while(move |line| line.transaction == id)
 }
 
-/// Returns the step and the reason of a node's latest failure, unless the upgrade was resumed since.
+/// Returns the step and reason of a node's latest failure, or `None` if the upgrade has been resumed since then.
 pub(super) fn last_failure<'a>(status: &'a UpgradeStatus, node: &str) -> Option<(Step, &'a str)> {
     let recent = latest_lines(status).take_while(|line| Line::parse(line) != Line::Resumed);
     recent.filter(|line| line.node.as_deref() == Some(node)).find_map(|line| match Line::parse(line) {

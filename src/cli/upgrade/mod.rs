@@ -1,20 +1,20 @@
 //! `segue upgrade`: upgrades a whole cluster through any of its sidecars.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this file | the commands |
-//! | `arguments` | the command line |
-//! | `confirm` | asks before downtime, and before `finalize` |
-//! | `settle` | waits for the replicas after the previous upgrade |
-//! | `render`, `plan` | the status, its explanation and the plan as text |
-//! | `journal`, `event_lines` | the journal as events, and those as running output |
-//! | `view` | their summaries for a large cluster |
-//! | `causes` | codes of the causes that `explain` names |
-//! | `problems` | explains what the nodes report about themselves |
-//! | `report` | the record of an upgrade in Markdown |
-//! | `watch` | shows the progress until the upgrade ends |
-//! | `wait` | the same for scripts: ends at a goal, or with an exit code for the reason |
-//! | `tui` | the live view on a terminal |
+//! | this file | the subcommands |
+//! | `arguments` | command-line arguments |
+//! | `confirm` | confirmation prompts before downtime and before `finalize` |
+//! | `settle` | waits for replicas to resync after the previous upgrade |
+//! | `render`, `plan` | text rendering of the status, its explanation and the plan |
+//! | `journal`, `event_lines` | turn the journal into events, and events into progress lines |
+//! | `view` | summarized output for large clusters |
+//! | `causes` | the cause codes that `explain` reports |
+//! | `problems` | explanations of the problems that nodes report |
+//! | `report` | the Markdown report of an upgrade |
+//! | `watch` | `--watch`: shows progress until the upgrade is over |
+//! | `wait` | `--wait`: blocks until a target phase is reached, and reports the outcome in the exit code |
+//! | `tui` | the live terminal view |
 
 mod arguments;
 mod causes;
@@ -53,10 +53,10 @@ pub(super) use watch::{Caller, Until, shutdown_signal};
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;
 
-/// Runs a command. `user` is recorded as its author. `terminal` describes stdout, in case it is a terminal.
+/// Runs a `segue upgrade` subcommand. `user` is recorded as its author, and `terminal` applies if stdout is a terminal.
 ///
 /// # Errors
-/// No sidecar answers at the address, or it refuses the command.
+/// Fails if the sidecar is unreachable or rejects the command.
 pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -> Result<(), Failure> {
     run_for(args, Caller { user, terminal, until: Until::Over, hosts: HostNames::default() }).await
 }
@@ -93,7 +93,7 @@ pub(super) async fn run_for(args: &UpgradeArgs, caller: Caller) -> Result<(), Fa
     }
 }
 
-/// Returns the author of a command with its reason, for which the agreed state has a single text.
+/// Combines the user name and reason into `user (reason)`, because the agreed state stores both in a single field.
 pub(super) fn author(user: Option<String>, reason: Option<&String>) -> Option<String> {
     match reason {
         Some(reason) => Some(format!("{} ({reason})", user.as_deref().unwrap_or("unnamed"))),
@@ -164,7 +164,7 @@ async fn status(args: &ShowArgs, render: impl Fn(View, &UpgradeStatus) -> String
     print_prose(&render(View { details: args.details }, &typed(response)?)).map(drop)
 }
 
-/// Prints the causes for which the upgrade does not go on. As JSON, they are added to the response of `GET /v1/upgrade`.
+/// Prints what is blocking the upgrade. With `--json`, the causes are added to the response of `GET /v1/upgrade`.
 async fn explain(args: &ShowArgs) -> Result<(), Failure> {
     if !args.json {
         return status(args, View::explain).await;
@@ -182,11 +182,11 @@ async fn run_action(args: &ActionArgs, name: &str, caller: &Caller, done: &str) 
     print_answer(&response, args.json, done)
 }
 
-/// A command whose effect takes time.
+/// A command that completes asynchronously and supports `--wait`.
 struct LongAction {
     name: &'static str,
     goal: Goal,
-    /// The output without `--wait`.
+    /// The message to print if `--wait` wasn't given.
     begun: &'static str,
 }
 
@@ -207,14 +207,14 @@ impl LongAction {
     }
 }
 
-/// Continues a paused upgrade, rollback or `finalize`.
+/// Resumes a paused upgrade, rollback or `finalize`.
 async fn resume(args: &LongActionArgs, caller: &Caller) -> Result<(), Failure> {
     let before = watch::fetch(&args.action.admin.sidecar()?).await?;
     let goal = before.transaction.as_ref().map_or(Goal::UPGRADED, |transaction| Goal::of(&transaction.phase));
     LongAction { name: "resume", goal, begun: "the upgrade continues" }.run(args, &before, caller).await
 }
 
-/// Prints what the rollback costs, then requests it.
+/// Prints what data a rollback would lose, then requests the rollback.
 async fn rollback(args: &RollbackArgs, caller: &Caller) -> Result<(), Failure> {
     let ActionArgs { admin, json } = &args.action;
     let admin = admin.sidecar()?;

@@ -1,4 +1,4 @@
-//! The plan of an upgrade as text.
+//! Renders an upgrade plan as text.
 
 use segue_api::upgrade::{PlanStatus, PlannedShard, PlannedStep};
 use segue_upgrade::steps::Step;
@@ -66,7 +66,8 @@ pub(super) fn absences(plan: &PlanStatus) -> String {
     format!("expected absence, from the data size: {}\n\n", each.join(", "))
 }
 
-/// Describes the Sentinels and the modules. `apart` lists the nodes of [`PlanStatus::apart`].
+/// Renders the plan's notes about Sentinels and modules. `apart` is the formatted list of [`PlanStatus::apart`], the nodes that
+/// share a host with a Sentinel.
 pub(super) fn notes(plan: &PlanStatus, apart: &str) -> String {
     let to = escape_control(&plan.to);
     let mut text = String::new();
@@ -100,7 +101,7 @@ pub(super) fn end(plan: &PlanStatus) -> String {
     )
 }
 
-/// Returns the line of a shard, and says if it has no spare while its nodes are upgraded.
+/// Renders a shard's summary line, with a warning if it has no spare replica while one of its nodes is being upgraded.
 pub(super) fn shard(shard: &PlannedShard) -> String {
     let PlannedShard { shard, master, replicas, lacks_spare, lacks_spare_ms } = shard;
     let replicas = escape_control(&replicas.join(" + "));

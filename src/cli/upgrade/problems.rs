@@ -14,7 +14,8 @@ use super::{
     render::capitalized,
 };
 
-/// Returns a single finding if a sidecar reports that there is no master, or if the status shows none that answers.
+/// Returns a single cause if the cluster has no working master, either because a sidecar reports so or because no master is
+/// reachable.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
     if let [single] = &*status.nodes
         && !single.reachable
@@ -51,7 +52,7 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
 }
 
-/// Returns a finding if a server without replicas is down, unless the upgrade is restarting it.
+/// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
 fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause> {
     let is_going_on =
         status.transaction.as_ref().is_some_and(|upgrade| !upgrade.over && upgrade.paused.is_none());
@@ -63,8 +64,8 @@ fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause>
     Some(Cause::new(NodeProblem::NO_MASTER, problem, "see its log, and start it".to_owned()))
 }
 
-/// Describes the masters that don't answer and have no successor. Such a master may still accept writes, because the status
-/// can't distinguish a silent server from a silent sidecar.
+/// Describes the masters that are unreachable and haven't been replaced. Such a master may still be accepting writes, because the
+/// status can't distinguish an unreachable server from an unreachable sidecar.
 fn unreachable_masters(status: &UpgradeStatus) -> Option<String> {
     // The status of a sidecar that has left the mesh is outdated.
     if status.mesh.failed.is_some() {
@@ -88,14 +89,14 @@ fn unreachable_masters(status: &UpgradeStatus) -> Option<String> {
     })
 }
 
-/// Returns the masters that have no replica at all, so that their role can't move.
+/// Returns the masters that have no replicas, and therefore can't be switched over.
 pub(in crate::cli) fn lone_masters(nodes: &[UpgradeNode]) -> impl Iterator<Item = &UpgradeNode> {
     let replicas = nodes.iter().filter(|node| node.role == NodeRole::Secondary);
     let replicated: BTreeSet<_> = replicas.map(|node| node.shard).collect();
     nodes.iter().filter(move |node| node.role == NodeRole::Master && !replicated.contains(&node.shard))
 }
 
-/// Explains each move of a role that can't begin for lack of a replica.
+/// Returns a cause for each pending switchover that can't start because the master has no replica.
 pub(super) fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
     let is_moving = |node: &&UpgradeNode| {
         let next =
@@ -173,8 +174,8 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())
 }
 
-/// Finds servers that replicate from each other, if no server is a master. A server that answers and replicates from none is one, or has not
-/// reported since the master's role moved.
+/// Detects a replication loop that leaves the cluster without a master, and returns the problem and its remedy. Returns `None` if
+/// any reachable server has no upstream: that server is either a master or hasn't reported since the last switchover.
 pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
     if nodes.iter().any(|node| node.store.is_some() && node.reachable && node.follows.is_none()) {
         return None;

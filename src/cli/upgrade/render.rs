@@ -1,4 +1,4 @@
-//! An upgrade as text for an operator.
+//! Renders the state of an upgrade as human-readable text.
 
 use std::{
     collections::BTreeMap,
@@ -31,16 +31,16 @@ use super::{
     problems,
 };
 
-/// Number of the newest journal lines that are shown.
+/// Maximum number of recent journal events shown.
 const JOURNAL_SHOWN_MAX: usize = 8;
-/// Latest time that can be formatted: the end of the year 9999. A later one in a status is an error.
+/// The latest timestamp that can be formatted, at the end of year 9999. Later values are invalid and get clamped.
 const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
 pub(super) fn status(status: &UpgradeStatus) -> String {
     summary(status) + &records(status)
 }
 
-/// Renders the translation of all nodes and the journal.
+/// Renders the cluster-wide translation setting and the recent journal events.
 pub(super) fn records(status: &UpgradeStatus) -> String {
     let now = status.at_ms;
     let mut text = String::new();
@@ -81,7 +81,7 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
     text
 }
 
-/// Returns the lines that precede everything else while there is no master.
+/// Returns the warning that is shown above all other output while the cluster has no master.
 pub(in crate::cli) fn alarm(status: &UpgradeStatus) -> Vec<String> {
     let Some(Cause { code, problem, remedy }) = problems::no_master(status) else { return Vec::new() };
     vec![format!("[{code}] {problem}"), format!("what to do: {remedy}")]
@@ -114,7 +114,7 @@ pub(super) fn mesh(status: &UpgradeStatus) -> String {
     mesh_with(status, |silent| silent.join(" and "))
 }
 
-/// Describes the mesh in one line. `list` names several sidecars that do not answer.
+/// Describes the mesh in one line. `list` formats the names if several sidecars are unreachable.
 pub(super) fn mesh_with(status: &UpgradeStatus, list: fn(&[String]) -> String) -> String {
     if let Some(error) = &status.mesh.failed {
         return format!(
@@ -139,7 +139,7 @@ pub(super) fn mesh_with(status: &UpgradeStatus, list: fn(&[String]) -> String) -
     )
 }
 
-/// Returns the sidecars that do not answer.
+/// Returns the IDs of the unreachable sidecars.
 pub(super) fn unreachable(status: &UpgradeStatus) -> Vec<String> {
     let unreachable = status.mesh.members.iter().filter(|member| !member.reachable);
     unreachable.map(|member| escape_control(&member.id)).collect()
@@ -152,7 +152,7 @@ fn nodes(nodes: &[UpgradeNode]) -> String {
     table(HEADERS.map(|header| (header, Align::Left)), &rows)
 }
 
-/// Returns the row of a node, below [`HEADERS`].
+/// Returns a node's table row, with cells in the order of [`HEADERS`].
 pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
     let progress = node.part.as_ref();
     let unknown = || "-".to_owned();
@@ -174,7 +174,7 @@ pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
     ]
 }
 
-/// Returns the role, such as `master, shard 2`, and whether the server is away.
+/// Formats a node's role, such as `master, shard 2`, adding `away` if its server is unreachable.
 fn role_in_shard(node: &UpgradeNode) -> String {
     let shard = node.shard.map(|shard| format!(", shard {shard}")).unwrap_or_default();
     let away = if node.reachable { "" } else { ", away" };
@@ -201,7 +201,7 @@ fn generation(progress: &NodeProgressStatus) -> String {
     }
 }
 
-/// Returns the current step, such as `3/9 stop`, and whether it is blocked.
+/// Formats a node's current step, such as `3/9 stop`, adding `blocked` if it is stuck.
 fn steps(progress: &NodeProgressStatus) -> String {
     let done = progress.steps.iter().filter(|step| step.state == StepState::Done).count();
     let blocked = if progress.blocked.is_some() { "blocked" } else { "" };
@@ -213,7 +213,7 @@ fn steps(progress: &NodeProgressStatus) -> String {
     }
 }
 
-/// Lists the steps under way, the obstacles with remedies, and the next step.
+/// Lists the steps in progress, any blockers with their remedies, and the next step.
 pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
     let Some(transaction) = &status.transaction else { return Vec::new() };
     let mut lines = Vec::new();
@@ -247,7 +247,7 @@ pub(super) fn pause(transaction: &TransactionStatus) -> Vec<String> {
     ]
 }
 
-/// Lists the reported problems that won't clear up by themselves. `explain` has the others too.
+/// Lists the reported problems that won't resolve on their own. Transient problems appear only in `explain`.
 pub(super) fn notices(status: &UpgradeStatus) -> Vec<String> {
     let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
     let mut lines = Vec::new();
@@ -260,7 +260,7 @@ pub(super) fn notices(status: &UpgradeStatus) -> Vec<String> {
     lines
 }
 
-/// Describes what the upgrade has cost so far.
+/// Describes the upgrade's impact so far: the number of losses and the longest write pause.
 fn impact(transaction: &TransactionStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if transaction.losses > 0 {
@@ -272,7 +272,7 @@ fn impact(transaction: &TransactionStatus) -> Vec<String> {
     lines
 }
 
-/// Describes the phase that an upgrade has just entered, if it stays there for a while or for good.
+/// Describes the phase that the upgrade has just entered, if it is a waiting or final phase.
 pub(super) fn arrival(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some((state, remedy)) = decision(status) {
         return [impact(transaction), vec![state, format!("what to do: {remedy}")]].concat();
@@ -293,7 +293,7 @@ fn next(transaction: &TransactionStatus) -> Option<String> {
     })
 }
 
-/// Describes the operator's choice once all nodes are upgraded.
+/// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
 fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
     let transaction = status.transaction.as_ref().filter(|transaction| transaction.phase == "upgraded")?;
     let from = escape_control(&transaction.from);
@@ -318,7 +318,8 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
     Some((state, choice.to_owned() + &automatic.unwrap_or_default()))
 }
 
-/// Lists the blocked nodes with remedies. Omits the reason of a pause, which is shown separately.
+/// Lists the blocked nodes with their remedies. A block that caused the current pause is skipped, because the pause is shown
+/// separately.
 fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let can_turn_back = ![Phase::Finalizing.label(), "rolling-back"].contains(&&*transaction.phase);
     let alternative = if can_turn_back { ", or segue upgrade rollback" } else { "" };
@@ -348,7 +349,8 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
     found
 }
 
-/// Lists the nodes that gave up while the operator's pause was in force, because a pause keeps only its first reason.
+/// Lists the nodes whose upgrade failed while the operator had paused it. These failures would otherwise be hidden, because a
+/// pause keeps only its first reason.
 fn abandoned_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let is_by_operator =
         transaction.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Operator.label());
@@ -386,7 +388,8 @@ fn is_slow(step: &PendingStatus, status: &UpgradeStatus) -> bool {
     status.at_ms.saturating_sub(step.asked_at_ms) > NORMAL_WAIT_MS_MAX
 }
 
-/// Describes a step that is under way. The reason of a short wait would look like an error, so it is optional.
+/// Describes a step in progress. The reason that it is waiting is included only if `shows_wait` is set, because it would look
+/// like an error during a short, normal wait.
 fn pending(pending: &PendingStatus, status: &UpgradeStatus, shows_wait: bool) -> String {
     let PendingStatus { node, step, attempt, claimed, waits_for, asked_at_ms, deadline_ms, .. } = pending;
     let elapsed = since(*asked_at_ms, status.at_ms);
@@ -406,7 +409,7 @@ fn pending(pending: &PendingStatus, status: &UpgradeStatus, shows_wait: bool) ->
     escape_control(&text)
 }
 
-/// Describes the result of an upgrade that is over.
+/// Describes the outcome of a finished upgrade.
 pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref()?;
     let from = escape_control(&transaction.from);
@@ -448,7 +451,8 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     })
 }
 
-/// Describes what the servers run, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if that is the expected release.
+/// Describes which release each server runs, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if they all run
+/// `expected`.
 fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
     let short = |name: &str| {
         name.parse::<Release>().map_or_else(|_| name.to_owned(), |release| release.short().to_string())
@@ -468,7 +472,7 @@ fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
     Some(nodes.into_iter().enumerate().map(describe).collect::<Vec<_>>().join(", and "))
 }
 
-/// Describes what a rollback costs, as long as one is possible.
+/// Describes what data a rollback would lose, or returns `None` if a rollback isn't possible.
 pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
     if transaction.phase == Phase::Finalizing.label() {
@@ -487,12 +491,12 @@ pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     })
 }
 
-/// Explains what the upgrade waits for, with remedies.
+/// Renders `segue upgrade explain`: what is blocking the upgrade, and how to fix it.
 pub(super) fn explain(status: &UpgradeStatus) -> String {
     format!("{}\n{}", headline(status), explanation(status, &obstacles(status)))
 }
 
-/// Renders these causes, and what follows them.
+/// Renders the given causes with their remedies, followed by the upgrade's outcome or next step.
 pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
     let mut text = String::new();
     for Cause { code, problem, remedy } in found {
@@ -512,7 +516,7 @@ pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
     text
 }
 
-/// Lists everything that an upgrade waits for, each with a remedy.
+/// Lists everything that the upgrade is waiting for, each with a remedy.
 pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let mut found = Vec::from_iter(problems::no_master(status));
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
@@ -609,7 +613,8 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     found
 }
 
-/// Counts the causes that need an operator. A step that is under way doesn't, and neither does the choice after an upgrade.
+/// Counts the causes that need operator action. Steps that are progressing normally and the final finalize-or-rollback decision
+/// are excluded.
 pub(in crate::cli) fn problem_count(status: &UpgradeStatus) -> usize {
     let mut settled = status.clone();
     if let Some(transaction) = &mut settled.transaction {
@@ -627,7 +632,7 @@ pub(super) fn capitalized(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-/// Describes what happens if a pending step does not end in time.
+/// Describes what happens if `step` times out. The text may contain a `{deadline}` placeholder.
 fn on_timeout(step: &str) -> &'static str {
     // The upgrade of a node has every gate.
     let is_gate =
@@ -641,7 +646,7 @@ fn on_timeout(step: &str) -> &'static str {
     }
 }
 
-/// Tells what the last rehearsal has found, and on which node it was. The one that answers may not know of all.
+/// Describes the most recent rehearsal and the node that it ran on. The queried sidecar may not know about every rehearsal.
 pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
     let own = status.rehearsal.iter().map(|found| (&status.node, found));
     let reported = status.nodes.iter().filter_map(|node| Some((&node.id, node.rehearsal.as_ref()?)));
@@ -666,7 +671,7 @@ pub(super) fn rehearsal_result(
     }
 }
 
-/// Formats a time, such as `2026-11-27T09:12:41Z`.
+/// Formats a Unix timestamp in milliseconds as RFC 3339, such as `2026-11-27T09:12:41Z`.
 pub(super) fn clock(at_ms: u64) -> String {
     let at = UNIX_EPOCH + Duration::from_millis(at_ms).min(TIME_MAX);
     humantime::format_rfc3339_seconds(at).to_string()

@@ -1,4 +1,4 @@
-//! The record of an upgrade in Markdown.
+//! Renders the report of an upgrade as Markdown.
 
 use segue_api::{
     remarks::{EarlierUpgrade, Remarked, Remarks},
@@ -22,10 +22,10 @@ const CHECKS: [(Step, &str); 4] = [
     (Step::CatchUp, "The restarted node has caught up"),
     (Step::GateAfter, "The restarted node is healthy"),
 ];
-/// The steps from the stop of a server until it is in sync again.
+/// The steps during which a server is out of service, from stopping it until it is back in sync.
 const AWAY: [Step; 5] = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp];
 
-/// Everything that the sidecars know about the latest upgrade.
+/// The data that the sidecars have recorded about the latest upgrade.
 pub(in crate::cli) struct Record {
     pub report: Report,
     remarks: Remarks,
@@ -96,7 +96,8 @@ impl Record {
         table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
     }
 
-    /// Returns `None` if no client used such a link. The switchovers list the direct clients.
+    /// Summarizes how many client connections on links to the master were carried over or closed, or returns `None` if there were
+    /// none. Directly connected clients are listed under each switchover instead.
     fn carried_connections(&self) -> Option<String> {
         let tallies: Vec<&Tally> = self.report.nodes.iter().filter_map(|node| node.tally.as_ref()).collect();
         let carried: u64 = tallies.iter().map(|tally| tally.carried).sum();
@@ -224,7 +225,7 @@ fn table<const COLUMNS: usize>(
     format!("| {} |\n|{}\n{rows}", headers.join(" | "), "---|".repeat(COLUMNS))
 }
 
-/// Keeps the output of hooks and the words of operators from becoming markup.
+/// Escapes Markdown syntax, so that hook output and operator input render as plain text.
 fn text(plain: &str) -> String {
     let escaped = |c: char| "\\`*_[]<>|&~".contains(c).then_some('\\').into_iter().chain([c]);
     escape_control(plain).chars().flat_map(escaped).collect()

@@ -1,4 +1,5 @@
-//! Waits for the replicas after an upgrade or a rollback, whose end makes them reconnect and sometimes sync in full.
+//! Waits for replicas to resync after an upgrade or rollback. Finishing either one makes them reconnect, sometimes with a full
+//! sync.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use super::{
     watch::{REFRESH, fetch},
 };
 
-/// How long after the end of an upgrade a replica that is out of sync is expected to recover by itself.
+/// How long after an upgrade finishes an out-of-sync replica is still expected to recover on its own.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the status once no replica is recovering from the previous upgrade.
+/// Waits up to `SETTLE_TIME_MAX` for replicas to resync after the previous upgrade, then returns the current status.
 pub(super) async fn await_replicas(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
     let deadline = Instant::now() + SETTLE_TIME_MAX;
     let mut status = fetch(admin).await?;

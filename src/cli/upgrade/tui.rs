@@ -1,4 +1,4 @@
-//! The live view of an upgrade on a terminal.
+//! The full-screen terminal view of a running upgrade.
 
 use std::{
     io,
@@ -23,12 +23,12 @@ use super::{
     view::{self, View, is_under_way},
 };
 
-/// Interval at which the keyboard is read.
+/// Keyboard polling interval.
 const KEYS_INTERVAL: Duration = Duration::from_millis(100);
-/// A screen has no room for the details of a large cluster.
+/// The live view always summarizes large clusters, because the details wouldn't fit on the screen.
 const VIEW: View = View { details: false };
 const COLUMNS: usize = render::HEADERS.len();
-/// Spaces between two columns.
+/// Number of spaces between columns.
 const SPACING: u16 = 2;
 /// Columns to omit on a narrow terminal, in this order.
 const DROPPED_FIRST: [&str; 3] = ["BEHIND", "GENERATION", "IN SYNC"];
@@ -37,17 +37,17 @@ const BORDERS: u16 = 2;
 const HEAD: u16 = 2;
 const GAUGE: u16 = 1;
 const FOOT: u16 = 1;
-/// Least heights on a small terminal.
+/// Minimum heights of the node and journal panes on a small terminal.
 const NODES_MIN: u16 = BORDERS + 3;
 const JOURNAL_MIN: u16 = BORDERS + 1;
 
-/// The terminal while the live view uses it. Restored when dropped.
+/// Owns the terminal while the live view is open, and restores it on drop.
 pub(super) struct Screen {
     terminal: DefaultTerminal,
     paint: Paint,
 }
 
-/// Styles, with or without colors.
+/// Provides text styles, omitting colors if they are disabled.
 #[derive(Clone, Copy)]
 struct Paint {
     colors: bool,
@@ -58,7 +58,7 @@ impl Paint {
         if self.colors { Style::new().fg(color) } else { Style::new() }
     }
 
-    /// Style of problems: red, or bold without colors.
+    /// The style for problems: red, or bold if colors are disabled.
     fn alarm(self) -> Style {
         if self.colors { self.in_color(Color::Red) } else { Style::new().bold() }
     }
@@ -69,13 +69,13 @@ impl Screen {
         Ok(Self { terminal: ratatui::try_init()?, paint: Paint { colors } })
     }
 
-    /// Draws a status. `error` indicates why there is no newer one.
+    /// Draws `status`. If the last refresh failed, `error` is shown to explain why the view is stale.
     pub fn draw(&mut self, status: &UpgradeStatus, error: Option<&str>) -> io::Result<()> {
         let paint = self.paint;
         self.terminal.draw(|frame| draw(frame, status, error, paint)).map(drop)
     }
 
-    /// Waits. Returns `Break` if the operator leaves the view with q, escape or ctrl-c.
+    /// Sleeps for `time` while polling the keyboard. Returns `Break` if the user quits with q, Esc or Ctrl-C.
     pub async fn pause(&mut self, time: Duration) -> io::Result<ControlFlow<()>> {
         let until = Instant::now() + time;
         loop {
@@ -209,13 +209,13 @@ fn columns<'a>(rows: impl Iterator<Item = &'a [String; COLUMNS]>, room: usize) -
     columns
 }
 
-/// Returns whether a node is blocked or does not answer. A node that is being upgraded may be silent for a while.
+/// Returns whether a node is blocked or unreachable. Being unreachable doesn't count while the node is being upgraded.
 fn has_problem(node: &UpgradeNode) -> bool {
     let is_blocked = node.part.as_ref().is_some_and(|progress| progress.blocked.is_some());
     is_blocked || !node.reachable && !is_under_way(node)
 }
 
-/// Returns a progress bar with one sign for each step of the node.
+/// Returns a progress bar with one character for each of the node's steps.
 fn bar(node: &UpgradeNode) -> String {
     let steps = node.part.iter().flat_map(|progress| &progress.steps);
     let sign = |state| match state {

@@ -1,4 +1,4 @@
-//! Chooses between all details and, for a large cluster, a summary that names the nodes that need attention.
+//! Chooses between full output and, for large clusters, a summary that lists only the nodes that need attention.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ use super::{
     plan, render,
 };
 
-/// Largest number of messages of one kind in a summary.
+/// Maximum number of messages of the same kind in a summary.
 const ALIKE_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct View {
-    /// True if a large cluster is shown like a small one.
+    /// Whether to show full details even for a large cluster.
     pub details: bool,
 }
 
@@ -68,7 +68,7 @@ impl View {
         render::mesh_with(status, |silent| names(silent))
     }
 
-    /// Lists the steps under way, the obstacles with remedies, and the next step.
+    /// Lists the steps in progress, any blockers with their remedies, and the next step.
     pub fn notes(self, status: &UpgradeStatus) -> Vec<String> {
         if !self.is_brief(status.nodes.len()) {
             return render::notes(status);
@@ -97,7 +97,8 @@ impl View {
         lines
     }
 
-    /// Explains what the upgrade waits for, with remedies. A summary has the first causes with each code.
+    /// Explains what is blocking the upgrade, with remedies. For a large cluster, only the first few causes of each code are
+    /// shown.
     pub fn explain(self, status: &UpgradeStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
             return render::explain(status);
@@ -167,14 +168,14 @@ impl View {
     }
 }
 
-/// Keeps the first items. Tells how many were dropped, if any were.
+/// Truncates `items` to `ALIKE_MAX` entries, and returns a note saying how many were dropped, if any.
 fn shorten<T>(items: &mut Vec<T>, what: &str) -> Option<String> {
     let all = items.len();
     items.truncate(ALIKE_MAX);
     (all > ALIKE_MAX).then(|| format!("{} of {all} {what}", all - ALIKE_MAX))
 }
 
-/// Counts the nodes in one line, such as `300 nodes in 100 shards: 24 upgraded, 8 under way`.
+/// Summarizes the node counts in one line, such as `300 nodes in 100 shards: 24 upgraded, 8 under way`.
 pub(super) fn totals(nodes: &[UpgradeNode]) -> String {
     let mut text = format!("{} nodes", nodes.len());
     let shards: BTreeSet<_> = nodes.iter().filter_map(|node| node.shard).collect();
@@ -209,7 +210,7 @@ fn groups(nodes: &[UpgradeNode]) -> String {
     table(headers, &rows.collect::<Vec<_>>())
 }
 
-/// Names the nodes that need attention, in a line for each reason.
+/// Lists the nodes that need attention, grouped into one line per reason.
 fn attention(nodes: &[UpgradeNode]) -> Vec<String> {
     let mut found: BTreeMap<String, BTreeSet<&String>> = BTreeMap::new();
     for node in nodes {
@@ -239,12 +240,12 @@ fn is_blocked(node: &UpgradeNode) -> bool {
     node.part.as_ref().is_some_and(|progress| progress.blocked.is_some())
 }
 
-/// Returns whether a node is being upgraded or returns to the old release.
+/// Returns whether a node is currently being upgraded or rolled back.
 pub(super) fn is_under_way(node: &UpgradeNode) -> bool {
     node.part.as_ref().is_some_and(|progress| progress.heading.is_some())
 }
 
-/// Returns a table that counts equal steps, in the order in which each occurs first.
+/// Returns a table with a count for each distinct step, in order of first occurrence.
 fn kinds_of_steps(steps: &[PlannedStep]) -> String {
     let mut kinds: BTreeMap<_, (usize, usize)> = BTreeMap::new();
     let is_move = |step: &str| step == Step::MoveMaster.label();

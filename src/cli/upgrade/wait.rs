@@ -1,4 +1,4 @@
-//! `--wait`: prints the progress of an upgrade until it reaches a goal, for scripts.
+//! `--wait`: blocks until an upgrade reaches a target phase, printing its progress. Intended for scripts.
 
 use std::{io, time::Duration};
 
@@ -14,17 +14,17 @@ use super::{
     watch::{REFRESH, fetch},
 };
 
-/// Phases that a command leads to.
+/// The set of phases that count as success for a command run with `--wait`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Goal(&'static [&'static str]);
 
 impl Goal {
-    /// All nodes run the new release. With an automatic `finalize`, the upgrade may be further by now.
+    /// All nodes run the new release. Later phases count too, because an automatic `finalize` may already have started.
     pub const UPGRADED: Self = Self(&["upgraded", "finalizing", "done"]);
     pub const ROLLED_BACK: Self = Self(&["rolled-back"]);
     pub const DONE: Self = Self(&["done"]);
 
-    /// Returns where an upgrade in this phase goes.
+    /// Returns the goal that an upgrade in `phase` is heading toward.
     pub fn of(phase: &str) -> Self {
         match phase {
             "rolling-back" => Self::ROLLED_BACK,
@@ -34,16 +34,17 @@ impl Goal {
     }
 }
 
-/// A command's wait for an upgrade.
+/// The state of a command that is waiting on an upgrade because of `--wait`.
 pub(super) struct Waiting {
-    /// Id of the transaction before the one to wait for.
+    /// The ID of the previous transaction. If set, only a transaction with a higher ID is waited for.
     after: Option<u64>,
     time_max: Option<Duration>,
     events: EventLines,
 }
 
 impl Waiting {
-    /// Prepares to wait for the running upgrade, given its status before the command. Returns `None` without `--wait`.
+    /// Prepares to wait for the current upgrade. `before` is its status before the command was sent. Returns `None` without
+    /// `--wait`.
     pub fn for_running(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
         if !args.wait {
             return None;
@@ -52,17 +53,17 @@ impl Waiting {
         Some(Self { after: None, time_max: args.timeout, events })
     }
 
-    /// The same for an upgrade that is about to start.
+    /// Like [`Self::for_running`], but waits for an upgrade that is about to start.
     pub fn for_new(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
         let after = before.transaction.as_ref().map(|transaction| transaction.id);
         Some(Self { after, ..Self::for_running(args, before, hosts)? })
     }
 
-    /// Waits until the goal is reached. Prints each event as a line, or with `json` only the last status. A sidecar that
-    /// stops answering is asked again, because it may be restarting.
+    /// Waits until the goal is reached, printing a line per event, or only the final status if `json` is set. Polling continues
+    /// if the sidecar stops responding, since it may be restarting.
     ///
     /// # Errors
-    /// The upgrade pauses, ends another way, or takes longer than `--timeout`. Each has an exit code of its own.
+    /// Fails if the upgrade pauses, finishes in a different phase, or exceeds `--timeout`. Each case has its own exit code.
     pub async fn run(mut self, admin: &Sidecar, goal: Goal, json: bool) -> Result<(), Failure> {
         let mut last = None;
         let time_max = self.time_max;
@@ -119,7 +120,7 @@ impl Waiting {
         }
     }
 
-    /// Returns the command's result, or `None` while the upgrade is on its way.
+    /// Returns the command's result, or `None` while the upgrade is still in progress.
     fn outcome(&self, status: &UpgradeStatus, goal: Goal) -> Option<Result<(), Failure>> {
         let is_new = |transaction: &&TransactionStatus| self.after.is_none_or(|after| transaction.id > after);
         let transaction = status.transaction.as_ref().filter(is_new)?;
@@ -147,7 +148,8 @@ impl Waiting {
     }
 }
 
-/// Returns whether stdout and stderr go to the same terminal, file or pipe. If not, an error must be complete by itself.
+/// Returns whether stdout and stderr go to the same terminal, file or pipe. If they don't, an error message can't refer back to
+/// earlier output.
 fn is_output_merged() -> bool {
     match (rustix::fs::fstat(io::stdout()), rustix::fs::fstat(io::stderr())) {
         (Ok(out), Ok(err)) => out.st_dev == err.st_dev && out.st_ino == err.st_ino,

@@ -1,4 +1,4 @@
-//! `segue upgrade status --watch`: shows the progress until the upgrade ends.
+//! `segue upgrade status --watch`: shows progress until the upgrade is over.
 
 use std::{
     io::{self, IsTerminal},
@@ -19,32 +19,32 @@ use super::{
 };
 
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
-/// Time limit for the last refresh to show all nodes in sync, which they report shortly after the upgrade has ended.
+/// How long the view keeps refreshing after the upgrade finishes, waiting for all nodes to report that they are in sync.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The point at which watching ends.
+/// When to stop watching an upgrade.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum Until {
     Over,
-    /// Also when the operator has to finalize or roll back.
+    /// Stop when the upgrade is over, or when it is waiting for the operator to finalize or roll back.
     Decision,
 }
 
-/// Who has given a command, and how its output reaches them.
+/// The context of a command invocation: who ran it, and how to present its output.
 pub(in crate::cli) struct Caller {
-    /// Recorded as the command's author.
+    /// The user name that is recorded as the command's author.
     pub user: Option<String>,
     pub terminal: Terminal,
     pub until: Until,
     pub hosts: HostNames,
 }
 
-/// Shows a live view if stdout is a terminal that supports it, and otherwise prints a line for each event. `before` is the status
-/// from before the command that is being watched.
+/// Shows the live view if stdout is a capable terminal, and otherwise prints one line per event. `before` is the status from just
+/// before the watched command was sent.
 ///
 /// # Errors
-/// No sidecar answers at the address, or the upgrade failed. A sidecar that stops answering later is asked again, because
-/// it may be restarting.
+/// Fails if the sidecar is unreachable at the start, or if the upgrade fails. If the sidecar stops responding later, polling
+/// continues, since it may be restarting.
 pub(super) async fn run(
     admin: &Sidecar,
     json: bool,
@@ -80,7 +80,7 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for a signal by which an operator ends a command.
+/// Waits for SIGINT, SIGTERM or SIGHUP.
 pub(in crate::cli) async fn shutdown_signal() -> io::Result<()> {
     let [mut interrupt, mut terminate, mut hang_up] =
         [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
@@ -92,7 +92,8 @@ pub(in crate::cli) async fn shutdown_signal() -> io::Result<()> {
     Ok(())
 }
 
-/// Prints each response as a line. If the sidecar stops answering, prints one line `{"error": …}`.
+/// Polls the status and prints each response as a line of JSON. If the sidecar stops responding, prints a single `{"error": …}`
+/// line.
 async fn print_json(admin: &Sidecar, mut response: Value, until: Until) -> Result<(), Failure> {
     let mut is_silent = false;
     loop {

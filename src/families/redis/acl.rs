@@ -1,4 +1,4 @@
-//! The users of a server, and the files from which it reads them and its options.
+//! Reads and compares a server's ACL users, and locates its config and ACL files.
 
 use std::{
     collections::BTreeSet,
@@ -10,7 +10,7 @@ use segue_store::driver::{ConnectOptions, DriverError};
 
 use super::connection::{Connection, StoreError, connect, not_yet};
 
-/// Returns the configuration file and the ACL file of a server, as far as it has them.
+/// Returns the paths of the server's config file and ACL file, omitting either one if it isn't configured.
 pub async fn settings_files(options: &ConnectOptions) -> Result<Vec<PathBuf>, DriverError> {
     let mut store = connect(options).await?;
     let info = store.info().await.map_err(not_yet(options))?;
@@ -25,7 +25,7 @@ pub async fn settings_files(options: &ConnectOptions) -> Result<Vec<PathBuf>, Dr
     Ok(files)
 }
 
-/// Returns the users as `ACL LIST` describes them, without their passwords. A server before 6.0 has none.
+/// Returns the `ACL LIST` output with password hashes removed. It is empty for servers before 6.0.
 pub async fn rights(options: &ConnectOptions) -> Result<Vec<String>, DriverError> {
     let users = list(&mut connect(options).await?).await.map_err(refused(options))?;
     let without_passwords = |user: &String| {
@@ -47,8 +47,8 @@ fn refused(options: &ConnectOptions) -> impl Fn(StoreError) -> DriverError {
     move |error| DriverError::NotYet(format!("{}: {error} ({rights})", options.address))
 }
 
-/// Describes the rights that users have no longer. Rules for single commands are not compared, because releases write the
-/// same rights by different ones.
+/// Describes the permissions that users had in `before` but have since lost. Rules for individual commands are not compared,
+/// because different releases express the same permissions with different rules.
 pub async fn lost_rights(options: &ConnectOptions, before: &[String]) -> Result<Vec<String>, DriverError> {
     let mut store = connect(options).await?;
     let now = list(&mut store).await.map_err(refused(options))?;
@@ -75,7 +75,7 @@ pub async fn lost_rights(options: &ConnectOptions, before: &[String]) -> Result<
     Ok(lost)
 }
 
-/// Returns whether two lines of `ACL LIST` of one release describe the same user. The order of passwords may differ.
+/// Returns whether two `ACL LIST` lines from the same release are equivalent, ignoring the order of passwords.
 pub fn is_same(one: Option<&String>, other: Option<&String>) -> bool {
     let rules = |line: &String| {
         let is_kept = |rule: &&str| !rule.ends_with("sanitize-payload");
@@ -84,7 +84,8 @@ pub fn is_same(one: Option<&String>, other: Option<&String>) -> bool {
     one.map(rules) == other.map(rules)
 }
 
-/// Names what a user has in the line `before` but not in the line `now`, other than channels and single commands.
+/// Describes a permission that the user has in the `ACL LIST` line `before` but lacks in `now`. Channels and individual commands
+/// are ignored.
 pub fn shortfall(before: &str, now: Option<&String>) -> Option<&'static str> {
     let old = User::parse(before).filter(|user| user.is_on)?;
     let Some((line, new)) = now.and_then(|line| Some((line, User::parse(line)?))) else {
@@ -96,8 +97,8 @@ pub fn shortfall(before: &str, now: Option<&String>) -> Option<&'static str> {
     old.lost(&new).or(lacks_password.then_some("the same passwords"))
 }
 
-/// Returns whether a user may run a command that needs channels. Releases before 7.0 can't tell, and give all channels to
-/// users without rules for them.
+/// Returns whether `user` may run `PUBLISH` or `SUBSCRIBE`. Always false before 7.0: those releases have no `ACL DRYRUN`, but
+/// grant all channels by default.
 async fn uses_channels(store: &mut Connection, user: &str) -> Result<bool, StoreError> {
     for command in [&["PUBLISH", "channel", "message"][..], &["SUBSCRIBE", "channel"]] {
         let mut ask = redis::cmd("ACL");
@@ -112,12 +113,12 @@ async fn uses_channels(store: &mut Connection, user: &str) -> Result<bool, Store
     Ok(false)
 }
 
-/// Returns whether the server doesn't know the command or the subcommand.
+/// Returns whether `error` reports an unknown command or subcommand.
 fn is_unknown(error: &RedisError) -> bool {
     error.to_string().to_ascii_lowercase().contains("unknown ")
 }
 
-/// The rules of a user that all releases write alike.
+/// The parts of an ACL user that every release formats the same way.
 struct User<'a> {
     name: &'a str,
     is_on: bool,
@@ -126,10 +127,10 @@ struct User<'a> {
     channels: Patterns<'a>,
 }
 
-/// Patterns of names that a user may access.
+/// The key or channel patterns that a user may access.
 enum Patterns<'a> {
     All,
-    /// These, each with the character that marks its kind.
+    /// Only these patterns, each including its `~` or `&` prefix.
     Some(Vec<&'a str>),
 }
 
@@ -157,7 +158,7 @@ impl<'a> User<'a> {
         })
     }
 
-    /// Returns the first right that the user has not in `now`, other than channels.
+    /// Returns the first permission that this user has and `now` lacks, ignoring channels.
     fn lost(&self, now: &Self) -> Option<&'static str> {
         [
             (self.is_on && !now.is_on, "permission to log in"),
@@ -178,7 +179,7 @@ impl Patterns<'_> {
         }
     }
 
-    /// Returns the rules that give access to these channels.
+    /// Returns the ACL rules that grant access to these channels.
     fn rules(&self) -> String {
         match self {
             Self::All => "allchannels".to_owned(),
@@ -199,7 +200,7 @@ mod tests {
         User::parse(new).unwrap().channels.include(&User::parse(old).unwrap().channels)
     }
 
-    /// The lines are those of Redis 6.0 and of 8.0 for the same user.
+    /// The two lines are the `ACL LIST` output of Redis 6.0 and 8.0 for the same user.
     #[test]
     fn a_user_with_the_same_rights_has_lost_none() {
         let (old, new) = (

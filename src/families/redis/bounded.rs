@@ -1,4 +1,4 @@
-//! A connection from which only a limited number of bytes is read for each answer, because anybody may be at its other end.
+//! A connection wrapper that limits the bytes read per reply, because the remote end may be untrusted.
 
 use std::{
     io,
@@ -18,7 +18,7 @@ pub struct Bounded {
     answer: AnswerLimit,
 }
 
-/// The limit of the next answer. Clones share it.
+/// The remaining byte budget for the current reply, shared between clones.
 #[derive(Clone)]
 pub struct AnswerLimit {
     bytes_left: Arc<AtomicU64>,
@@ -36,7 +36,7 @@ impl AnswerLimit {
         Self { bytes_left: Arc::new(AtomicU64::new(bytes_max)), bytes_max }
     }
 
-    /// Begins another answer.
+    /// Resets the byte budget for the next reply.
     pub fn renew(&self) {
         self.bytes_left.store(self.bytes_max, Relaxed);
     }

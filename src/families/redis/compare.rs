@@ -1,7 +1,7 @@
-//! Compares a sample of the keys of two servers, with commands that every release knows.
+//! Compares a sample of keys between two servers, using only commands that every release supports.
 //!
-//! Compared are the type, whether the key expires, the length and, up to a size, the whole value. Not compared are the
-//! time at which a key expires, the expiry of its parts, and what a stream keeps in addition to its entries.
+//! The comparison covers a key's type, whether it has a TTL, its length and, up to a size limit, its full value. It doesn't cover
+//! exact expiry times, per-field expiry, or stream metadata other than the entries.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,22 +13,22 @@ use super::{
     probe::next,
 };
 
-/// Largest number of keys that are compared, even if more are asked for.
+/// Upper limit on the number of keys compared, regardless of how many are requested.
 pub const KEYS_MAX: usize = 10_000;
-/// Largest value that is compared as a whole, by the memory that it takes. Of a larger one, only type and length are.
+/// Maximum memory usage of a value that is compared in full. For larger values, only the type and length are compared.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
-/// Number of rounds in which a key has to differ before it is reported. It may differ only because its newest write has
-/// not been replicated yet, or because it changes all the time.
+/// Number of rounds in which a key must differ before it is reported. This filters out keys that differ only because of
+/// replication lag or constant writes.
 const ROUNDS_MAX: u32 = 6;
 const ROUND_PERIOD: Duration = Duration::from_millis(250);
-/// Number of keys that are read at a time. Clients of the server wait meanwhile.
+/// Number of keys read per batch. A batch blocks the server's other clients while it runs.
 const READ_MAX: usize = 32;
-/// Number of keys that a server lists at a time.
+/// The `COUNT` argument of each `SCAN` call.
 const LISTED_MAX: usize = 1000;
-/// Error of a server that has fewer databases than the other one.
+/// The error that `SELECT` returns on a server that has fewer databases than the other one.
 const NO_DATABASE: &str = "DB index is out of range";
 
-/// A key in a database.
+/// A key name together with its database number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     pub db: u64,
@@ -40,14 +40,14 @@ pub struct Key {
 pub struct Comparison {
     /// Number of compared keys.
     pub keys: usize,
-    /// Number of keys that differ as expected.
+    /// Number of keys whose difference was expected.
     pub expected: usize,
-    /// The other keys that differ.
+    /// The keys that differ unexpectedly.
     pub differing: Vec<Key>,
 }
 
-/// Decides by a master's value whether the other server has to differ there. Receives the answer to `TYPE`, and that to `DUMP`
-/// unless the value is too large.
+/// A predicate that decides from the master's value whether a key is expected to differ on the other server. It receives the
+/// `TYPE` reply and, unless the value is too large, the `DUMP` payload.
 pub type IsExpected<'a> = &'a (dyn Fn(&str, Option<&[u8]>) -> bool + Sync);
 
 #[derive(Debug, PartialEq)]
@@ -57,12 +57,12 @@ struct Summary {
     length: u64,
 }
 
-/// A key's value as one server has it.
+/// A key's value as read from one server.
 struct StoredValue {
     summary: Summary,
-    /// Absent if the value is too large, or of a type that no command reads.
+    /// The normalized content, or `None` if the value is too large or there is no read command for its type.
     content: Option<Vec<Vec<u8>>>,
-    /// Memory that the value takes, if the server reports it.
+    /// The value's memory usage, if the server reports it.
     bytes: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ pub async fn compare(
     Ok(compared.differing.iter().map(Key::display_name).collect())
 }
 
-/// Compares like [`compare`], and tells apart the keys that have to differ.
+/// Like [`compare`], but counts the keys that `is_expected` accepts separately from unexpected differences.
 pub async fn compare_unless(
     own: &ConnectOptions,
     master: &ConnectOptions,
@@ -140,7 +140,7 @@ pub async fn compare_unless(
     Ok(Comparison { differing, ..compared })
 }
 
-/// Returns a value in the server's own form, unless it is too large.
+/// Returns a key's `DUMP` payload, or `None` if the value is too large.
 async fn dump(store: &mut Connection, key: &Key, value: &StoredValue) -> Result<Option<Vec<u8>>, StoreError> {
     if value.bytes.is_some_and(|bytes| bytes > VALUE_BYTES_MAX) {
         return Ok(None);
@@ -150,7 +150,7 @@ async fn dump(store: &mut Connection, key: &Key, value: &StoredValue) -> Result<
     Ok(unless_refused::<(Option<Vec<u8>>,)>(store.ask_all(&dump).await)?.and_then(|(value,)| value))
 }
 
-/// Returns random keys of every database, in proportion to its size. Of a database that is small enough, these are all.
+/// Samples random keys from every database, in proportion to its size. A sufficiently small database is included in full.
 async fn sample(store: &mut Connection, keys: usize) -> Result<BTreeSet<(u64, Vec<u8>)>, StoreError> {
     let databases = store.info().await?.databases();
     let total: u64 = databases.iter().map(|(_, size)| *size).fold(0, u64::saturating_add).max(1);
@@ -174,7 +174,7 @@ async fn sample(store: &mut Connection, keys: usize) -> Result<BTreeSet<(u64, Ve
     Ok(sampled)
 }
 
-/// Returns the keys of a database that had at most [`KEYS_MAX`] of them, or `None` if the server does not let the user list them.
+/// Lists a database's keys with `SCAN`, stopping at about [`KEYS_MAX`]. Returns `None` if the server rejects the command.
 async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, StoreError> {
     let mut names = Vec::new();
     let mut cursor = 0_u64;
@@ -194,13 +194,13 @@ async fn list(store: &mut Connection, db: u64) -> Result<Option<Vec<Vec<u8>>>, S
     }
 }
 
-/// Returns false for an expiring value of a module, whose type names have nine characters. `MEMORY USAGE` of one crashes
-/// Redis 8.6 and 8.10 if they use the allocator of libc.
+/// Returns whether it is safe to run `MEMORY USAGE` on a value. It isn't for a module value with a TTL, which crashes Redis 8.6
+/// and 8.10 when they use the libc allocator. Module types are recognized by their nine-character names.
 pub(crate) const fn is_measurable(kind: &str, ttl_ms: i64) -> bool {
     kind.len() != 9 || ttl_ms < 0
 }
 
-/// Reads keys, and returns a value for each of them.
+/// Reads the given keys and returns their values in the same order.
 async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, StoreError> {
     let mut describe = redis::pipe();
     let mut measure = redis::pipe();
@@ -237,7 +237,7 @@ async fn read(store: &mut Connection, keys: &[Key]) -> Result<Vec<StoredValue>, 
     Ok(values)
 }
 
-/// Adds length and content to described values.
+/// Fills in the length and content of values whose type and size have already been read.
 async fn read_contents(
     store: &mut Connection,
     group: Vec<(&Key, StoredValue)>,
@@ -270,7 +270,7 @@ async fn read_contents(
     Ok(values)
 }
 
-/// Returns the commands that read the length and the content of a value, if there are some for its type.
+/// Returns the commands that read a value's length and content, or `None` for an unsupported type.
 fn reading_commands(kind: &str, name: &[u8]) -> Option<(Cmd, Cmd)> {
     let command = |command: &str| redis::cmd(command).arg(name).take();
     let (length, content) = match kind {
@@ -285,7 +285,7 @@ fn reading_commands(kind: &str, name: &[u8]) -> Option<(Cmd, Cmd)> {
     Some((command(length), content))
 }
 
-/// Returns `None` if the server has answered with an error.
+/// Maps an error reply from the server to `None`. Other errors are propagated.
 fn unless_refused<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match answer {
         Ok(value) => Ok(Some(value)),
@@ -294,8 +294,8 @@ fn unless_refused<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreEr
     }
 }
 
-/// Returns the parts of a value in a form that does not depend on the release. Releases order sets and hashes
-/// differently, and write scores differently.
+/// Flattens a value into a release-independent form. Releases differ in how they order sets and hashes, and in how they format
+/// scores.
 fn normalize(kind: &str, value: Value) -> Vec<Vec<u8>> {
     let mut parts = Vec::new();
     flatten(value, &mut parts);
@@ -327,7 +327,7 @@ fn flatten(value: Value, parts: &mut Vec<Vec<u8>>) {
 }
 
 impl StoredValue {
-    /// Creates a value without size and content from the answers to `SELECT`, `TYPE` and `PTTL`.
+    /// Builds a value from the replies to `SELECT`, `TYPE` and `PTTL`, leaving its size and content unset.
     fn described([selected, kind, ttl_ms]: [RedisResult<Value>; 3]) -> RedisResult<Self> {
         let (kind, ttl_ms) = match selected {
             Err(error) if error.to_string().contains(NO_DATABASE) => ("none".to_owned(), -2),
@@ -339,7 +339,7 @@ impl StoredValue {
         Ok(Self { summary: Summary { kind, expires: ttl_ms >= 0, length: 0 }, content: None, bytes: None })
     }
 
-    /// Returns the size of a value that is to be read as a whole.
+    /// Returns the value's size if it is small enough to be read in full.
     fn readable_bytes(&self) -> Option<u64> {
         self.bytes.filter(|bytes| *bytes <= VALUE_BYTES_MAX)
     }
@@ -351,7 +351,7 @@ impl StoredValue {
 }
 
 impl Key {
-    /// Returns the name for an operator.
+    /// Formats the key for display, adding the database number unless it is 0.
     #[must_use]
     pub fn display_name(&self) -> String {
         let name = String::from_utf8_lossy(&self.name);

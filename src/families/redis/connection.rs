@@ -21,10 +21,10 @@ use super::{
     info::Info,
 };
 
-/// Largest answer of a server, or message of a subscription, where no smaller limit is set. The longest ones list the server's
-/// clients, with some 400 bytes for each.
+/// Default size limit for a server reply or pub/sub message. The largest expected reply is `CLIENT LIST`, at about 400 bytes per
+/// client.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
-/// Begins the part of a server's error that repeats the arguments of an unknown command.
+/// Marks the start of the echoed arguments in a server's "unknown command" error.
 const REPEATED_ARGUMENTS: &str = ", with args beginning with";
 
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum StoreError {
     Tls(#[from] TlsError),
     #[error(transparent)]
     Redis(#[from] redis::RedisError),
-    /// A refused login, without what the server repeats of it.
+    /// Authentication failed. Any credentials that the server echoed back are stripped from the message.
     #[error("{0}")]
     Login(String),
     #[error("no answer within {0:?}")]
@@ -45,12 +45,12 @@ pub enum StoreError {
 }
 
 impl StoreError {
-    /// Returns true if the server wants a login, and there was none.
+    /// Returns whether the server requires authentication and none was provided (`NOAUTH`).
     pub fn is_no_login(&self) -> bool {
         matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
     }
 
-    /// Returns true if the login is missing, wrong or lacks a right.
+    /// Returns whether the credentials are missing or wrong, or the user lacks a required permission.
     pub fn is_refused_login(&self) -> bool {
         let Self::Redis(error) = self else { return matches!(self, Self::Login(_)) };
         self.is_no_login()
@@ -59,7 +59,7 @@ impl StoreError {
     }
 }
 
-/// A connection that closes when it is dropped, even while a command is under way.
+/// A connection to a server. Dropping it closes the socket, even if a command is in flight.
 pub struct Connection {
     inner: MultiplexedConnection,
     limit: Duration,
@@ -68,18 +68,18 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in.
+    /// Connects to the server and authenticates.
     ///
     /// # Errors
-    /// The server can't be reached, refuses the login (`NOAUTH`: set `password_file`), or does not answer in time.
+    /// Fails if the server is unreachable, times out, or rejects the credentials. For `NOAUTH`, set `password_file`.
     pub async fn open(options: &ConnectOptions) -> Result<Self, StoreError> {
         Self::open_on(options, open_stream(options).await?).await
     }
 
-    /// Logs in on an open connection.
+    /// Authenticates on an already established stream.
     ///
     /// # Errors
-    /// The same as of [`Self::open`].
+    /// Same as [`Self::open`].
     pub async fn open_on(
         options: &ConnectOptions,
         (stream, answer): (Box<dyn Duplex>, AnswerLimit),
@@ -110,7 +110,7 @@ impl Connection {
         self.ask_all_within(commands, Duration::ZERO).await
     }
 
-    /// Sends the commands to a server that is expected to answer later than usual, by up to `delay`.
+    /// Sends a pipeline with the reply timeout extended by `delay`, for when the server is expected to respond late.
     pub async fn ask_all_within<T: FromRedisValue>(
         &mut self,
         commands: &Pipeline,
@@ -129,18 +129,18 @@ impl Connection {
         let _ended = self.driver.await;
     }
 
-    /// Returns all sections that a plain `INFO` gives.
+    /// Runs `INFO` and returns its default sections.
     pub async fn info(&mut self) -> Result<Info, StoreError> {
         Ok(self.ask::<String>(&redis::cmd("INFO")).await?.into())
     }
 
-    /// Returns the value of a setting, or `None` if the server's release does not know it.
+    /// Reads a setting with `CONFIG GET`. Returns `None` if the server's release doesn't have that setting.
     pub async fn setting(&mut self, name: &str) -> Result<Option<String>, StoreError> {
         let answer: Vec<String> = self.ask(redis::cmd("CONFIG").arg("GET").arg(name)).await?;
         Ok(answer.into_iter().nth(1))
     }
 
-    /// Returns the port at which the server lets others replicate. Of a plain port and one for TLS, a setting decides.
+    /// Returns the port that replicas connect to: the TLS port if `tls-replication` is enabled, and the plain port otherwise.
     pub async fn replication_port(&mut self) -> Option<u16> {
         if self.announced("tls-replication").await.as_deref() == Some("yes")
             && let Some(port) = self.announced("tls-port").await
@@ -150,17 +150,19 @@ impl Connection {
         self.info().await.ok()?.get("tcp_port")?.parse().ok()
     }
 
-    /// Returns the host or port that a server announces in place of its own, as far as the sidecar may ask for it.
+    /// Reads an optional setting such as `replica-announce-ip`. Returns `None` if it is empty or 0, or if the sidecar can't read
+    /// it.
     pub async fn announced(&mut self, name: &str) -> Option<String> {
         self.setting(name).await.ok()?.filter(|value| !value.is_empty() && value != "0")
     }
 }
 
-/// Messages of a channel. The subscription ends when this value is dropped.
+/// A stream of messages from a pub/sub channel. Dropping it closes the subscription.
 pub struct Messages(PubSubStream, AnswerLimit);
 
 impl Messages {
-    /// Returns the text of the next message, `Some(None)` if it is none, or `None` once the connection has ended.
+    /// Returns the next message's payload, `Some(None)` if the payload isn't valid text, or `None` once the connection has
+    /// closed.
     pub async fn next(&mut self) -> Option<Option<String>> {
         self.1.renew();
         let message = poll_fn(|context| Pin::new(&mut self.0).poll_next(context)).await?;
@@ -168,20 +170,20 @@ impl Messages {
     }
 }
 
-/// Connects, logs in, and subscribes to a channel.
+/// Connects, authenticates and subscribes to a channel.
 ///
 /// # Errors
-/// As for [`Connection::open`], or the server's user may not subscribe.
+/// Fails like [`Connection::open`], and also if the user isn't allowed to subscribe.
 pub async fn subscribe(options: &ConnectOptions, channel: &str) -> Result<Messages, StoreError> {
     let (mut subscription, message) = open_subscription(options).await?;
     within(options.limit, subscription.subscribe(channel)).await?;
     Ok(Messages(subscription.into_on_message(), message))
 }
 
-/// Subscribes like [`subscribe`], but so that `PUBSUB NUMSUB` does not count it.
+/// Like [`subscribe`], but uses `PSUBSCRIBE` so that the subscription doesn't show up in `PUBSUB NUMSUB`.
 ///
 /// # Errors
-/// As for [`subscribe`].
+/// Same as [`subscribe`].
 pub async fn subscribe_uncounted(options: &ConnectOptions, channel: &str) -> Result<Messages, StoreError> {
     let (mut subscription, message) = open_subscription(options).await?;
     within(options.limit, subscription.psubscribe(channel)).await?;
@@ -203,7 +205,8 @@ fn rejected(login: &Credentials) -> StoreError {
     StoreError::Login(format!("the server rejects the password of the user {user}{hint}"))
 }
 
-/// Omits the end of an error in which a server that does not know `AUTH` repeats the password.
+/// Strips the echoed arguments from an "unknown command" error, because they contain the password if the server doesn't recognize
+/// `AUTH`.
 fn without_login(error: StoreError) -> StoreError {
     match error.to_string().split_once(REPEATED_ARGUMENTS) {
         Some((start, _)) => StoreError::Login(start.to_owned()),
@@ -216,7 +219,7 @@ async fn open_stream(options: &ConnectOptions) -> Result<(Box<dyn Duplex>, Answe
     prepare_stream(options, tcp).await
 }
 
-/// Begins TLS on a connection to a server if it expects that, and limits its answers.
+/// Wraps a TCP connection to a server in TLS, if configured, and applies the reply size limit.
 pub async fn prepare_stream(
     options: &ConnectOptions,
     tcp: TcpStream,
@@ -230,17 +233,19 @@ pub async fn prepare_stream(
     Ok((Box::new(Bounded::new(stream.into_parts().0, answer.clone())), answer))
 }
 
-/// Opens a connection before anything has been changed: each failure is a [`DriverError::NotYet`].
+/// Opens a connection and maps any failure to the retryable [`DriverError::NotYet`]. Use this only before the server has been
+/// modified.
 pub async fn connect(options: &ConnectOptions) -> Result<Connection, DriverError> {
     Connection::open(options).await.map_err(not_yet(options))
 }
 
-/// Turns the error of a server on which nothing has been changed yet into a [`DriverError::NotYet`].
+/// Returns a function that wraps an error, with the server's address, in the retryable [`DriverError::NotYet`]. Use this only
+/// before the server has been modified.
 pub fn not_yet<E: Display>(options: &ConnectOptions) -> impl Fn(E) -> DriverError {
     move |error| DriverError::NotYet(format!("{}: {error}", options.address))
 }
 
-/// Waits for an answer up to a time limit.
+/// Awaits `answer`, failing with a timeout error after `limit`.
 pub async fn within<T, E: Into<StoreError>>(
     limit: Duration,
     answer: impl Future<Output = Result<T, E>>,
@@ -259,13 +264,13 @@ fn login(credentials: Option<&Credentials>) -> RedisConnectionInfo {
     login
 }
 
-/// Returns a field of a line of `CLIENT LIST`.
+/// Returns the value of the named field in a line of `CLIENT LIST` output.
 pub fn client_field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Returns true if both addresses lead to the same server. Host names are resolved, because `INFO` repeats the master's
-/// host as `REPLICAOF` gave it, which may be a name or an IP address.
+/// Returns whether two addresses refer to the same server. Host names are resolved, because `INFO` reports the master's host
+/// exactly as it was passed to `REPLICAOF`, which may be a name or an IP address.
 pub async fn same_address(one: &StoreAddress, other: &StoreAddress) -> bool {
     if one == other {
         return true;
@@ -304,7 +309,7 @@ pub mod tests {
         ConnectOptions { address, credentials: None, keys: None, mark: None, limit: LIMIT, bytes_max: None }
     }
 
-    /// Plays a server that answers each command like this.
+    /// Starts a mock server that replies to every command with `answer`.
     pub async fn play(answer: &str) -> ConnectOptions {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().into();

@@ -1,4 +1,4 @@
-//! Asks a server about its cluster and its host, for a config that is written from the answers.
+//! Queries a server about its cluster and host, so that a sidecar config can be generated for it.
 
 use std::{collections::HashMap, path::PathBuf};
 
@@ -13,7 +13,8 @@ use super::{
     replicas, sentinels,
 };
 
-/// Asks all questions. Only `INFO` has to be answered: a server may forbid or rename the other commands.
+/// Queries a server's version, role, peers, ports, modules and paths. Only `INFO` is required, since the other commands may be
+/// denied or renamed.
 pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, StoreError> {
     let mut store = Connection::open(options).await?;
     let info = store.info().await?;
@@ -59,12 +60,12 @@ pub async fn describe(options: &ConnectOptions) -> Result<StoreDescription, Stor
     })
 }
 
-/// Returns the path that a server names, unless it is empty.
+/// Converts a path reported by the server, treating an empty string as `None`.
 fn path(text: Option<&str>) -> Option<PathBuf> {
     text.filter(|text| !text.is_empty()).map(PathBuf::from)
 }
 
-/// Reads the answer to `CONFIG GET` with one name. `None` if the server refuses it, or has no such setting.
+/// Extracts the value from a single-name `CONFIG GET` reply. Returns `None` if the command failed or the setting doesn't exist.
 fn setting(answer: RedisResult<Value>) -> Option<String> {
     let settings: HashMap<String, String> = from_redis_value(answer.ok()?).ok()?;
     settings.into_values().next()
@@ -76,7 +77,7 @@ fn module_names(answer: RedisResult<Value>) -> Vec<String> {
     modules.into_iter().filter_map(module).map(|module| module.name).collect()
 }
 
-/// Reads an entry of `MODULE LIST`.
+/// Parses one entry of a `MODULE LIST` reply.
 fn module(mut fields: HashMap<String, Value>) -> Option<Module> {
     let name = from_redis_value(fields.remove("name")?).ok()?;
     Some(Module { name, version: from_redis_value(fields.remove("ver")?).ok()? })

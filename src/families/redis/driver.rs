@@ -1,4 +1,4 @@
-//! The driver of Redis, Valkey and Redict.
+//! The server driver for Redis, Valkey and Redict.
 
 use std::{
     path::PathBuf,
@@ -42,10 +42,10 @@ use super::{
     write_refusal,
 };
 
-/// Pause before the sidecar watches this node's server again, after that has closed the connection.
+/// Delay before reconnecting after the server closes a monitoring connection.
 const WATCH_RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// Settings that replace a server's own address, for its master and for the nodes of its cluster.
+/// Settings that override the address that a server announces to its master or to other cluster nodes.
 const ANNOUNCEMENTS: [&str; 6] = [
     "replica-announce-ip",
     "replica-announce-port",
@@ -55,18 +55,18 @@ const ANNOUNCEMENTS: [&str; 6] = [
     "cluster-announce-bus-port",
 ];
 
-/// Information that the driver waits for on a connection of its own.
+/// The kinds of events that the driver monitors, each on a dedicated connection.
 enum Watch<'a> {
     Sentinels,
     Promotions(&'a (dyn RoleListener + 'a)),
     ForeignOrders,
 }
 
-/// Controls a server with the credentials that the config gives for it. Their ACL has to allow `INFO`, `COMMAND`,
-/// `CLIENT`, `REPLICAOF`, `CONFIG`, `MULTI`, `EXEC` and, to compare keys, reading.
+/// Controls a server using the credentials from the config. The ACL user must be allowed to run `INFO`, `COMMAND`, `CLIENT`,
+/// `REPLICAOF`, `CONFIG`, `MULTI` and `EXEC`, and needs read access for key comparison.
 pub struct RedisDriver {
     pub(crate) directory: Arc<NodeDirectory>,
-    /// Lasts longer than one switchover, because each failed attempt extends the pause of the next one.
+    /// Backoff state shared across switchovers, because each failed attempt lengthens the next attempt's write pause.
     pub(crate) backoff: PauseBackoff,
     pub(crate) call_offs: CallOffs,
     pub(crate) sentinels: SentinelWatch,
@@ -74,7 +74,7 @@ pub struct RedisDriver {
     pub(crate) foreign_orders: ForeignOrders,
     pub(crate) full_syncs: FullSyncs,
     pub(crate) tools: Tools,
-    /// Held during a switchover, whose settings must not be restored by another task.
+    /// Held during a switchover, so that no other task restores the temporary settings while they are in use.
     switching: Mutex<()>,
 }
 
@@ -100,7 +100,7 @@ impl RedisDriver {
         Shared { directory, backoff, call_offs, sentinels, foreign_orders, tools }
     }
 
-    /// Restores settings that an earlier process may have left behind.
+    /// Restores server settings that a previous sidecar process left modified after an interrupted switchover.
     async fn restore_settings(&self) {
         let _switching = self.switching.lock().await;
         // A server that is not up yet, as on a first start, has nothing to restore and must cause no warning.
@@ -118,7 +118,7 @@ impl RedisDriver {
         }
     }
 
-    /// Watches this node's server, and begins again whenever the connection has ended.
+    /// Runs `watch` against this node's server forever, reconnecting whenever the connection closes.
     async fn repeat(&self, watch: Watch<'_>) {
         let log_throttle = LogThrottle::default();
         loop {
@@ -370,8 +370,8 @@ impl Managers for RedisDriver {
     }
 }
 
-/// Checks that the sidecar's user may run a transaction, by which older servers are paused for a switchover. An empty one
-/// changes nothing, also for replicas.
+/// Checks that the sidecar's user may run `MULTI` and `EXEC`, which switchovers need on older servers. The test uses an empty
+/// transaction, which has no effect and isn't replicated.
 async fn check_transactions(own: &mut Connection, options: &ConnectOptions) -> Result<(), DriverError> {
     let mut transaction = redis::pipe();
     transaction.ignore_errors().cmd("MULTI").cmd("EXEC");

@@ -1,4 +1,4 @@
-//! The settings, users and modules that a server really has, in a form that can be compared between releases.
+//! A running server's effective settings, users and modules, normalized so that they can be compared across releases.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,7 +16,7 @@ use crate::{
     settings::without_hold,
 };
 
-/// Options that say where a server listens or writes, with their defaults. A trial start replaces them.
+/// Options that control where a server listens or writes, with their defaults. A trial start overrides them.
 pub const PLACES: [(&str, &str); 13] = [
     ("aclfile", ""),
     ("bind", ""),
@@ -32,26 +32,27 @@ pub const PLACES: [(&str, &str); 13] = [
     ("unixsocketgroup", ""),
     ("unixsocketperm", "0"),
 ];
-/// Options that describe one run of a server, which a trial start replaces too.
+/// Options that are specific to one run of a server. A trial start overrides these too.
 pub const OF_RUN: [&str; 5] = ["daemonize", "dir", "preload-file", "replicaof", "supervised"];
-/// Options whose defaults name the product, or no longer have an effect.
+/// Options that aren't compared across releases, because their defaults include the product name or they no longer have any
+/// effect.
 const OF_RELEASE: [&str; 3] = ["ignore-warnings", "io-threads-do-reads", "syslog-ident"];
-/// A save point that is never reached. It makes a server without any save a snapshot when it exits.
+/// A `save` rule that never triggers. Setting it makes a server with no other save rules write a snapshot on shutdown.
 pub const SAVE_AT_EXIT: &str = "999999999 999999999";
 
 #[derive(Clone, Debug, Default)]
 pub struct Effective {
     pub settings: Settings,
-    /// False if `CONFIG` is unavailable, so that only the settings in `INFO` are known.
+    /// Whether `CONFIG` is available. If not, only the settings that appear in `INFO` are known.
     pub has_config: bool,
-    /// Each user's line of `ACL LIST`, if the server answers that.
+    /// The `ACL LIST` line of each user, or `None` if that command is unavailable.
     pub users: Option<BTreeMap<String, String>>,
-    /// The path and the arguments of each module that isn't built in. Releases before 7.0 report neither.
+    /// The path and arguments of each module that isn't built in. Releases before 7.0 report neither.
     pub modules: BTreeMap<String, Vec<Word>>,
 }
 
 impl Effective {
-    /// Queries a server whose `CONFIG` command has this name.
+    /// Reads the server's settings, users and modules. `config` is the name of its `CONFIG` command, which may have been renamed.
     pub async fn read(server: &mut Connection, config: &[u8]) -> Result<Self, StoreError> {
         let (settings, has_config) = read_settings(server, config).await?;
         let users: Option<Vec<String>> = answered(server.ask(redis::cmd("ACL").arg("LIST")).await)?;
@@ -67,13 +68,14 @@ impl Effective {
         })
     }
 
-    /// Returns a setting as text, which is empty if the setting is unknown.
+    /// Returns a setting's value as a string, or an empty string if the setting is unknown.
     pub fn text(&self, name: &str) -> String {
         self.settings.get(name).map(|value| String::from_utf8_lossy(value).into_owned()).unwrap_or_default()
     }
 }
 
-/// Returns the settings, and whether `CONFIG` has listed them.
+/// Reads the server's settings. The flag is true if they came from `CONFIG GET`, and false if only the subset in `INFO` was
+/// available.
 pub async fn read_settings(server: &mut Connection, config: &[u8]) -> Result<(Settings, bool), StoreError> {
     let listed: Option<HashMap<String, Option<Word>>> =
         answered(server.ask(redis::Cmd::new().arg(config).arg("GET").arg("*")).await)?;
@@ -111,7 +113,8 @@ pub async fn read_settings(server: &mut Connection, config: &[u8]) -> Result<(Se
     Ok((settings, false))
 }
 
-/// Returns the name of a server's `CONFIG` command. A new name is found only in a config file that this process may read.
+/// Returns the name of the server's `CONFIG` command. If it was renamed, the new name can only be found if this process can read
+/// the server's config file.
 pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError> {
     if answered(server.setting("hz").await)?.is_some() {
         return Ok("CONFIG".into());
@@ -123,12 +126,12 @@ pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError>
     Ok(ConfigFiles::locate(main, &dir).map_or_else(|_| "CONFIG".into(), |(files, _)| files.command("CONFIG")))
 }
 
-/// Changes a setting of a server whose `CONFIG` command has this name.
+/// Changes a setting with `CONFIG SET`. `config` is the name of the `CONFIG` command, which may have been renamed.
 pub async fn set(server: &mut Connection, config: &[u8], name: &str, value: &[u8]) -> Result<(), StoreError> {
     server.ask(redis::Cmd::new().arg(config).arg("SET").arg(name).arg(value)).await
 }
 
-/// Returns `None` for a command that is unknown, disabled or forbidden.
+/// Maps the error for an unknown, disabled or denied command to `None`.
 fn answered<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match answer {
         Err(StoreError::Redis(error)) if matches!(error.code(), Some("ERR" | "NOPERM")) => Ok(None),
@@ -146,7 +149,7 @@ fn module(mut fields: HashMap<String, Value>) -> Option<(String, Vec<Word>)> {
     Some((name, [vec![path], arguments].concat()))
 }
 
-/// Returns the same spelling for values that releases write differently.
+/// Normalizes a setting's value, for settings that different releases format differently.
 pub fn normalized(name: &str, mut value: Word) -> Word {
     let text = String::from_utf8_lossy(&value);
     match name {
@@ -167,12 +170,13 @@ pub fn normalized(name: &str, mut value: Word) -> Word {
     }
 }
 
-/// Returns whether an option's value is a path that a trial start makes absolute.
+/// Returns whether an option holds the path of a TLS file or directory. A trial start makes these paths absolute.
 pub fn is_tls_path(name: &str) -> bool {
     name.starts_with("tls-") && (name.ends_with("-file") || name.ends_with("-dir"))
 }
 
-/// Returns the settings of `before` that are different `now`, other than places and the `ignored` ones.
+/// Returns the entries of `before` that have a different value in `now`. Addresses, paths, per-run and per-release options, and
+/// the `ignored` options are skipped.
 pub fn differences(before: &Settings, now: &Settings, ignored: &[String]) -> Settings {
     let is_place = |name: &str| PLACES.iter().any(|(place, _)| *place == name) || is_tls_path(name);
     let is_compared = |name: &str| {

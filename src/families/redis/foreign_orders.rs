@@ -1,6 +1,6 @@
-//! Notices that something else keeps changing the master of this node's server, such as an operator of Kubernetes.
+//! Detects when an external tool, such as a Kubernetes operator, keeps sending `REPLICAOF` to this node's server.
 //!
-//! Such orders change nothing as long as they name the present master, and would undo a switchover.
+//! These commands (*foreign orders*) are harmless while they point to the current master, but they would undo a switchover.
 
 use std::{
     collections::VecDeque,
@@ -17,28 +17,29 @@ use super::{
     info::Info,
 };
 
-/// Time between two counts.
+/// Interval at which the server's `REPLICAOF` count is sampled.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Number of periods that are remembered.
+/// Number of sampling periods to keep.
 const PERIODS: usize = 12;
-/// Number of periods with orders from which on they are no coincidence.
+/// External `REPLICAOF` commands are reported once they have occurred in this many sampling periods.
 const REPEATED: usize = 3;
 
 #[derive(Default)]
 pub struct ForeignOrders {
     seen: Mutex<OrderCounts>,
-    /// Number of orders that this sidecar has given.
+    /// Number of `REPLICAOF` commands that this sidecar has sent.
     own: AtomicU64,
-    /// Number of switchovers that have begun or ended. It is odd during one, which gives orders of its own.
+    /// Incremented at the start and end of each switchover, so it is odd while one is running. Switchovers send their own
+    /// `REPLICAOF` commands.
     switchovers: AtomicU64,
 }
 
 #[derive(Default)]
 struct OrderCounts {
     last: Option<Count>,
-    /// Number of foreign orders in each period, the newest last.
+    /// Number of external `REPLICAOF` commands in each sampling period, oldest first.
     periods: VecDeque<u64>,
-    /// Address of a client whose last command was such an order.
+    /// The address of the most recently seen external client whose last command was `REPLICAOF`.
     from: Option<String>,
 }
 
@@ -51,7 +52,7 @@ struct Count {
 }
 
 impl Count {
-    /// Returns the number of foreign orders since an earlier count.
+    /// Returns the number of external `REPLICAOF` commands since the sample `last`.
     fn foreign_since(&self, last: &Self) -> u64 {
         if self.switchovers != last.switchovers || !self.switchovers.is_multiple_of(2) {
             return 0;
@@ -62,7 +63,7 @@ impl Count {
     }
 }
 
-/// A switchover whose orders are not foreign, until this value is dropped.
+/// A guard for a running switchover. Until it is dropped, no `REPLICAOF` command is counted as external.
 pub struct SwitchoverOrders<'a>(&'a AtomicU64);
 
 impl Drop for SwitchoverOrders<'_> {
@@ -72,7 +73,7 @@ impl Drop for SwitchoverOrders<'_> {
 }
 
 impl ForeignOrders {
-    /// Counts the orders until the connection ends.
+    /// Periodically samples the server's `REPLICAOF` count until the connection closes.
     pub async fn watch(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let mut store = Connection::open(options).await?;
         // The server may have been restarted, and counts from zero then.
@@ -100,7 +101,7 @@ impl ForeignOrders {
         }
     }
 
-    /// Notes that this sidecar is about to give an order.
+    /// Records that this sidecar is about to send `REPLICAOF`, so that it isn't counted as external.
     pub fn count_own(&self) {
         self.own.fetch_add(1, Relaxed);
     }
@@ -123,7 +124,7 @@ impl ForeignOrders {
         seen.from = from.or(seen.from.take());
     }
 
-    /// Describes the orders, if somebody else repeats them.
+    /// Describes the external `REPLICAOF` commands if they keep recurring.
     pub fn repeated(&self) -> Option<String> {
         let seen = self.seen.lock();
         let repeated = seen.periods.iter().filter(|orders| **orders > 0).count();
@@ -133,7 +134,7 @@ impl ForeignOrders {
         (repeated >= REPEATED).then(|| format!("REPLICAOF, {total} times within {minutes} minutes{from}"))
     }
 
-    /// Returns the reason why an upgrade would be undone, if there is one.
+    /// Returns a preflight error message if recurring external `REPLICAOF` commands would undo an upgrade.
     pub fn reason(&self) -> Option<String> {
         self.repeated().map(|orders| {
             format!(
@@ -144,7 +145,8 @@ impl ForeignOrders {
     }
 }
 
-/// Returns the address of a client in a `CLIENT LIST` whose last command was an order, unless a sidecar or sentinel gave it.
+/// Searches `CLIENT LIST` output for a client whose last command was `REPLICAOF`, and returns its address. Sidecars and Sentinels
+/// are ignored.
 fn orderer(clients: &str) -> Option<String> {
     let is_order = |line: &&str| matches!(client_field(line, "cmd"), Some("replicaof" | "slaveof"));
     let is_known = |line: &&str| {

@@ -7,7 +7,7 @@ use super::{
     sentinels::Hello,
 };
 
-/// Reads a server's answer as each of those that are texts, and as a line of a config file.
+/// Feeds `text` to every parser of textual server replies, and to the config line parser.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));

@@ -1,7 +1,7 @@
-//! `segue hand-over`: moves the master role away from a server, without a mesh.
+//! `segue hand-over`: moves the master role from a server to one of its replicas, without a mesh.
 //!
-//! The commands and their order are those of an upgrade's switchover. There is no agreed state, so there is no commit point:
-//! `docs/switchover.md` lists what that means.
+//! It sends the same commands, in the same order, as a switchover during an upgrade. Without an agreed state there is no commit
+//! point; see `docs/switchover.md` for the consequences.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -29,17 +29,18 @@ use crate::{
     info::Info,
 };
 
-/// Time for which an observation of the Sentinels justifies a command.
+/// How long a check of the Sentinels stays valid. Role commands may only be sent within this lease.
 const LEASE: Duration = segue_upgrade::roles::TIMERS.lease;
-/// Longest pause of writes in one attempt.
+/// Maximum write pause per attempt.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Options of `segue hand-over`; its help describes them.
+/// Options for `segue hand-over`. See the command's help for details.
 pub struct HandOverOptions {
     pub to: Option<StoreAddress>,
     pub time_max: Duration,
-    /// Once this is set, the current attempt is the last. It is not cut short, because that could leave no master.
+    /// When set, no further attempts are made. The current attempt still runs to completion, because aborting it could leave no
+    /// master.
     pub is_interrupted: AtomicBool,
     pub sentinel_login: Option<Credentials>,
 }
@@ -49,14 +50,14 @@ pub enum Outcome {
         to: StoreAddress,
         pause: Duration,
     },
-    /// There was nothing to do, for this reason.
+    /// No hand-over was needed. Holds the reason.
     Skipped(&'static str),
 }
 
-/// Hands the master role to a replica that is in sync, and redirects the other replicas and the Sentinels.
+/// Hands the master role to an in-sync replica, and points the other replicas and the Sentinels at it.
 ///
 /// # Errors
-/// The role has not moved in time, or clients don't reach the new master yet.
+/// Fails if the switchover doesn't complete in time, or clients can't reach the new master yet.
 pub async fn run(
     driver: DriverOptions,
     options: &HandOverOptions,
@@ -88,7 +89,7 @@ struct HandOver<'a> {
 #[derive(Default)]
 struct State {
     successor: Option<StoreAddress>,
-    /// The start of the lease, as the host's uptime.
+    /// When the current lease started, measured as the host's uptime.
     observed_at: Option<Duration>,
     longest_pause: Duration,
     has_paused: bool,
@@ -174,8 +175,8 @@ impl HandOver<'_> {
         Ok(to)
     }
 
-    /// Points the other replicas at the successor as soon as it is master. Sentinel would take minutes, and `min-replicas-to-write`
-    /// may be waiting for them.
+    /// Points the other replicas at the successor as soon as it becomes master. Sentinel would take minutes to do this, and
+    /// `min-replicas-to-write` may block writes until then.
     async fn redirect_replicas(
         &self,
         replicas: &[(StoreAddress, Info)],
@@ -206,7 +207,7 @@ impl HandOver<'_> {
         }
     }
 
-    /// Returns the replicas that answer.
+    /// Returns the address and `INFO` of each reachable replica.
     async fn replicas(&self, master: &Info) -> Vec<(StoreAddress, Info)> {
         let addresses = match master.is_of_cluster() {
             true => cluster::own_replicas(self.own).await,
@@ -232,7 +233,7 @@ async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
     Connection::open(options).await?.info().await
 }
 
-/// Same as [`read`], but waits for a script that keeps the server busy.
+/// Like [`read`], but retries until the deadline while the server is `BUSY` running a script.
 async fn read_when_free(options: &ConnectOptions, until: Instant) -> Result<Info, StoreError> {
     loop {
         let answer = read(options).await;
@@ -244,8 +245,8 @@ async fn read_when_free(options: &ConnectOptions, until: Instant) -> Result<Info
     }
 }
 
-/// Chooses by priority, as Sentinel does, and then the replica that started last. In a rollout, that one has been replaced already,
-/// so the role moves only once.
+/// Picks the replica to promote: by priority, as Sentinel does, and then by shortest uptime. In a rollout, the most recently
+/// started replica has already been replaced, so the role only has to move once.
 fn successor(replicas: &[(StoreAddress, Info)]) -> Option<StoreAddress> {
     let eligible = replicas
         .iter()
@@ -261,7 +262,8 @@ impl SwitchoverControl for HandOver<'_> {
         self.may_act().await
     }
 
-    /// Renews the lease unless the Sentinels are failing over, or have chosen a third server.
+    /// Returns whether role commands may be sent, renewing the lease if needed. Renewal fails if the Sentinels are failing over
+    /// or have chosen a third server.
     async fn may_act(&self) -> bool {
         let is_fresh = |at: Duration| boot_time::now().saturating_sub(at) < LEASE;
         let (observed_at, successor) = {

@@ -1,4 +1,4 @@
-//! Parses the answer to `INFO`.
+//! Parses `INFO` output.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ pub struct Info {
     text: String,
 }
 
-/// A replica, as the `INFO` of its master lists it.
+/// A replica's entry in its master's `INFO replication` output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLine {
     pub ip: String,
     pub port: u16,
     pub online: bool,
-    /// Offset that the replica has acknowledged, by the master's count.
+    /// The offset that the replica has acknowledged, in terms of the master's stream.
     pub offset: u64,
 }
 
@@ -33,8 +33,8 @@ impl Info {
         self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
     }
 
-    /// Returns the server's program and version. The forks are looked for first, because they report a `redis_version`
-    /// as well, for clients that know only Redis.
+    /// Returns the server's product and version. Forks are checked first, because they also report a `redis_version` for
+    /// compatibility with Redis clients.
     pub fn version(&self) -> Option<ServerVersion> {
         [("valkey", "valkey_version"), ("redict", "redict_version"), ("redis", "redis_version")]
             .into_iter()
@@ -45,9 +45,10 @@ impl Info {
             })
     }
 
-    /// Returns whether a relative of Redis has answered: it names its own version as well, such as `dragonfly_version`.
+    /// Returns whether this is some other Redis-compatible server, which reports an additional version field such as
+    /// `dragonfly_version`.
     fn names_other_product(&self) -> bool {
-        /// Versions that Redis itself names.
+        /// Prefixes of the `*_version` fields that Redis itself reports.
         const OWN: [&str; 2] = ["redis", "gcc"];
         // Modules can name theirs in later sections.
         let server = self.text.split("\r\n\r\n").next().unwrap_or_default();
@@ -55,19 +56,19 @@ impl Info {
         products.into_iter().any(|product| !OWN.contains(&product))
     }
 
-    /// Returns true if the server knows `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three came with
-    /// Redis 6.2, and every release of the forks is newer.
+    /// Returns whether the server supports `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three were added in Redis
+    /// 6.2, before any of the forks.
     pub fn can_pause_writes_only(&self) -> bool {
         self.is_since(6, 2)
     }
 
-    /// Returns true if the server executes all that its master sends. Before 7.0, it refuses the writes of scripts while it
-    /// can't save its data.
+    /// Returns whether the server, as a replica, always applies scripts from its master. Before 7.0, it rejects their writes
+    /// while it is unable to persist to disk.
     pub fn obeys_scripts_of_master(&self) -> bool {
         self.is_since(7, 0)
     }
 
-    /// Returns true for this release of Redis, newer ones, and the forks, which are all newer.
+    /// Returns whether the server is at least Redis `major.minor`. The forks always count as newer.
     pub fn is_since(&self, major: u32, minor: u32) -> bool {
         self.version().is_some_and(|ServerVersion { store, version, .. }| {
             let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
@@ -75,7 +76,7 @@ impl Info {
         })
     }
 
-    /// Returns `None` if a field is missing that every server reports.
+    /// Extracts the server's replication status, or returns `None` if a mandatory field is missing.
     pub fn status(&self) -> Option<StoreStatus> {
         let ServerVersion { store, version, .. } = self.version()?;
         let link_is_up = self.get("master_link_status") == Some("up");
@@ -101,24 +102,25 @@ impl Info {
         self.replicas().iter().filter(|line| line.online && !self.may_withhold_stream(line.offset)).count()
     }
 
-    /// Returns true if the server writes its append-only file, or is about to. A replica rewrites that file after each
-    /// snapshot from its master, and ignores signals to stop until it is complete ("Writing initial AOF, can't exit").
+    /// Returns whether the server is rewriting its append-only file, or may be about to. A replica rewrites that file after every
+    /// full sync, and ignores shutdown signals until it is done ("Writing initial AOF, can't exit").
     ///
-    /// A server that loads a snapshot may report that it has no such file. So every server that loads counts, and so does
-    /// a replica with such a file while its link is down, because a snapshot may follow.
+    /// A server may report AOF as disabled while it loads a snapshot, so any server that is loading counts. So does an
+    /// AOF-enabled replica whose link is down, because a full sync may follow.
     pub fn is_saving(&self) -> bool {
         let rewrites = self.is_set("aof_rewrite_in_progress") || self.is_set("aof_rewrite_scheduled");
         let may_load = self.is_set("aof_enabled") && self.get("master_link_status") == Some("down");
         rewrites || may_load || self.is_set("loading")
     }
 
-    /// Returns true for a node of a Redis Cluster.
+    /// Returns whether the server runs in cluster mode.
     pub fn is_of_cluster(&self) -> bool {
         self.is_set("cluster_enabled")
     }
 
-    /// Returns whether a master has followed another one since it had this replication ID. A promotion keeps the ID of the last
-    /// master as the second one. A master that begins a new ID by itself drops the second one, or puts its own there.
+    /// Returns whether this master has been a replica of another server since it had `replication_id`. A promotion keeps the
+    /// previous master's ID in `master_replid2`, whereas a master that changes its ID on its own clears that field or stores its
+    /// own old ID there.
     pub fn has_followed_since(&self, replication_id: &str) -> bool {
         self.second_replication_id().is_some_and(|second| second != replication_id)
     }
@@ -127,7 +129,7 @@ impl Info {
         self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'))
     }
 
-    /// Returns `None` while the server loads its data.
+    /// Summarizes the server's data set: key count, replication history and uptime. Returns `None` while the server is loading.
     pub fn dataset(&self) -> Option<Dataset> {
         let seconds = |name| self.get(name)?.parse().ok().map(Duration::from_secs);
         let uptime = seconds("uptime_in_seconds").filter(|_| !self.is_set("loading"))?;
@@ -150,13 +152,13 @@ impl Info {
         self.get("role") == Some("master")
     }
 
-    /// Returns the master's address, as `REPLICAOF` gave it to the server.
+    /// Returns the master's address, exactly as it was passed to `REPLICAOF`.
     pub fn follows(&self) -> Option<StoreAddress> {
         StoreAddress::from_parts(self.get("master_host")?, self.get("master_port")?)
     }
 
-    /// Returns the replication offset; for a replica, that of the last command that it has applied. A replica that has
-    /// never had a master's data reports -1, which counts as 0.
+    /// Returns the replication offset. On a replica, this is the offset of the last applied command. A replica that has never
+    /// synced reports -1, which is returned as 0.
     pub fn offset(&self) -> Option<u64> {
         let name = if self.is_master() { "master_repl_offset" } else { "slave_repl_offset" };
         Some(self.get(name)?.parse().unwrap_or_default())
@@ -166,12 +168,12 @@ impl Info {
         self.get("master_replid")
     }
 
-    /// Returns true while a `FAILOVER` is under way, by which this master passes its role on.
+    /// Returns whether a `FAILOVER` command is in progress on this master.
     pub fn is_failing_over(&self) -> bool {
         self.get("master_failover_state").is_some_and(|state| state != "no-failover")
     }
 
-    /// Returns the number of each database that holds keys, with the number of its keys.
+    /// Returns the index and key count of each non-empty database.
     pub fn databases(&self) -> Vec<(u64, u64)> {
         let database = |line: &str| {
             let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
@@ -181,7 +183,7 @@ impl Info {
         self.text.lines().filter_map(database).collect()
     }
 
-    /// Returns how often each command was executed since the server started. Needs the section `commandstats`.
+    /// Returns the call count of each command since the server started. Requires the `commandstats` section.
     pub fn calls(&self) -> Vec<(&str, u64)> {
         let mut counts = Vec::new();
         for line in self.text.lines() {
@@ -210,19 +212,19 @@ impl Info {
         self.text.lines().filter_map(replica).collect()
     }
 
-    /// Returns whether this master may still be withholding its stream from a replica that has acknowledged this offset. After a
-    /// diskless sync it waits for the first acknowledgement, which takes a replica older than 6.2 up to a second.
+    /// Returns whether this master may not have started streaming yet to a replica whose acknowledged offset is `acknowledged`.
+    /// After a diskless sync, a master waits for the first ACK, which a replica older than 6.2 can take up to a second to send.
     pub fn may_withhold_stream(&self, acknowledged: u64) -> bool {
         acknowledged == 0 && self.is_set("master_repl_offset")
     }
 
-    /// Returns a counter or a size, which is 0 if the field is missing.
+    /// Returns a numeric field, or 0 if it is missing.
     pub fn number(&self, name: &str) -> u64 {
         self.get(name).and_then(|value| value.parse().ok()).unwrap_or_default()
     }
 
-    /// Returns the memory of the keys and values. A server derives it by subtracting estimates, which can wrap around, so a value
-    /// above its total memory is replaced by that total.
+    /// Returns the memory used by keys and values. The server computes this by subtracting estimates, which can underflow, so the
+    /// result is capped at `used_memory`.
     pub fn dataset_bytes(&self) -> u64 {
         self.number("used_memory_dataset").min(self.number("used_memory"))
     }

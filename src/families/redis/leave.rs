@@ -1,5 +1,5 @@
-//! Finds sidecars' addresses by which others know the servers. They would be dead without Segue: Sentinels could replace no
-//! master, and would send clients there.
+//! Finds sidecar addresses that are still being advertised in place of a server's own. They stop working once Segue is removed,
+//! so Sentinels would send clients to a dead address and be unable to fail over.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,15 +10,15 @@ use segue_store::{control::Store, driver::Manager};
 
 use crate::connection::same_address;
 
-/// Names in the server's data directory that the example hooks give to the data of another release.
+/// Names under which the sample hooks keep another release's data in the server's data directory.
 pub const KEPT_COPIES: [&str; 2] = ["before-upgrade.rdb", "aside"];
-/// Settings in which a server may still have the address of a sidecar.
+/// The server settings that may still contain a sidecar's address, for use in messages.
 pub const ADDRESS_SETTINGS: &str = "replicaof, replica-announce-* or cluster-announce-*";
 
-/// Checks that this node's server and those who watch it name the servers themselves.
+/// Checks that neither this node's server nor its Sentinels still advertise a sidecar's address.
 ///
 /// # Errors
-/// Names each address of a sidecar, with the commands that replace it.
+/// The error lists each sidecar address found, with the commands that replace it.
 pub async fn check_addresses(config: &Config, driver: &dyn Store) -> Result<(), Error> {
     let Some(own) = config.node.store.as_ref().filter(|_| !config.links.is_empty()) else { return Ok(()) };
     let announced = driver.setup().announced().await.map_err(Error::failed)?;
@@ -31,7 +31,8 @@ pub async fn check_addresses(config: &Config, driver: &dyn Store) -> Result<(), 
     if problems.is_empty() { Ok(()) } else { Err(Error::failed(problems.join("\n"))) }
 }
 
-/// Returns what to do if this node's server announces the address of a link. `announced` is as in [`Setup::announced`](segue_store::control::Setup::announced).
+/// If this node's server announces a sidecar link's address, returns instructions for fixing that. `announced` is the result of
+/// [`Setup::announced`](segue_store::control::Setup::announced).
 fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, String)]) -> Option<String> {
     let listens = |port: u16| config.links.iter().filter(move |link| link.listen.port() == port);
     let own_ports = [Some(own.port()), config.node.bus_port];
@@ -58,7 +59,7 @@ fn announced_link(config: &Config, own: &StoreAddress, announced: &[(&str, Strin
     })
 }
 
-/// Returns the server to which an address leads, if it is a sidecar's.
+/// If `address` belongs to a sidecar, returns the address of the server behind it.
 async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddress) -> Option<StoreAddress> {
     if same_address(own, address).await {
         return None;
@@ -88,7 +89,7 @@ async fn store_behind(config: &Config, own: &StoreAddress, address: &StoreAddres
     Some(if is_hidden { address.with_port(own.port()) } else { own.clone() })
 }
 
-/// Returns what to do if those who watch the master know it by a sidecar's address.
+/// Returns instructions for reconfiguring Sentinels that monitor the master at a sidecar's address.
 fn watched_link(manager: &Manager, store: &StoreAddress) -> String {
     let Manager { description, group, master, .. } = manager;
     let who = escape_control(description);

@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Deprecated aliases, kept for compatibility with earlier versions of the Rust API.
 
 use std::time::Duration;
 

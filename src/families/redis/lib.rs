@@ -1,4 +1,4 @@
-//! The probe and the driver of Redis, Valkey and Redict, and their parts of the operator's commands.
+//! The probe and driver for Redis, Valkey and Redict, and the Redis-specific parts of the CLI commands.
 //!
 //! Internal crate. It may depend on the Redis translator and on the core, and only the root crate may depend on it.
 
@@ -53,13 +53,13 @@ pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
 use wording::WORDING;
 
-/// The released signatures of the container commands have this path.
+/// Keeps [`Environment`](container::Environment) at the path that the public signatures of the container commands use.
 pub mod container {
-    /// Function that returns an environment variable, unless it is empty.
+    /// A function that looks up an environment variable, returning `None` if it is unset or empty.
     pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 }
 
-/// Redis, Valkey and Redict.
+/// The protocol family of Redis, Valkey and Redict.
 pub struct RedisFamily;
 
 impl Family for RedisFamily {

@@ -1,4 +1,4 @@
-//! Keeps connections open between polls, so that a sidecar at rest opens none.
+//! A connection pool that lets periodic polls reuse connections, so that an idle sidecar opens no new ones.
 
 use std::{
     sync::Arc,
@@ -15,22 +15,22 @@ use crate::{
     info::Info,
 };
 
-/// Most idle connections of the process.
+/// Maximum number of idle connections across the process.
 const IDLE_CONNECTIONS_MAX: usize = 32;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Probes and drivers on all threads share it, the most recently used connection last.
+/// The idle connections, with the most recently used last. Shared by the probes and drivers on all threads.
 static IDLE: Mutex<Vec<Idle>> = Mutex::new(Vec::new());
 
 struct Idle {
     options: ConnectOptions,
-    /// A connection works only while its runtime does.
+    /// The Tokio runtime that owns the connection, which stops working when that runtime shuts down.
     runtime: runtime::Id,
     connection: Connection,
     since: Instant,
 }
 
-/// Asks a question that leaves no state on its connection.
+/// Runs a command on a pooled connection. The command must not change the connection's state.
 pub async fn ask<T: FromRedisValue>(options: &ConnectOptions, question: &Cmd) -> Result<T, StoreError> {
     let runtime = Handle::current().id();
     let mut kept = take(options, runtime);

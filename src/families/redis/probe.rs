@@ -1,5 +1,5 @@
-//! Identifies Redis-like servers by `INFO server`, and asks for what their configuration adds: the
-//! capabilities of the protocol, and other names for commands.
+//! Identifies Redis-compatible servers through `INFO server`, and detects the protocol capabilities and renamed commands that
+//! depend on their configuration.
 
 use std::{
     collections::HashMap,
@@ -33,22 +33,22 @@ use super::{
     write_refusal,
 };
 
-/// Queries servers for these capabilities besides their version.
+/// The probe for Redis-compatible servers. It queries their version and the given capabilities.
 pub struct RedisProbe(pub Vec<&'static Capability>);
 
-/// Memory that a value may use on its server to be asked for: a larger one could delay the server's clients.
+/// Maximum memory usage of a value that is fetched with `DUMP`. Dumping a larger one could stall the server's clients.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
 
-/// Largest number of databases that a server can have.
+/// The highest number of databases that a server can have.
 const COUNTED_MAX: u64 = 1 << 31;
 
-/// Largest answer to the question who a server is. Real ones take some KiB, most of them for modules.
+/// Size limit for the replies that identify a server. Real ones are a few KiB, mostly module information.
 const IDENTITY_BYTES_MAX: u64 = 256 << 10;
 
-/// Bytes of a server's first answer that are read to find out whether it accepts other hosts.
+/// Number of bytes to read from a server's first reply to determine whether it accepts remote clients.
 const FIRST_LINE_BYTES_MAX: usize = 64;
 
-/// An address of loopback that no program chooses. Who answers there listens on all addresses of the host.
+/// An obscure loopback address that nothing binds explicitly. A server that responds there must be listening on all interfaces.
 const UNUSED_LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 83, 101, 103));
 
 #[async_trait]
@@ -207,14 +207,15 @@ impl Probe for RedisProbe {
     }
 }
 
-/// Time after which a port counts as free, because a firewall may drop the connection.
+/// Connect timeout for checking whether a port is in use. A timeout counts as free, because a firewall may drop the connection
+/// attempt.
 const PORT_TIME_MAX: Duration = Duration::from_secs(1);
 
 async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
     within(options.limit, pool::info(options, "replication")).await.map_err(not_yet(options))
 }
 
-/// Asks a server for content. Values of up to [`VALUE_BYTES_MAX`] come with the answer.
+/// Checks whether a server holds the given content. Values of up to [`VALUE_BYTES_MAX`] are returned as well.
 async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held, StoreError> {
     let mut connection = Connection::open(options).await?;
     if let Content::Key { db, .. } | Content::Database(db) = content
@@ -247,7 +248,8 @@ async fn ask_content(options: &ConnectOptions, content: &Content) -> Result<Held
     }
 }
 
-/// Connects as another host would. Protected mode refuses that before any command, whatever the server's clients may do.
+/// Tests whether the server accepts remote clients, by connecting with the source address `from`. Protected mode rejects such a
+/// connection before any command runs, regardless of ACLs.
 async fn try_as_other_host(
     options: &ConnectOptions,
     from: IpAddr,
@@ -280,7 +282,7 @@ async fn try_as_other_host(
     Ok(true)
 }
 
-/// Returns whether a server accepts a connection, by its first answer.
+/// Sends `PING`, and returns false if the server rejects the connection with `-DENIED`.
 async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, StoreError> {
     let (mut stream, _) = prepare_stream(options, tcp).await?;
     stream.write_all(b"PING\r\n").await?;
@@ -296,8 +298,8 @@ async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, S
     Ok(!answer.starts_with(b"-DENIED"))
 }
 
-/// Asks a server without a password whether it refuses clients of other hosts, or returns `None` if it does not report it. Before Redis 7.0, `protected-mode` has no effect
-/// where `bind` names the addresses.
+/// Returns whether a server without a password rejects remote clients, or `None` if it doesn't report `protected-mode`. Before
+/// Redis 7.0, `protected-mode` has no effect if `bind` lists explicit addresses.
 async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreError> {
     let mut connection = Connection::open(options).await?;
     let mut setting = async |name: &str| {
@@ -317,7 +319,7 @@ async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreE
     }
 }
 
-/// Returns whether a server with this `bind` listens on explicit addresses that other hosts reach.
+/// Returns whether a `bind` value lists any address other than loopback.
 fn is_open(bind: &str) -> bool {
     let addresses = bind.split_whitespace().map(|address| address.trim_start_matches('-'));
     addresses.into_iter().any(|address| !(address.starts_with("127.") || address == "::1"))
@@ -330,14 +332,14 @@ fn binds_before_protecting(server: &Info) -> bool {
     })
 }
 
-/// Asks a single question. Returns `None` if the server refuses it.
+/// Runs a single command, returning `None` if it fails.
 async fn ask(connection: &mut Connection, question: &[&str]) -> Option<Reply> {
     let (name, arguments) = question.split_first()?;
     reply(connection.ask(redis::cmd(name).arg(arguments)).await.ok()?)
 }
 
-/// Counts something that a server does not report, such as its databases: the command fails behind the last one. Returns `None` if the
-/// server refuses that command too.
+/// Determines a count that the server doesn't report, such as its number of databases, by binary search for the first index that
+/// `command` rejects. Returns `None` if the command is unavailable.
 async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
     if !accepts(connection, command, 0).await? {
         return None;
@@ -364,9 +366,9 @@ async fn accepts(connection: &mut Connection, command: &str, number: u64) -> Opt
     }
 }
 
-/// Returns an answer in the form in which capabilities are read.
+/// Converts a `redis` value into the `Reply` type that capability parsers take.
 fn reply(answer: Value) -> Option<Reply> {
-    /// Parts that no capability has are only places.
+    /// Converts an array. Unsupported elements become empty lists, so that the others keep their positions.
     fn list(parts: impl IntoIterator<Item = Value>) -> Reply {
         Reply::List(parts.into_iter().map(|part| reply(part).unwrap_or(Reply::List(Vec::new()))).collect())
     }
@@ -379,20 +381,19 @@ fn reply(answer: Value) -> Option<Reply> {
     }
 }
 
-/// Returns the next answer of a server. After the last one, there is nil.
+/// Takes the next reply of a pipeline and converts it to `T`. A missing reply is treated as nil.
 pub fn next<T: FromRedisValue>(answers: &mut impl Iterator<Item = RedisResult<Value>>) -> RedisResult<T> {
     let answer = answers.next().unwrap_or(Ok(Value::Nil))?;
     from_redis_value(answer).map_err(RedisError::from)
 }
 
-/// Returns the original name in the description of a command, which is its first field. The description of an unknown
-/// command is nil.
+/// Extracts a command's original name from its `COMMAND INFO` entry. Returns `None` for an unknown command, whose entry is nil.
 fn original_name(command: &Value) -> Option<String> {
     let Value::Array(fields) = command else { return None };
     String::from_redis_value_ref(fields.first()?).ok()
 }
 
-/// Returns whether the server itself has refused the command.
+/// Returns whether `error` is an error reply from the server, as opposed to a connection failure.
 fn is_answer(error: &StoreError) -> bool {
     matches!(error, StoreError::Redis(error) if error.code().is_some())
 }

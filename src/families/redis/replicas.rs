@@ -1,4 +1,4 @@
-//! Lists the replicas of a server, including those that fail to sync.
+//! Lists a server's replicas, including those that repeatedly fail to sync.
 
 use std::time::{Duration, Instant};
 
@@ -7,16 +7,19 @@ use crate::{
     info::Info,
 };
 
-/// A replica that can't load the snapshot is listed only for the milliseconds of each attempt, and tries again within a second.
+/// How long to poll for failing replicas. A replica that can't load the snapshot is listed for only a few milliseconds per
+/// attempt, and retries within a second.
 const SEARCH_TIME: Duration = Duration::from_millis(1200);
 const SEARCH_PERIOD: Duration = Duration::from_millis(2);
 
-/// Returns whether a server has served more full syncs than its present replicas explain.
+/// Returns whether the server has served more full syncs than its current replicas account for, which suggests that a replica
+/// keeps failing.
 pub fn may_be_failing(info: &Info) -> bool {
     info.number("sync_full") > info.number("connected_slaves").saturating_add(1)
 }
 
-/// Returns the host and the port of each replica in `info`. With `searches`, also waits for those that come and go.
+/// Returns the host and port of each replica in `info`. If `searches` is set, also polls briefly to catch replicas that keep
+/// reconnecting.
 pub async fn list(
     server: &mut Connection,
     info: &Info,

@@ -1,10 +1,10 @@
 //! The ACL rules that the sidecar's user needs. `docs/rights.md` is generated from them.
 
-/// ACL rules with one purpose.
+/// A group of ACL rules that serve one purpose.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights {
     pub rules: &'static str,
-    /// The first release of Redis that accepts the rules.
+    /// The first Redis release that accepts these rules.
     pub since: &'static str,
     pub purpose: &'static str,
 }

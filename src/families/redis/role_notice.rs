@@ -1,7 +1,7 @@
-//! Notices between the sidecars of a switchover, through the server that becomes master.
+//! Notifies the new master's sidecar of a switchover, using pub/sub on the new master.
 //!
-//! The sidecar of that server listens on [`CHANNEL`] if it has something to do before clients write there. The old master's
-//! sidecar publishes the notice, and waits until nobody listens any more.
+//! That sidecar subscribes to [`CHANNEL`] if it has work to do before clients start writing. The old master's sidecar publishes
+//! the notice, and waits until all listeners have unsubscribed.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use super::connection::{Connection, StoreError, subscribe};
 
-/// Name of the channel. It must not change, because sidecars of other versions use it as well.
+/// The pub/sub channel for promotion notices. Its name must not change, because other sidecar versions use it too.
 pub const CHANNEL: &str = "__segue__:promoted";
 const POLL_PERIOD: Duration = Duration::from_millis(1);
-/// Pause before it is checked again whether there is anything to listen for.
+/// Interval for rechecking whether this sidecar needs promotion notices.
 const INTEREST_PERIOD: Duration = Duration::from_secs(5);
 
-/// Waits for a notice, and passes it on. Returns once it was handled.
+/// Waits for one promotion notice and passes it to `listener`. Returns once it has been handled.
 pub async fn listen(options: &ConnectOptions, listener: &(dyn RoleListener + '_)) -> Result<(), StoreError> {
     while !listener.is_interested() {
         tokio::time::sleep(INTEREST_PERIOD).await;
@@ -30,7 +30,7 @@ pub async fn listen(options: &ConnectOptions, listener: &(dyn RoleListener + '_)
     Ok(())
 }
 
-/// Tells the new master's sidecar, and waits until it has reacted.
+/// Notifies the new master's sidecar of the promotion, and waits until it has handled the notice.
 pub async fn tell(new_master: &mut Connection, known_as: &StoreAddress) -> Result<(), StoreError> {
     notify(new_master, CHANNEL, &known_as.to_string(), PROMOTED_TIME_MAX).await.map(drop)
 }
@@ -50,7 +50,8 @@ pub async fn notify(
     Ok(listeners > 0)
 }
 
-/// Runs a `PUBLISH` on this channel, and returns the channel's listeners. Its own reply also counts clients with a matching pattern.
+/// Runs `publish` and returns the number of direct subscribers to `channel`. The `PUBLISH` reply can't be used for this, because
+/// it also counts pattern subscribers.
 pub async fn publish_counted(
     server: &mut Connection,
     channel: &str,
@@ -67,7 +68,7 @@ pub async fn count_listeners(server: &mut Connection, channel: &str) -> Result<u
     Ok(listeners)
 }
 
-/// Waits until nobody listens on a channel.
+/// Waits up to `time_max` for `channel` to have no subscribers.
 pub async fn await_listeners(
     server: &mut Connection,
     channel: &str,

@@ -9,17 +9,17 @@ use super::connection::{self, StoreError};
 const PROBE_TIME_MS: u32 = 1000;
 const PROBE_VALUE: &str = "served";
 
-/// Returns the command that writes a key, as a client would.
+/// Returns a `SET` command that writes a short-lived probe value to `key`.
 pub fn write(key: &str) -> Cmd {
     let mut write = redis::cmd("SET");
     write.arg(key).arg(PROBE_VALUE).arg("PX").arg(PROBE_TIME_MS);
     write
 }
 
-/// Checks that a client can write a key and read it again.
+/// Checks that a client can write a key to the master and read it back.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] indicates what the server has answered instead.
+/// Returns [`DriverError::NotYet`] with the server's unexpected reply.
 pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError> {
     let mut client = connection::connect(master).await?;
     let address = &master.address;
@@ -42,7 +42,7 @@ pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError
     }
 }
 
-/// Returns whether the server's user has no right to a command or key.
+/// Returns whether `error` is an ACL denial (`NOPERM`) for a command or key.
 pub fn is_denied(error: &StoreError) -> bool {
     matches!(error, StoreError::Redis(error) if error.code() == Some("NOPERM"))
 }

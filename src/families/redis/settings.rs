@@ -1,6 +1,6 @@
-//! Settings of servers that a switchover changes for a moment.
+//! Server settings that a switchover changes temporarily.
 //!
-//! Their old values are saved first, so that they come back whatever happens to the sidecar or its machine.
+//! The original values are saved to disk first, so that they can be restored even if the sidecar or its host crashes.
 
 use std::{
     collections::BTreeMap,
@@ -18,13 +18,13 @@ use super::{
 
 const FILE: &str = "store-settings.json";
 
-/// Makes a server refuse writes while it has fewer replicas.
+/// The setting that makes a master reject writes while it has too few replicas.
 pub const REPLICAS: &str = "min-replicas-to-write";
-/// The number of replicas counts only with a limit of their lag, in seconds.
+/// The maximum replica lag, in seconds. It must be nonzero for `min-replicas-to-write` to take effect.
 pub const LAG: &str = "min-replicas-max-lag";
-/// Lets a replica without its master answer.
+/// The setting that lets a replica serve requests while it is disconnected from its master.
 pub const STALE_DATA: &str = "replica-serve-stale-data";
-/// The settings with the values that they have for a moment. No server has that many replicas.
+/// The temporary value of each setting. No server has 1000 replicas, so that value blocks all writes.
 const TEMPORARY: [(&str, &str); 3] = [(REPLICAS, "1000"), (LAG, "10"), (STALE_DATA, "yes")];
 
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,7 @@ pub enum SettingsError {
     Unread(io::Error),
 }
 
-/// Old values by the names of the settings.
+/// The original values of the changed settings, keyed by setting name.
 pub type OldValues = BTreeMap<String, String>;
 
 pub struct TemporarySettings {
@@ -61,8 +61,8 @@ impl TemporarySettings {
         self.dir.join(FILE)
     }
 
-    /// Saves the present values of settings that are about to change. Values that were saved before are kept, because a
-    /// setting may still have its temporary value.
+    /// Saves the current values of settings that are about to be changed. Previously saved values are kept, because those
+    /// settings may still have their temporary values.
     pub async fn save(&self, store: &mut Connection, names: &[&str]) -> Result<OldValues, SettingsError> {
         let mut old = self.read(store).await?.unwrap_or_default();
         for name in names {
@@ -74,14 +74,14 @@ impl TemporarySettings {
         Ok(old)
     }
 
-    /// Returns whether settings may still have their temporary values.
+    /// Returns whether saved values exist, which means that the server may still have temporary settings.
     pub fn are_saved(&self) -> bool {
         // A file that can't be examined is reported by the attempt to read it.
         self.file().try_exists().unwrap_or(true)
     }
 
-    /// Returns the saved values, if there are any. In place of a damaged file, which must neither stop a switchover nor leave a
-    /// server that refuses writes, the server reports what they probably were.
+    /// Returns the saved values, if any. A corrupt file must neither block a switchover nor leave the server rejecting writes, so
+    /// in that case the values are guessed from the server's current settings.
     async fn read(&self, store: &mut Connection) -> Result<Option<OldValues>, SettingsError> {
         let damage = match atomic_file::read_json(&self.file()) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => error,
@@ -135,11 +135,11 @@ impl TemporarySettings {
     }
 }
 
-/// The config file of a server, as far as the sidecar can see it.
+/// The result of trying to read a server's config file.
 enum ConfigFile {
     None,
     Read(String),
-    /// The sidecar's user normally has no right to read it, or runs on another host.
+    /// The file at this path can't be read, usually because the sidecar's user lacks permission or the server is on another host.
     Unreadable(String),
 }
 
@@ -152,7 +152,8 @@ impl ConfigFile {
     }
 }
 
-/// Returns whether a config file has a temporary value, or the master that a server replicates from only during a switchover.
+/// Returns whether a config file contains one of the `temporary` values, or a `replicaof` for the parking address used during
+/// switchovers.
 fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
     let unreachable = parking_address();
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
@@ -163,7 +164,7 @@ async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
     store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
 }
 
-/// Removes the settings that a switchover changes, while it holds the server's writes.
+/// If a switchover is currently blocking writes, removes the temporarily changed entries from `settings`.
 pub fn without_hold(mut settings: Settings) -> Settings {
     if settings.get(REPLICAS).map(Vec::as_slice) == temporary_value(REPLICAS).map(str::as_bytes) {
         settings.retain(|name, _| temporary_value(name).is_none());
@@ -176,13 +177,13 @@ fn temporary_value(name: &str) -> Option<&'static str> {
     TEMPORARY.iter().find(|(setting, _)| *setting == name).map(|(_, value)| *value)
 }
 
-/// Returns the value that a setting probably had before a switchover that may have changed it.
+/// Guesses a setting's original value from its `present` one, which a switchover may have changed.
 fn probable_value(name: &str, present: String) -> String {
     // The other temporary values are the defaults of the servers.
     if name == REPLICAS && temporary_value(name) == Some(&*present) { "0".to_owned() } else { present }
 }
 
-/// Returns the value of a setting that the server has to have.
+/// Reads a setting with `CONFIG GET`, failing if the server doesn't have it.
 pub async fn get(store: &mut Connection, name: &str) -> Result<String, StoreError> {
     let (_, value): (String, String) = store.ask(redis::cmd("CONFIG").arg("GET").arg(name)).await?;
     Ok(value)
@@ -197,7 +198,8 @@ pub fn set(name: &str, value: &str) -> redis::Cmd {
     redis::cmd("CONFIG").arg("SET").arg(name).arg(value).take()
 }
 
-/// Returns whether a config file sets this value. Servers before 6.0 write `slave` for `replica` in some names.
+/// Returns whether a config file sets `name` to `value`. It also matches the `slave` spelling, which servers before 6.0 use in
+/// some names.
 fn has_setting(text: &str, name: &str, value: &[&str]) -> bool {
     let old_name = name.replace("replica", "slave");
     text.lines().any(|line| {

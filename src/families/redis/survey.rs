@@ -1,6 +1,8 @@
-//! Finds out what a server would refuse the sidecar in an upgrade, and who else watches it. Changes nothing.
+//! A read-only check for commands that the sidecar needs during an upgrade but can't run on a server. It also counts the server's
+//! Sentinels.
 //!
-//! Rights are checked by commands in a transaction that is never executed: a server checks them when it queues a command.
+//! Permissions are tested by queuing commands in a transaction that is never executed, since the server checks ACLs at queue
+//! time.
 
 use std::{
     fmt::{self, Display, Formatter},
@@ -16,14 +18,14 @@ use super::{
     sentinels,
 };
 
-/// Name that stands for hosts, keys and clients in the queued commands. They would have no effect even if they were
+/// A placeholder for host, key and client names in the queued commands. The commands would be harmless even if they were
 /// executed.
 const NAME: &str = "segue-check";
 
 const PAUSE: &[&str] = &["CLIENT", "PAUSE", "no-time"];
 const UNPAUSE: &[&str] = &["CLIENT", "UNPAUSE"];
 
-/// Commands without which no role can change, outside a cluster.
+/// The commands required to change a server's role outside cluster mode.
 const ROLE_COMMANDS: &[&[&str]] = &[
     &["REPLICAOF", NAME, "no-port"],
     &["CLIENT", "SETNAME", NAME],
@@ -31,15 +33,15 @@ const ROLE_COMMANDS: &[&[&str]] = &[
     &["CLIENT", "LIST"],
     &["CLIENT", "KILL", "ID", "no-id"],
 ];
-/// The same in a cluster.
+/// The commands required to change a server's role in cluster mode.
 const CLUSTER_ROLE_COMMANDS: &[&[&str]] =
     &[&["CLUSTER", "REPLICATE", NAME], &["CLUSTER", "FAILOVER", "no-option"]];
 /// Other commands that a sidecar sends to every server during an upgrade.
 const COMMANDS: &[&[&str]] =
     &[PAUSE, &["COMMAND", "INFO", "get"], &["CONFIG", "GET", "replica-announce-port"]];
-/// The same from Redis 6.2 on, and for the forks.
+/// Additional commands needed on Redis 6.2 and later, and on the forks.
 const NEWER_COMMANDS: &[&[&str]] = &[UNPAUSE, &["FAILOVER", NAME]];
-/// Commands that compare keys.
+/// The commands used to compare keys.
 const READING_COMMANDS: &[&[&str]] = &[
     &["SELECT", "0"],
     &["RANDOMKEY"],
@@ -59,26 +61,26 @@ const READING_COMMANDS: &[&[&str]] = &[
     &["XLEN", NAME],
     &["XRANGE", NAME, "-", "+"],
 ];
-/// The same before Redis 6.2, where a setting holds writes back.
+/// Additional commands needed before Redis 6.2, where writes are blocked with `min-replicas-to-write`.
 const OLDER_COMMANDS: &[&[&str]] = &[&["CONFIG", "SET", "min-replicas-to-write", "no-number"]];
-/// Commands by which Sentinels are heard and told of a new master.
+/// The commands used to receive Sentinel hellos and to announce a new master.
 const SENTINEL_COMMANDS: &[&[&str]] = &[
     &["PUBSUB", "NUMSUB", sentinels::CHANNEL],
     &["PSUBSCRIBE", sentinels::CHANNEL],
     &["PUBLISH", sentinels::CHANNEL, ""],
 ];
-/// Commands that query a node of a cluster, and read from a replica there.
+/// The commands used to query a cluster node and to read from a cluster replica.
 const CLUSTER_COMMANDS: &[&[&str]] =
     &[&["CLUSTER", "INFO"], &["CLUSTER", "NODES"], &["CLUSTER", "MYID"], &["READONLY"]];
-/// Commands whose subcommands have rights of their own.
+/// Container commands, whose subcommands have separate ACL permissions.
 const CONTAINERS: [&str; 5] = ["CLIENT", "COMMAND", "CONFIG", "MEMORY", "PUBSUB"];
 
 /// The reason why the sidecar can't use a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// A rule for `ACL SETUSER`.
+    /// The user lacks a permission. Holds the `ACL SETUSER` rule that grants it.
     Right(String),
-    /// A command that the server has renamed or disabled.
+    /// The server has renamed or disabled the command with this name.
     Command(String),
 }
 
@@ -91,7 +93,8 @@ impl Display for Missing {
     }
 }
 
-/// Examines a server. With `compares_keys`, the rights to do that count as needed.
+/// Checks a server for missing permissions, Sentinels and clock skew. If `compares_keys` is set, the commands for comparing keys
+/// are checked too.
 pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Survey, DriverError> {
     let mut store = connect(options).await?;
     let failed = not_yet(options);
@@ -119,7 +122,7 @@ pub async fn survey(options: &ConnectOptions, compares_keys: bool) -> Result<Sur
     Ok(Survey { missing_rights, grant, sentinels, clock_ahead_ms })
 }
 
-/// Returns the rights that the sidecar's user lacks to hold writes for as short a time as the server allows.
+/// Returns the permissions that the sidecar's user is missing for the fastest way of pausing writes that the server supports.
 pub async fn missing_to_hold_writes(
     options: &ConnectOptions,
     info: &Info,
@@ -129,7 +132,7 @@ pub async fn missing_to_hold_writes(
     missing_rights(Connection::open(options).await?, &commands).await
 }
 
-/// Returns what the sidecar lacks to change the server's role.
+/// Returns the permissions or commands that the sidecar is missing in order to change the server's role.
 pub async fn missing_to_change_roles(
     options: &ConnectOptions,
     info: &Info,
@@ -137,7 +140,8 @@ pub async fn missing_to_change_roles(
     missing_to_run(options, if info.is_of_cluster() { CLUSTER_ROLE_COMMANDS } else { ROLE_COMMANDS }).await
 }
 
-/// Returns what the sidecar lacks to run these commands. Without a transaction to try them in, nothing is known to be missing.
+/// Returns the permissions or commands that the sidecar is missing in order to run `commands`. If `MULTI` or `EXEC` is
+/// unavailable, nothing can be tested and the result is empty.
 pub async fn missing_to_run(
     options: &ConnectOptions,
     commands: &[&[&str]],
@@ -153,7 +157,7 @@ pub fn listed(missing: &[Missing]) -> String {
     missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns what an operator does about missing rights and commands.
+/// Returns instructions for granting the missing permissions and restoring the missing commands.
 pub fn remedy(options: &ConnectOptions, missing: &[Missing]) -> String {
     let mut rights = Vec::new();
     let mut names = Vec::new();
@@ -171,7 +175,7 @@ pub fn remedy(options: &ConnectOptions, missing: &[Missing]) -> String {
     }
 }
 
-/// Returns the command by which an operator grants these rights.
+/// Returns the `ACL SETUSER` command that grants `rights` to the sidecar's user.
 pub fn grant(options: &ConnectOptions, rights: &[String]) -> String {
     let login = options.credentials.as_ref().and_then(|login| login.username.as_deref());
     format!("ACL SETUSER {} {}", login.unwrap_or("default"), rights.join(" "))
@@ -185,7 +189,8 @@ async fn missing_for_transactions(store: &mut Connection) -> Result<Vec<Missing>
     Ok(refused.filter_map(|(command, answer)| missing_right(&[command], &answer.err()?)).collect())
 }
 
-/// Returns what the user may not do. Takes the connection, because its end discards the transaction.
+/// Tests `commands` in a transaction, and returns the missing permissions and commands. Consumes the connection, because closing
+/// it is what discards the transaction.
 pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Result<Vec<Missing>, StoreError> {
     let mut missing = missing_for_transactions(&mut store).await?;
     if missing.contains(&Missing::Right("+multi".to_owned())) {
@@ -206,7 +211,7 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
     Ok(missing)
 }
 
-/// Returns the right that the server misses when it refuses a command. Other errors say nothing about rights.
+/// Derives the missing permission or command from the error that `command` produced. Returns `None` for unrelated errors.
 fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
     let text = error.to_string();
     let name = command.first()?.to_lowercase();
@@ -226,7 +231,7 @@ fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
     }))
 }
 
-/// Returns how far the clock of the server's host is ahead of the one of this host.
+/// Returns how many milliseconds the server's clock is ahead of the local clock.
 async fn clock_ahead_ms(store: &mut Connection) -> Option<i64> {
     let asked_at = unix_ms()?;
     let told = store.info().await.ok()?.get("server_time_usec").and_then(|time| time.parse::<i64>().ok());

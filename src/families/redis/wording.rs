@@ -1,4 +1,4 @@
-//! The Redis terms in the messages of `segue init` and `segue check`.
+//! Redis-specific wording for the messages of `segue init` and `segue check`.
 
 use segue_store::family::Wording;
 

@@ -1,4 +1,4 @@
-//! Finds out whether a master that answers refuses the writes of its clients, and a replica those of its master's scripts.
+//! Detects when a reachable master is rejecting client writes, or a replica is rejecting writes from its master's scripts.
 
 use segue_store::driver::ConnectOptions;
 
@@ -8,10 +8,11 @@ use super::{
     pool,
 };
 
-/// Returns why a replica refuses the writes of its master's scripts, with the remedy. It executes all other commands of its master.
+/// If a replica is rejecting writes from its master's scripts, returns the reason and the remedy. All other replicated commands
+/// are still applied in that state.
 ///
 /// # Errors
-/// The server doesn't answer `INFO`.
+/// Fails if the server doesn't respond to `INFO`.
 pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreError> {
     let info = store.info().await?;
     let (mut stops, mut save) = (None, None);
@@ -22,7 +23,8 @@ pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreE
     Ok(of_scripts_in(&info, stops.as_deref(), save.as_deref()))
 }
 
-/// Without the right to ask, settings count as unchanged: a script that is refused leaves old data on the replica.
+/// The pure part of [`of_scripts`]. Settings that couldn't be read are assumed to have their defaults, which is the safe choice
+/// because a rejected script leaves stale data on the replica.
 fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option<String> {
     if info.is_master() || info.obeys_scripts_of_master() {
         return None;
@@ -33,7 +35,7 @@ fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option
     fails_to_append(info).then(|| "it can't write its append-only file; free its disk".to_owned())
 }
 
-/// The reason why a master refuses writes.
+/// The reason that a master is rejecting writes.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("it can't save its snapshot (MISCONF)")]
@@ -46,10 +48,11 @@ pub enum Refusal {
     Memory { used: u64, max: u64 },
 }
 
-/// Returns why the server refuses writes. Returns `None` for a replica, and for a reason that the sidecar may not ask for.
+/// Returns why the server is rejecting writes, if it is. Returns `None` for a replica, or if the sidecar can't read the settings
+/// needed to tell.
 ///
 /// # Errors
-/// The server doesn't answer `INFO`.
+/// Fails if the server doesn't respond to `INFO`.
 pub async fn reason(options: &ConnectOptions) -> Result<Option<Refusal>, StoreError> {
     let info = pool::info(options, "default").await?;
     let mut settings = [None, None, None];

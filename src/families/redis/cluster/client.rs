@@ -1,4 +1,4 @@
-//! Uses a shard as a client does that still asks its old master.
+//! Probes a shard after a switchover, acting as a client that still connects to the old master.
 
 use crc_fast::{CrcAlgorithm::Crc16Xmodem, checksum};
 use redis::RedisError;
@@ -10,14 +10,14 @@ use super::super::{
     served,
 };
 
-/// Number of slots of every cluster.
+/// The number of hash slots in a Redis Cluster.
 const SLOTS: u64 = 16384;
 
-/// Checks that this node's server, which was the master of this slot, leads clients to the new master, and that they can write and
-/// read there.
+/// Checks that this node's server, the former master of `slot`, redirects clients to the new master, and that reads and writes
+/// succeed there.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] indicates what a client would see.
+/// Returns [`DriverError::NotYet`] with the error that a client would see.
 pub async fn check_served(
     own: &mut Connection,
     own_options: &ConnectOptions,
@@ -42,13 +42,13 @@ pub async fn check_served(
     served::check(&ConnectOptions { address, ..new_master.clone() }, &key).await
 }
 
-/// Returns the address to which a redirection leads the client of this server. Without a host, only the port differs.
+/// Returns the target address of a redirection. An empty host means the same host as the server that was queried.
 fn led_to(redirection: &RedisError, asked: &ConnectOptions) -> Option<StoreAddress> {
     let (host, port) = redirection.redirect_node()?.0.rsplit_once(':')?;
     StoreAddress::from_parts(if host.is_empty() { asked.address.host() } else { host }, port)
 }
 
-/// Returns a key that belongs to this slot. Only the text in braces counts for that.
+/// Returns a probe key that hashes to `slot`, by searching for a suitable hash tag.
 fn key_in(slot: u32) -> String {
     let tags = (0_u32..).map(|tag| tag.to_string());
     let mut in_slot = tags.filter(|tag| checksum(Crc16Xmodem, tag.as_bytes()) % SLOTS == u64::from(slot));
@@ -59,7 +59,7 @@ fn key_in(slot: u32) -> String {
 mod tests {
     use super::*;
 
-    /// The slots are answers of `CLUSTER KEYSLOT`.
+    /// The expected slot numbers come from `CLUSTER KEYSLOT`.
     #[test]
     fn a_key_is_found_for_each_slot() {
         assert_eq!(checksum(Crc16Xmodem, b"123456789") % SLOTS, 12739);

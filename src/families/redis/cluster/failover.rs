@@ -1,9 +1,10 @@
-//! Moves the master's role of a shard from this node's server to a replica.
+//! Switches a shard's master role from this node's server to one of its replicas.
 //!
-//! Asked to take over, a replica lets its master hold all writes. It takes over once its own offset equals the one that the
-//! master names on the bus. Where a sidecar rewrites the replica's stream, the two servers count differently. If the master's
-//! messages pass that sidecar too, it corrects the offset in them. Otherwise, as on explicit links, the replica would wait in vain.
-//! The sidecar then holds the writes itself until the replica has them all, and lets it take over without its master (`FORCE`).
+//! On `CLUSTER FAILOVER`, the replica has its master pause writes, and takes over once its own offset matches the one that the
+//! master announces on the cluster bus. If a sidecar rewrites the replica's stream, the two offsets diverge. The sidecar corrects
+//! the announced offset when the master's bus messages pass through it. When they don't, as with explicit links, the replica
+//! would never see a match. In that case the sidecar pauses writes itself, waits for the replica to catch up, and sends `CLUSTER
+//! FAILOVER FORCE`.
 
 use std::time::{Duration, Instant};
 
@@ -19,32 +20,32 @@ use super::{
     client, read_view,
 };
 
-/// Time after which servers give up a move, unless they have `cluster-manual-failover-timeout`.
+/// The server's timeout for a manual failover, unless `cluster-manual-failover-timeout` overrides it.
 const FAILOVER_TIME_DEFAULT: Duration = Duration::from_secs(5);
-/// Time after that at which a replica is asked again to take over.
+/// Extra time to wait beyond the server's failover timeout before retrying `CLUSTER FAILOVER`.
 const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
-/// Time in which a replica has to receive everything once the sidecar holds the writes.
+/// Timeout for the replica to catch up after the sidecar has paused writes.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(2);
-/// Time between two looks at the servers while a role moves.
+/// Polling interval for the servers' roles during a switchover.
 const LOOK_PERIOD: Duration = Duration::from_millis(5);
 
-/// This node's server, which is master, and the replica that is to take over.
+/// The two servers in a switchover: this node's master, and the replica that will take over.
 struct Pair<'a> {
     own_options: &'a ConnectOptions,
     replica_options: &'a ConnectOptions,
     own: Connection,
     replica: Connection,
     control: &'a (dyn SwitchoverControl + 'a),
-    /// Time at which the role was last known not to have moved. The sidecar may have been frozen since.
+    /// The last time that the roles were observed to be unchanged. The sidecar may have been frozen since then.
     unmoved_at: Instant,
-    /// Time by which the replica has given up a move.
+    /// How long to wait before assuming that the replica has abandoned the failover.
     time_max: Duration,
 }
 
-/// Moves the role, unless an earlier call has done that, and checks that clients find the new master.
+/// Performs the switchover unless an earlier call already did, then checks that clients are redirected to the new master.
 ///
 /// # Errors
-/// [`DriverError::NotYet`] indicates why the role has not moved, or what clients would see.
+/// Returns [`DriverError::NotYet`] with the reason that the switchover didn't happen, or the error that clients would see.
 pub async fn fail_over(
     [own_options, replica_options]: [&ConnectOptions; 2],
     control: &(dyn SwitchoverControl + '_),
@@ -92,8 +93,8 @@ impl Pair<'_> {
         Err(self.wait(&why))
     }
 
-    /// Ends the replica's link, and returns what the operator is to know about that. A link that was made while one of the two
-    /// sidecars was down goes past that one, which then can't tell what the offset in the master's pings means.
+    /// Forces the replica to reconnect to its master, and returns a note for the operator. A link that was established while
+    /// either sidecar was down bypasses that sidecar, which then can't map the offset in the master's pings.
     async fn reconnect_replica(&mut self) -> String {
         let cause = "; its link may go past a sidecar";
         match self.replica.ask::<()>(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await {
@@ -104,7 +105,8 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns whether a replica that counts differently can't find out by itself when it has everything, and the sidecar can.
+    /// For a replica whose offsets differ from its master's, returns whether the sidecar must pause writes itself. This is the
+    /// case if the replica can't detect that it has caught up, but the sidecar can.
     fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
         let can_tell =
             self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements();
@@ -121,7 +123,7 @@ impl Pair<'_> {
         )))
     }
 
-    /// Lets the replica take over with the help of its master. Returns false if it has given up.
+    /// Runs a regular `CLUSTER FAILOVER`, coordinated with the master. Returns false if it times out.
     async fn request(&mut self) -> Result<bool, DriverError> {
         let started = Instant::now();
         self.ask_replica(&["FAILOVER"]).await?;
@@ -131,7 +133,8 @@ impl Pair<'_> {
         has_moved
     }
 
-    /// Does the same without the master's help, while the sidecar holds the writes.
+    /// Pauses writes on the master, waits for the replica to catch up, and runs `CLUSTER FAILOVER FORCE`. Returns false if the
+    /// failover times out.
     async fn force(&mut self) -> Result<bool, DriverError> {
         // The replica gives up before writes go on by themselves. So it never takes over without the latest ones.
         let time_max = RECEIPT_TIME_MAX + self.replica_options.limit + self.time_max;
@@ -165,7 +168,7 @@ impl Pair<'_> {
         has_moved
     }
 
-    /// Waits until the replica has everything from this node's server, whose writes are held.
+    /// Waits until the replica has received every write from this node's server, on which writes are paused.
     async fn await_receipt(&mut self, until: Instant) -> Result<(), DriverError> {
         loop {
             let own = self.own.info().await.map_err(not_yet(self.own_options))?;
@@ -189,7 +192,7 @@ impl Pair<'_> {
         answer.map_err(not_yet(self.replica_options))
     }
 
-    /// Waits until the replica has taken over. Returns false once it has given up.
+    /// Waits until the replica has taken over. Returns false if the failover times out.
     async fn await_move(&mut self) -> Result<bool, DriverError> {
         let until = Instant::now() + self.time_max;
         while let now = Instant::now()
@@ -204,8 +207,8 @@ impl Pair<'_> {
         Ok(false)
     }
 
-    /// Returns whether the replica is master and this node's server is none. That one is asked last, because a server older than 6.2
-    /// answers nobody while it holds its writes.
+    /// Returns whether the replica has become master and this node's server has stepped down. The old master is queried last,
+    /// because servers before 6.2 block all commands while writes are paused.
     async fn has_moved(&mut self) -> Result<bool, DriverError> {
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         Ok(replica.is_master() && !self.own.info().await.map_err(not_yet(self.own_options))?.is_master())
@@ -218,21 +221,22 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns the reason to try again later, with the replica's address.
+    /// Builds a retryable error from `why`, prefixed with the replica's address.
     fn wait(&self, why: &str) -> DriverError {
         not_yet(self.replica_options)(why)
     }
 }
 
-/// Returns whether a replica has everything from its master, which accepts no writes. `position` is a place in its rewritten stream.
+/// Returns whether a replica has caught up with its paused master. `position` maps the master's offset to the corresponding
+/// offset in the rewritten stream.
 fn has_everything(replica: &Info, master: &Info, position: Option<StreamPosition>) -> bool {
     position.is_some_and(|position| {
         master.offset() == Some(position.master) && replica.offset() >= Some(position.replica)
     })
 }
 
-/// Returns whether a replica has acknowledged all that its master has sent. If the master lists it under another address, all
-/// replicas must have.
+/// Returns whether the replica has acknowledged the master's entire stream. If the master doesn't list it at this address, all
+/// replicas must have done so.
 fn has_acknowledged(master: &Info, replica: &StoreAddress) -> bool {
     let mut lines = master.replicas();
     let is_at = |line: &ReplicaLine| line.ip == replica.host() && line.port == replica.port();

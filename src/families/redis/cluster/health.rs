@@ -1,4 +1,4 @@
-//! Checks whether a cluster is ready for the next change of an upgrade. Each node that is asked has its own view.
+//! Checks whether a Redis Cluster is healthy enough for the next upgrade step, based on each node's own view of it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,12 +15,12 @@ use super::{
     view::{View, unserved},
 };
 
-/// What one node says about its cluster and its replication.
+/// One node's report of its cluster and replication state.
 pub struct Answer {
     pub cluster: Info,
     pub view: View,
     pub replication: Info,
-    /// True while an atomic slot migration runs, which `CLUSTER NODES` doesn't show.
+    /// Whether an atomic slot migration is running. These don't appear in `CLUSTER NODES`.
     pub migrates: bool,
 }
 
@@ -42,7 +42,7 @@ impl Answer {
     }
 }
 
-/// Returns the reason why the cluster is not ready, if there is one.
+/// Returns the reason that the cluster isn't ready, or `None` if it is healthy.
 pub fn problem(answers: &BTreeMap<PeerName, Answer>, limits: ClusterLimits) -> Option<Cause> {
     let of_node = |(name, answer): (&PeerName, &Answer)| match problem_at(answer, limits) {
         Some(why) => Some(Cause::Other(format!("{name}: {why}"))),
@@ -75,7 +75,7 @@ fn problem_at(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     unserved(&answer.cluster)
 }
 
-/// Checks that replicas are linked and have acknowledged nearly everything.
+/// Returns a problem description if too many of a master's replicas are offline or lag by more than `lag_bytes_max`.
 fn lagging_replicas(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     let Answer { view, replication, .. } = answer;
     let own_id = &view.myself()?.id;
@@ -92,7 +92,8 @@ fn lagging_replicas(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     })
 }
 
-/// Checks that all nodes name the same masters and the same epoch. An election needs an epoch that is new to every voter.
+/// Returns a problem description if the nodes disagree on the masters or the current epoch. Epochs must agree because an election
+/// needs one that is new to every voter.
 fn disagreement(answers: &BTreeMap<PeerName, Answer>) -> Option<String> {
     let epochs: BTreeSet<_> = answers
         .values()

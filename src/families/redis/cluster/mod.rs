@@ -1,7 +1,7 @@
-//! Controls a server as a node of a Redis Cluster or Valkey Cluster.
+//! Controls a server that is a node of a Redis Cluster or Valkey Cluster.
 //!
-//! The nodes elect their masters themselves. A planned move is such an election too, to which `CLUSTER FAILOVER` invites
-//! a replica: its master then holds all writes until the replica has them.
+//! Cluster nodes elect their own masters. A switchover is also an election, triggered by sending `CLUSTER FAILOVER` to a replica.
+//! Its master then pauses writes until the replica has caught up.
 
 mod client;
 mod failover;
@@ -36,15 +36,15 @@ pub use failover::fail_over;
 use health::Answer;
 pub use view::{View, unserved};
 
-/// Time limit for a node's first answer to the question for its ID.
+/// Timeout for fetching a node's cluster ID, which is cached afterwards.
 const ID_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// Controls this node's server as a node of its cluster, if it is one.
+/// The cluster driver for this node's server. It reports no shards if the server isn't in cluster mode.
 pub struct RedisCluster {
     directory: Arc<NodeDirectory>,
-    /// True if this node's server was a node of a cluster when its status was last read.
+    /// Whether this node's server was in cluster mode when its status was last read.
     is_node: AtomicBool,
-    /// IDs of the servers that have answered. They stay the same over restarts.
+    /// Cached cluster node IDs by server address. An ID survives server restarts.
     ids: Mutex<HashMap<StoreAddress, String>>,
     empty_masters: Mutex<Vec<PeerName>>,
 }
@@ -150,12 +150,12 @@ impl RedisCluster {
         }
     }
 
-    /// Remembers whether this node's server is a node of a cluster, so that other servers are not asked about one.
+    /// Records whether this node's server is in cluster mode, so that standalone servers aren't sent cluster queries.
     pub fn record_mode(&self, is_node: bool) {
         self.is_node.store(is_node, Relaxed);
     }
 
-    /// Returns the ID of a server in the cluster, if the view knows it.
+    /// Returns the cluster node ID of `store`, or `None` if it can't be fetched or isn't in `view`.
     async fn id_in(&self, view: &View, store: &StoreAddress) -> Option<String> {
         let known = self.ids.lock().get(store).cloned();
         if let Some(id) = known.filter(|id| view.node(id).is_some()) {
@@ -185,7 +185,7 @@ async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
     Ok(View::parse(&nodes))
 }
 
-/// Returns the shards of a view, those without slots last. `names` gives the name of each ID.
+/// Groups the nodes of `view` into shards, listing those without slots last. `names` maps cluster node IDs to peer names.
 fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
     let mut replicas: HashMap<&str, Vec<_>> = HashMap::new();
     for node in &view.nodes {

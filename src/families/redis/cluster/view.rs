@@ -1,4 +1,4 @@
-//! Parses what a node says about its cluster: `CLUSTER INFO` and `CLUSTER NODES`.
+//! Parses the output of `CLUSTER INFO` and `CLUSTER NODES`.
 
 use std::collections::HashMap;
 
@@ -6,13 +6,13 @@ use segue_config::StoreAddress;
 
 use super::super::info::Info;
 
-/// Number of slots of every cluster.
+/// The number of hash slots in a Redis Cluster.
 const SLOTS: &str = "16384";
 
-/// The nodes of a cluster, as one of them sees them.
+/// One node's view of the cluster, parsed from `CLUSTER NODES`.
 pub struct View {
     pub nodes: Vec<NodeLine>,
-    /// Positions in `nodes` by ID, because each node is looked up every second.
+    /// Maps node IDs to indices in `nodes`, since every node is looked up once a second.
     positions: HashMap<String, usize>,
 }
 
@@ -20,17 +20,17 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeLine {
     pub id: String,
-    /// Address at which clients reach the node, unless it is not known yet.
+    /// The node's client-facing address, or `None` if it isn't known yet.
     pub address: Option<StoreAddress>,
     pub is_myself: bool,
     pub is_master: bool,
     /// ID of the master that a replica replicates from.
     pub follows: Option<String>,
-    /// Reason why the node can't be counted on, such as `fail?`.
+    /// The flag or link state that marks the node as unhealthy, such as `fail?`.
     pub problem: Option<String>,
-    /// Lowest slot of a master that has any.
+    /// The lowest slot that the node serves, if any.
     pub first_slot: Option<u32>,
-    /// True if a slot of this node is migrating or importing. Nodes say it of themselves only.
+    /// Whether the node is migrating or importing a slot. `CLUSTER NODES` reports this only for the queried node.
     pub moves_slots: bool,
 }
 
@@ -49,7 +49,7 @@ impl View {
         self.nodes.get(*self.positions.get(id)?)
     }
 
-    /// Returns the masters that have slots, in the order of these.
+    /// Returns the masters that serve slots, ordered by their lowest slot.
     pub fn masters(&self) -> Vec<&NodeLine> {
         let mut masters: Vec<_> =
             self.nodes.iter().filter(|node| node.is_master && node.first_slot.is_some()).collect();
@@ -67,7 +67,7 @@ impl View {
 }
 
 impl NodeLine {
-    /// Parses a line: ID, address, flags, master, last ping and pong, epoch, state of the bus link, slots.
+    /// Parses one line of `CLUSTER NODES`: ID, address, flags, master, last ping and pong, epoch, link state and slots.
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split_ascii_whitespace();
         let id = fields.next()?;
@@ -100,7 +100,7 @@ impl NodeLine {
     }
 }
 
-/// Returns the reason why a node's `CLUSTER INFO` shows that the cluster doesn't serve everything.
+/// Returns a problem description if `CLUSTER INFO` shows that the cluster is down or isn't serving all slots.
 pub fn unserved(info: &Info) -> Option<String> {
     let state = info.get("cluster_state").unwrap_or("unknown");
     if state != "ok" {
@@ -114,7 +114,7 @@ pub fn unserved(info: &Info) -> Option<String> {
 pub mod tests {
     use super::*;
 
-    /// Answer of a 7.0 and an 8.0 that replicate from each other, of a node that is down, and of slots on their way.
+    /// Sample `CLUSTER NODES` output that covers the 7.0 and 8.0 address formats, a replica, a failed node and migrating slots.
     pub const NODES: &str = "\
 07c3 10.0.0.1:6379@16379 myself,master - 0 1426238316232 2 connected 5461-10922 [77->-e7d1] [93-<-292f]
 67ed 10.0.0.2:6379@16379,,tls-port=0,shard-id=7a master - 0 1426238316232 1 connected 0-99 200

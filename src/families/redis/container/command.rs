@@ -1,4 +1,4 @@
-//! Reads a server's settings from the command and the environment of its container.
+//! Extracts a server's settings from its container's command line and environment.
 
 use std::{
     collections::BTreeMap,
@@ -16,36 +16,38 @@ use segue_family_redis::files::{ConfigFiles, Word, path_of, split};
 
 use crate::Environment;
 
-/// Names of the server's binary. The forks come first, because their images also have a link named after Redis.
+/// Possible names of the server binary. The forks come first because their images also include a `redis-server` symlink.
 pub(crate) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
 const PORT_DEFAULT: u16 = 6379;
-/// Variables that hold the password, in the order in which they are tried. Each may name a file instead, with `_FILE`.
+/// Environment variables that may hold the password, in the order in which they are tried. Each also has a `_FILE` variant that
+/// points to a file.
 const PASSWORDS: [&str; 4] = ["REDIS_PASSWORD", "VALKEY_PASSWORD", "AUTH", "REDISCLI_AUTH"];
 
-/// The parts of a command that concern the server. A start script hides them all.
+/// The server's binary and options, as parsed from a container's command. All of them are unknown if the command only runs a
+/// start script.
 #[derive(Clone, Debug, Default)]
 pub struct ServerCommand {
     pub(super) program: Option<PathBuf>,
     pub(super) config: Option<ConfigFiles>,
-    /// The last value of each option, in the config files or on the command line.
+    /// The effective (last) value of each option, from the config files and the command line.
     pub(super) settings: Settings,
     /// Every option with its arguments, in the order in which the server reads them.
     options: Vec<(String, Vec<Word>)>,
-    /// The server's working directory once it has read its options.
+    /// The server's working directory after all `dir` options have been applied.
     pub(super) dir: PathBuf,
-    /// True if a config file could not be read, so that it may set anything.
+    /// Whether some of the config couldn't be read, in which case any setting may differ from the parsed value.
     pub(super) is_incomplete: bool,
 }
 
-/// The address, logins and TLS files by which the sidecar may reach its server.
+/// The address, credentials and TLS files that the sidecar can use to connect to its server.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Access {
     pub address: StoreAddress,
-    /// Every login that the container reveals, the most likely first.
+    /// All candidate credentials found in the container, most likely first.
     pub logins: Vec<Login>,
-    /// Without it, Sentinel gets the server's password.
+    /// The password for Sentinel. If unset, the server's password is used.
     pub sentinel_password: Option<Secret>,
-    /// The keys of a `[tls]` table, if the port uses TLS and its files are known.
+    /// The entries for a `[tls]` config table, if the port uses TLS and the certificate files are known.
     pub tls: Option<[(&'static str, String); 4]>,
     pub warnings: Vec<String>,
 }
@@ -56,7 +58,8 @@ pub struct Login {
     pub password: Secret,
 }
 
-/// What the operator has specified. It overrides the command, which overrides the environment.
+/// Connection settings given explicitly by the operator. They override the server's command line, which overrides the
+/// environment.
 #[derive(Default)]
 pub struct Given<'a> {
     pub address: Option<StoreAddress>,
@@ -65,8 +68,8 @@ pub struct Given<'a> {
 }
 
 impl ServerCommand {
-    /// Parses the server's own command, one that an entrypoint script precedes, or just the arguments for such a script. Config
-    /// files that can't be read are skipped, because the server reports them.
+    /// Parses a container command. It may invoke the server directly, invoke it through an entrypoint script, or consist only of
+    /// that script's arguments. Unreadable config files are skipped, since the server will report them itself.
     #[must_use]
     pub fn parse(command: &[OsString], cwd: &Path) -> Self {
         let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
@@ -101,8 +104,8 @@ impl ServerCommand {
         parsed
     }
 
-    /// Same as [`Self::parse`], but also reads the server's call in an inline script, as after `sh -c`. Options that depend on a
-    /// variable stay unknown, unless the script gives it one literal value.
+    /// Like [`Self::parse`], but also finds the server invocation inside an inline script, such as one passed to `sh -c`. Options
+    /// that use a shell variable stay unknown, unless the script assigns that variable exactly once, to a literal.
     #[must_use]
     pub fn parse_with_script(command: &[OsString], cwd: &Path) -> Self {
         let parsed = Self::parse(command, cwd);
@@ -143,7 +146,7 @@ impl ServerCommand {
         self.options.iter().filter(move |(option, _)| option == name).map(|(_, arguments)| &**arguments)
     }
 
-    /// Returns the value of an option that is `yes` or `no`, if it is set.
+    /// Returns the value of a `yes`/`no` option, or `None` if it isn't set.
     pub(super) fn flag(&self, name: &str) -> Option<bool> {
         self.text(name).map(|value| value.eq_ignore_ascii_case("yes"))
     }
@@ -155,14 +158,14 @@ impl ServerCommand {
             .map(|value| String::from_utf8_lossy(value).into_owned())
     }
 
-    /// Returns the directory that the options specify absolutely, or else `default`.
+    /// Returns the server's data directory if its options set an absolute `dir`, and `default` otherwise.
     #[must_use]
     pub fn data_dir<'a>(&'a self, default: &'a Path) -> &'a Path {
         let is_stated = self.all("dir").any(|dir| path_of(&dir.concat()).is_absolute());
         if is_stated { &self.dir } else { default }
     }
 
-    /// Returns the passwords that the ACL rules of a user have in the clear.
+    /// Returns the plaintext passwords in the ACL rules for `user`.
     fn acl_passwords(&self, user: &str) -> Vec<Secret> {
         let file = self.text("aclfile").and_then(|file| ConfigFiles::read_acl(&self.dir.join(file)).ok());
         let in_file: Vec<_> =
@@ -173,10 +176,10 @@ impl ServerCommand {
         passwords.map(|password| Secret::new(String::from_utf8_lossy(password).into_owned())).collect()
     }
 
-    /// Returns how to reach the server.
+    /// Works out the address, credentials and TLS files for connecting to the server.
     ///
     /// # Errors
-    /// The given password file can't be read.
+    /// Fails if the given password file can't be read.
     pub fn access(&self, given: Given<'_>, environment: Environment<'_>) -> Result<Access, Error> {
         let Given { address, user, password_file } = given;
         let variable = |name: &str| {
@@ -243,7 +246,8 @@ impl ServerCommand {
     }
 }
 
-/// Returns the value of each variable that a script assigns once, and literally, by the words that refer to it.
+/// Finds the shell variables that a script assigns exactly once, to a literal. The result maps both `$NAME` and `${NAME}` to the
+/// value.
 fn constants<'a>(statements: impl Iterator<Item = &'a str>) -> BTreeMap<Word, Word> {
     let mut assigned = BTreeMap::<&str, Vec<&str>>::new();
     for (before, value) in statements.filter_map(|statement| statement.split_once('=')) {
@@ -263,7 +267,7 @@ fn constants<'a>(statements: impl Iterator<Item = &'a str>) -> BTreeMap<Word, Wo
     constants
 }
 
-/// Returns the value of each of these variables that is set, or the content of the file that its `_FILE` form specifies.
+/// Reads the secret from each of the environment variables that is set. A variable's `_FILE` variant takes precedence.
 fn secrets(names: &[&str], environment: Environment<'_>, warnings: &mut Vec<String>) -> Vec<Secret> {
     let read = |name: &&str| match environment(&format!("{name}_FILE")) {
         Some(file) => read_secret(file.as_ref()).map_err(|error| warnings.push(error.to_string())).ok(),

@@ -1,4 +1,4 @@
-//! Moves a server to loopback, so that a sidecar without privileges can listen at its address.
+//! Front mode: rebinds a server to loopback, so that an unprivileged sidecar can listen on the server's original address.
 
 use std::{
     fs,
@@ -16,19 +16,20 @@ use segue_ops::{Error, Progress};
 use segue_store::directory::NodeDirectory;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
-/// A loopback address that no operator would choose. A server that listens there and not at the pod's address has been moved by a
-/// sidecar, which shows even without a login.
+/// An unusual loopback address that serves as a marker. If a server listens here but not on the pod's address, a sidecar has
+/// rebound it. This can be detected without credentials.
 const MARK: Ipv4Addr = Ipv4Addr::new(127, 73, 46, 1);
 const MOVED_BIND: &str = "127.0.0.1 -::1 127.73.46.1";
-/// A server's default, which stands in for a value that only an earlier sidecar has seen.
+/// The server's default `bind`, used as a fallback when a previous sidecar process rebound the server and the original value is
+/// lost.
 const DEFAULT_BIND: &str = "* -::*";
-/// Time between two attempts to reach a server that is starting. Until one succeeds, connections bypass the sidecar.
+/// Interval between connection attempts while the server is starting. Until one succeeds, connections bypass the sidecar.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
-/// Time between two looks at a server that has been moved.
+/// Polling interval for a server that has been rebound to loopback.
 const WATCH_PERIOD: Duration = Duration::from_millis(200);
-/// Time between two attempts to take the address of a server that has kept it.
+/// Retry interval after a failed attempt to take over the server's address.
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
-/// Options that can reserve commands for clients on loopback, which all clients would then be.
+/// Options that can restrict commands to loopback clients. In front mode, every client would pass that restriction.
 const LOCAL_ONLY: [&str; 3] = ["enable-protected-configs", "enable-debug-command", "enable-module-command"];
 /// The channel that Sentinels subscribe to on each server that they monitor.
 const SENTINEL_CHANNEL: &str = "__sentinel__:hello";
@@ -42,7 +43,8 @@ pub trait Listener {
     fn set(&mut self, is_open: bool) -> impl Future<Output = Result<(), String>>;
 }
 
-/// Keeps the listener open whenever the server runs, and closed otherwise, because a server that starts needs the address itself.
+/// Keeps the listener open while the server is running and closed otherwise, because a starting server must be able to bind the
+/// address itself.
 pub async fn keep(directory: &NodeDirectory, listener: impl Listener) {
     let mut keeper = Keeper { listener, original_bind: DEFAULT_BIND.to_owned(), config: None };
     let mut logged = String::new();
@@ -73,7 +75,7 @@ struct Keeper<L> {
 }
 
 impl<L: Listener> Keeper<L> {
-    /// Takes the server's address, and keeps it until the server stops.
+    /// Takes over the server's address and holds it until the server stops.
     async fn serve(&mut self, server: Result<Connection, StoreError>) -> Result<(), String> {
         let address = self.listener.address();
         let is_moved = self.listener.is_open() || !listens_at(address).await && self.watch().await.is_ok();
@@ -112,7 +114,7 @@ impl<L: Listener> Keeper<L> {
         }
     }
 
-    /// Opens a connection that needs no login, and closes when the server stops.
+    /// Opens an unauthenticated connection to the marker address, so that its closing signals that the server has stopped.
     async fn watch(&self) -> Result<TcpStream, String> {
         TcpStream::connect((MARK, self.listener.address().port())).await.map_err(|error| error.to_string())
     }
@@ -143,11 +145,11 @@ impl<L: Listener> Keeper<L> {
     }
 }
 
-/// The server's config file. `CONFIG REWRITE` stores the sidecar's `bind` there, which would cut off the clients of a later pod that
-/// has no Segue.
+/// Watches the server's config file in order to restore its `bind` line. `CONFIG REWRITE` persists the sidecar's loopback `bind`,
+/// which would lock out clients if a later pod ran without Segue.
 struct ConfigFile {
     path: PathBuf,
-    /// Its time of modification when it was last read.
+    /// The file's modification time when it was last checked.
     checked: Option<SystemTime>,
 }
 
@@ -163,7 +165,7 @@ impl ConfigFile {
     }
 }
 
-/// Replaces the first occurrence of a text in a file, atomically.
+/// Atomically replaces the first occurrence of `old` in a file with `new`.
 fn replace_in(path: &Path, old: &str, new: &str) -> Result<(), Error> {
     let mut content = fs::read(path).map_err(Error::cannot("read", path))?;
     let Some(at) = memchr::memmem::find(&content, old.as_bytes()) else { return Ok(()) };
@@ -178,7 +180,7 @@ fn replace_in(path: &Path, old: &str, new: &str) -> Result<(), Error> {
     next.persist(path).map(drop).map_err(|failure| unwritable(failure.error))
 }
 
-/// Fails if the server would be worse off on loopback.
+/// Checks that the server can safely be rebound to loopback, and returns the reason if it can't.
 async fn check(server: &mut Connection, address: SocketAddr) -> Result<(), String> {
     let info = server.info().await.map_err(text)?;
     // An older server would also connect to its master from loopback, and the bus of a cluster would be unreachable.
@@ -203,7 +205,8 @@ async fn listens_at(address: SocketAddr) -> bool {
     matches!(tokio::time::timeout(RETRY_PERIOD, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
-/// A master lists other replicas at 127.0.0.1, where Sentinel would find the master itself.
+/// Returns whether the server sets `replica-announce-ip`. Without it, the master lists the replica as 127.0.0.1, where Sentinel
+/// would find the master itself.
 async fn is_announced(server: &mut Connection) -> bool {
     server.announced("replica-announce-ip").await.is_some()
 }

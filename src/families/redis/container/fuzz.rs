@@ -2,7 +2,7 @@
 
 use crate::{ServerCommand, inject, survey::admission::quantity};
 
-/// Reads a text as each answer of a server, and as a container's command, a manifest and a quantity.
+/// Feeds `text` to every parser of server replies, and to the parsers of container commands, manifests and resource quantities.
 pub fn fuzz_answer(text: &str) {
     segue_family_redis::fuzz_answer(text);
     let words: Vec<_> = text.split('\0').map(Into::into).collect();

@@ -1,16 +1,16 @@
-//! A server in a container, whose image somebody else replaces. There is no mesh here: each part sees only its own server and
-//! that server's peers.
+//! Support for servers in containers, where an orchestrator replaces the image. There is no mesh in this mode: each component
+//! sees only its own server and that server's peers.
 //!
 //! Internal crate. It may depend on the Redis family, and only the root crate may depend on it.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `command` | what the container's command and environment reveal about the server |
-//! | [`prepare`] | makes the data directory fit the server that is about to start |
-//! | [`login`] | finds the login that the server accepts |
-//! | [`ready`] | whether a rollout may go on |
-//! | [`front`] | frees the server's address for the sidecar, where connections can't be intercepted |
-//! | [`inject`] | adds all this to a pod |
+//! | `command` | extracts the server's settings from the container's command and environment |
+//! | [`prepare`] | converts the data directory for the server that is about to start |
+//! | [`login`] | finds credentials that the server accepts |
+//! | [`ready`] | decides whether a rollout may continue |
+//! | [`front`] | lets the sidecar take over the server's address where connections can't be intercepted |
+//! | [`inject`] | adds these components to a pod |
 //! | [`survey`] | checks a namespace before a rollout |
 
 mod command;

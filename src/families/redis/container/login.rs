@@ -1,4 +1,5 @@
-//! Finds out which login the server accepts. Without one, the sidecar can't learn any release, and must pass links unchanged.
+//! Finds credentials that the server accepts. Without them, the sidecar can't detect releases and must pass traffic through
+//! unchanged.
 
 use std::path::PathBuf;
 
@@ -12,15 +13,15 @@ use crate::{Login, ready::read};
 pub enum Found {
     /// The server is not running.
     NoServer,
-    /// The server is busy or stopping, which says nothing about the login.
+    /// The server is busy or shutting down, so the credentials couldn't be tested.
     NoAnswer,
-    /// `None` if the server needs no login.
+    /// The server accepted these credentials, or needs none if this is `None`.
     Accepted(Option<Login>),
-    /// The server or its master can't be queried, for this reason.
+    /// The server or its master can't be queried with any of the credentials. Holds the reason.
     Refused(String),
 }
 
-/// Tries the logins in their order, and then none.
+/// Tries each set of credentials in order, and finally tries connecting without any.
 pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
     let mut first_error = None;
     for login in logins.iter().map(Some).chain([None]) {
@@ -48,12 +49,13 @@ pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
     Found::Refused(first_error.unwrap_or_default())
 }
 
-/// Returns whether the server has refused the login, or has no `INFO`.
+/// Returns whether an error is permanent: the server rejected the credentials, or has no `INFO` command.
 fn is_lasting(error: &StoreError) -> bool {
     error.is_refused_login() || error.to_string().contains("unknown command")
 }
 
-/// Returns whether a peer answers, but neither without a login nor with this one. The sidecar tries both.
+/// Returns whether a peer is reachable but rejects both these credentials and unauthenticated access. Both are tested because the
+/// sidecar tries both.
 async fn refuses(peer: &ConnectOptions) -> bool {
     let is_refused =
         async |options: &ConnectOptions| read(options).await.is_err_and(|error| error.is_refused_login());

@@ -1,7 +1,7 @@
-//! Decides whether a rollout may go on to the next server.
+//! Decides whether a rollout may continue to the next server.
 //!
-//! It may, unless a replica is seen to lack its master's data, and may soon be the only server that is left. Whatever Segue can't
-//! find out is left to the pod's own probes.
+//! The rollout is held back only if a replica is known to be missing its master's data, since that replica may soon be the only
+//! server left. Cases that Segue can't determine are left to the pod's own probes.
 
 use std::time::Duration;
 
@@ -11,25 +11,25 @@ use segue_family_redis::{
 };
 use segue_store::driver::ConnectOptions;
 
-/// Time after its start for which a replica may be without a link for no visible reason. The name of a pod that has just moved may not
-/// resolve yet, and a master delays a full sync.
+/// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
+/// pod may not resolve yet, and masters delay full syncs.
 const MASTER_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Readiness {
     Ready,
-    /// The rollout must wait, for this reason.
+    /// The rollout must wait. Holds the reason.
     NotReady(String),
-    /// The server doesn't listen, with the error.
+    /// The server isn't accepting connections. Holds the error.
     NoServer(String),
-    /// Segue has no evidence either way, for this reason.
+    /// Readiness couldn't be determined. Holds the reason.
     Unknown(String),
 }
 
 /// The state of a replica's master.
 enum Master {
     Serves(Info),
-    /// It is down, has no data itself, or refuses the login.
+    /// The master is down, has no data itself, or rejects the credentials.
     Unavailable,
 }
 
@@ -58,7 +58,7 @@ pub async fn check(own: &ConnectOptions) -> Readiness {
     judge(&info, &master)
 }
 
-/// Judges a replica that lacks its master's data.
+/// Determines the readiness of a replica that is not in sync with its master.
 fn judge(replica: &Info, master: &Master) -> Readiness {
     let address = replica.follows().map(|address| address.to_string()).unwrap_or_default();
     let release = |info: &Info| {
@@ -90,7 +90,7 @@ fn judge(replica: &Info, master: &Master) -> Readiness {
     }
 }
 
-/// Returns whether a server can supply a replica: it is a master, or has its master's data.
+/// Returns whether a replica can sync from this server, because it is either a master or connected to one.
 fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
 }

@@ -1,4 +1,4 @@
-//! Reads a snapshot or an AOF as a conversion would, but writes nothing.
+//! A read-only pass over a snapshot or AOF that determines whether it needs converting.
 
 use std::{
     fs::File,
@@ -16,30 +16,30 @@ use super::{
     source::{Part, Source},
 };
 
-/// Length of the end of a snapshot in which modules are looked for. Data that begins earlier is not empty.
+/// Number of bytes at the end of a snapshot to search for module data. Module data that starts before this window can't be empty.
 const TAIL_BYTES: u64 = 4096;
 
-/// Reads files for the release `to`. Modules and unknown commands count as loadable.
+/// Checks whether the release `to` can load a file. Module data and unknown commands are assumed to be loadable.
 pub struct Inspector<'a> {
     pub from: &'a Release,
     pub to: &'a Release,
     pub renamed: &'a [(String, String)],
     /// The server's `appendfilename`.
     pub log_name: &'a Path,
-    /// Ends the inspection.
+    /// Returns true once enough is known about the content to stop reading.
     pub is_enough: fn(&Content) -> bool,
-    /// Selects files that are nothing but a snapshot, and whose keys need not be read.
+    /// Returns true for files that contain only a snapshot and whose keys don't need to be read.
     pub skips_keys_of: &'a dyn Fn(&Path) -> bool,
 }
 
 pub struct Inspection {
     pub content: Content,
-    /// The reason why the rest of the input could not be read.
+    /// The error that prevented the rest of the input from being read, if any.
     pub error: Option<Error>,
 }
 
 impl Inspector<'_> {
-    /// Reads a file or an AOF directory.
+    /// Inspects a file or an AOF directory.
     #[must_use]
     pub fn inspect(&self, input: &Path) -> Inspection {
         let Some(rewriter) = Rewriter::new(self.from, self.to, LossPolicy::Refuse, Limits::default()) else {
@@ -64,7 +64,7 @@ impl Inspector<'_> {
         Inspection { content, error }
     }
 
-    /// Feeds all parts, and appends the end of each one whose keys it skips to `tails`.
+    /// Feeds every part of the input to `rewriter`. If a part's keys are skipped, its last bytes are appended to `tails` instead.
     fn read(&self, path: &Path, rewriter: &mut Rewriter, tails: &mut Vec<u8>) -> Result<(), Stop> {
         let unreadable = |error| Stop::Unreadable(Error::cannot("read", path)(error));
         let mut output = BytesMut::new();

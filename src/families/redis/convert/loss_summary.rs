@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, fmt};
 use segue_core::{Grade, Loss};
 use serde_json::{Value, json};
 
-/// Number of losses of each kind that are named.
+/// Number of example names shown for each kind of loss in the conversion report.
 const NAMED_MAX: usize = 3;
-/// Number of losses of each kind that are listed for somebody who has to decide about them.
+/// Number of names kept for each kind of loss, and listed when the operator has to decide whether to accept it.
 const LISTED_MAX: usize = 20;
 
-/// Losses by kind, with the names of the first few. The number of kinds limits its size.
+/// Loss counts by kind, each with the names of the first few affected keys. Its size is bounded by the number of kinds.
 #[derive(Debug, Default)]
 pub struct LossSummary(BTreeMap<&'static str, Kind>);
 
@@ -18,7 +18,7 @@ pub struct LossSummary(BTreeMap<&'static str, Kind>);
 struct Kind {
     grade: Grade,
     count: u64,
-    /// Keys, or descriptions of content without a key.
+    /// The first few affected keys, or descriptions for content that has no key.
     names: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ impl LossSummary {
         }
     }
 
-    /// Describes each kind of lost data, with its keys.
+    /// Returns one line for each kind of data loss, listing the affected keys. Bookkeeping losses are skipped.
     pub fn of_data(&self) -> impl Iterator<Item = String> {
         let data = self.0.iter().filter(|(_, kind)| kind.grade == Grade::Data);
         data.map(|(name, kind)| format!("{} × {name}: {}", kind.count, kind.list(LISTED_MAX)))

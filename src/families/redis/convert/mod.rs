@@ -1,13 +1,13 @@
 //! `segue convert`: translates an RDB file or an AOF.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this file | selects the translation, and runs it on a thread |
-//! | `source` | opens IN: a file, or a directory with a manifest |
-//! | `rewrite` | moves bytes from IN through the translator to OUT |
-//! | `output` | writes OUT completely or not at all |
-//! | `inspect` | reads IN to learn whether it needs a conversion |
-//! | [`preview`] | lists what a conversion of a running server's data would lose |
+//! | this file | selects the translation and runs it on a thread |
+//! | `source` | opens the input: a file, or an AOF directory with a manifest |
+//! | `rewrite` | streams the input through the translator to the output |
+//! | `output` | writes the output atomically |
+//! | `inspect` | checks whether a file needs converting |
+//! | [`preview`] | lists what a running server's data would lose in a conversion |
 //! | `loss_summary` | counts losses by kind |
 
 mod inspect;
@@ -41,13 +41,13 @@ use self::{
     source::Source,
 };
 
-/// Options of `segue convert`; its help describes them.
+/// Options for `segue convert`. See the command's help for details.
 pub struct Options {
     pub to: Release,
     pub from: Option<Release>,
     pub loss: LossPolicy,
     pub modules: Vec<String>,
-    /// Types of modules that the server lacks, whatever `modules` says. They count only with `from`.
+    /// Module types that the target server lacks, overriding `modules`. Ignored unless `from` is set.
     pub lacking_types: Vec<String>,
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
@@ -55,11 +55,11 @@ pub struct Options {
     pub output: PathBuf,
 }
 
-/// Rewrites IN for a release, and writes the result to OUT. Stops when `interrupted` completes.
+/// Converts the input for the target release and writes the result to the output. Aborts if `interrupted` completes first.
 ///
 /// # Errors
-/// A release is unknown, IN or OUT can't be used, content is damaged, or the release can't represent some content and
-/// `--loss refuse` applies. OUT is unchanged then, unless it is a stream.
+/// Fails if a release is unknown, the input or output is inaccessible, the input is corrupt, or `--loss refuse` applies and the
+/// target release can't represent some content. On failure, the output is unchanged unless it is a stream.
 pub async fn run(options: &Options, interrupted: impl Future, progress: &Progress) -> Result<Report, Error> {
     warn_of_unknown_releases(options, progress);
     let mut work = work(options)?;
@@ -111,13 +111,14 @@ fn target_store(options: &Options) -> TargetStore {
     TargetStore { modules, databases: options.databases, renamed: options.renamed.clone() }
 }
 
-/// Reads the value of `--modules`.
+/// Interprets the value of `--modules`, which is either `all` or a list of names.
 fn shared_modules(names: &[String]) -> SharedModules {
     let has_all = names.iter().any(|name| name.eq_ignore_ascii_case("all"));
     if has_all { SharedModules::All } else { SharedModules::Named(names.to_vec()) }
 }
 
-/// Opens OUT. A directory becomes a directory if the target release keeps its AOF in one, and otherwise a file.
+/// Opens the output. An AOF directory is written as a directory if the target release supports that layout, and as a single file
+/// otherwise.
 fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Output, Vec<Sink>), Error> {
     if let Some(directory) = &source.directory {
         let Some(from) = &options.from else {
@@ -139,7 +140,7 @@ fn output(options: &Options, source: &Source, progress: &Progress) -> Result<(Ou
     Ok((output, vec![sink]))
 }
 
-/// Names the releases that the tables lack, and as which others they are treated.
+/// Warns if `--from` or `--to` isn't in the release tables, and reports which known release is used instead.
 fn warn_of_unknown_releases(options: &Options, progress: &Progress) {
     let warn = |option: &str, release: &Release, effect: &str| {
         progress(Event::Warning(format!(

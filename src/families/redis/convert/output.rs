@@ -1,4 +1,4 @@
-//! Writes OUT completely or not at all.
+//! Writes the output of a conversion atomically.
 
 use std::{
     ffi::OsStr,
@@ -16,10 +16,10 @@ use tempfile::{TempDir, TempPath};
 
 use super::source::{Folder, Part};
 
-/// Destination of the result. Regular files and directories are written under a temporary name beside OUT, and renamed by
-/// [`Output::commit`]. If dropped before, they are deleted.
+/// The destination of a conversion. Regular files and directories are written under a temporary name next to the final path, and
+/// renamed by [`Output::commit`]. Dropping an uncommitted output deletes them.
 pub(super) enum Output {
-    /// Stdout, or a file that is not a regular one. Written bytes can't be taken back.
+    /// Stdout or a non-regular file such as a pipe. Writes to it can't be undone.
     Stream,
     File {
         temporary: TempPath,
@@ -34,20 +34,20 @@ pub(super) enum Output {
     },
 }
 
-/// Writer of one file of the output, which may consist of several parts.
+/// A writer for one output file, which may combine several input parts.
 pub(super) struct Sink {
     writer: Box<dyn Write + Send>,
-    /// The same file, if written bytes can be taken back.
+    /// A second handle to the file, used for truncation. `None` for a stream.
     file: Option<File>,
-    /// Length of the completed parts.
+    /// Total size of the completed parts, in bytes.
     ended_bytes: u64,
-    /// Length of the current part so far.
+    /// Bytes written to the current part so far.
     part_bytes: u64,
 }
 
 impl Output {
-    /// Creates the output at a path, where `-` is stdout. A new file gets the owner and the permissions of the file that
-    /// it replaces, or else of `input`, so that a server that runs as another user can load it.
+    /// Creates the output at `path`, where `-` means stdout. The new file inherits the owner and permissions of the file that it
+    /// replaces, or else those of `input`, so that a server running as another user can load it.
     pub(super) fn create(
         path: &Path,
         input: Option<&Metadata>,
@@ -83,8 +83,8 @@ impl Output {
         Ok((Self::File { temporary, file, path: target }, sink))
     }
 
-    /// Creates a directory with the same files and manifest as `folder`. Refuses to replace an existing directory, because it
-    /// may hold the only complete AOF.
+    /// Creates an output directory with the same file names and manifest as `directory`. Refuses to replace an existing
+    /// directory, which may hold the only complete AOF.
     pub(super) fn create_directory(
         path: &Path,
         directory: &Folder,
@@ -120,7 +120,7 @@ impl Output {
         Ok((Self::Folder { temporary, files, model, path }, sinks))
     }
 
-    /// Adds to an error whether OUT has changed.
+    /// Wraps `cause` in an error that also states whether the output was modified.
     pub(super) fn aborted(&self, cause: &Error) -> Error {
         let state = match self {
             Self::Stream => "OUT is incomplete",
@@ -129,7 +129,7 @@ impl Output {
         Error::Aborted { cause: cause.to_string(), state }
     }
 
-    /// Moves the complete output to its path, and syncs it to the disk.
+    /// Syncs the finished output to disk and renames it to its final path.
     pub(super) fn commit(self, progress: &Progress) -> Result<(), Error> {
         match self {
             Self::Stream => Ok(()),
@@ -194,7 +194,7 @@ impl Sink {
     }
 }
 
-/// Gives a file the permissions of another, and its owner if this process is allowed to.
+/// Copies the permissions in `model` to `file`, and also the owner if this process is allowed to change it.
 pub fn copy_permissions(
     file: &File,
     model: &Metadata,

@@ -1,4 +1,4 @@
-//! Lists what a running server's data would lose in another release. Nothing is written.
+//! Previews what a running server's data would lose in another release, without writing anything.
 
 use std::{io, path::Path, time::Duration};
 
@@ -13,12 +13,12 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufR
 use super::{loss_summary::LossSummary, rewrite::read_chunk, shared_modules, source::Source};
 use crate::connection::prepare_stream;
 
-/// Longest silence of a server. It sends a newline every second while it prepares a snapshot.
+/// Read timeout while fetching a snapshot. The server sends a newline every second while it prepares one.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: u64 = 1024;
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// The two releases, and the modules that the second one will load.
+/// The source and target releases of a preview, and the modules that the target will load.
 pub struct Preview<'a> {
     pub from: &'a Release,
     pub to: &'a Release,
@@ -26,10 +26,11 @@ pub struct Preview<'a> {
 }
 
 impl Preview<'_> {
-    /// Requests a snapshot as a backup tool does, and returns a line for each kind of loss in it.
+    /// Fetches a snapshot from the server with `SYNC`, and returns one line for each kind of data that the target release would
+    /// lose.
     ///
     /// # Errors
-    /// The server refuses, or its snapshot can't be read.
+    /// Fails if the server rejects the request or the snapshot can't be parsed.
     pub async fn of_server(&self, server: &ConnectOptions) -> Result<Vec<String>, Error> {
         let mut target = Pair::new(self.from, self.to).ok_or_else(|| self.unknown())?.rdb;
         self.store().add_to(&mut target);
@@ -56,11 +57,11 @@ impl Preview<'_> {
         }
     }
 
-    /// Returns the same for a snapshot or an AOF on disk, which may have keys that have since been changed. `log_name` is the
+    /// Like [`Self::of_server`], but reads a snapshot or AOF from disk, which may contain old versions of keys. `log_name` is the
     /// server's `appendfilename`.
     ///
     /// # Errors
-    /// It can't be read.
+    /// Fails if the file can't be read.
     pub fn of_file(&self, file: &Path, log_name: &Path) -> Result<Vec<String>, Error> {
         let rewriter = aof::Rewriter::new(self.from, self.to, LossPolicy::Degrade, Limits::default());
         let mut rewriter = rewriter.ok_or_else(|| self.unknown())?.for_store(&self.store()).or_rdb();
@@ -88,7 +89,7 @@ impl Preview<'_> {
     }
 }
 
-/// Returns a connection whose next byte is the first of a snapshot.
+/// Sends `SYNC` and returns the connection, positioned at the first byte of the snapshot.
 async fn request_snapshot(server: &ConnectOptions) -> io::Result<impl AsyncBufRead + Unpin + use<>> {
     let unbounded = ConnectOptions { bytes_max: Some(u64::MAX), ..server.clone() };
     let tcp = net::dial_with(&server.address.to_string(), server.mark, server.limit).await?;
@@ -112,7 +113,7 @@ async fn request_snapshot(server: &ConnectOptions) -> io::Result<impl AsyncBufRe
     Ok(stream)
 }
 
-/// Reads the next line that is not empty.
+/// Reads the next reply line, skipping empty keepalive lines.
 async fn reply(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
     loop {
         let mut line = String::new();

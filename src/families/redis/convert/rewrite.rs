@@ -1,4 +1,4 @@
-//! Moves bytes from IN through the translator to OUT.
+//! Streams the input of a conversion through the translator to the output.
 
 use std::io::{self, Read};
 
@@ -13,10 +13,10 @@ use segue_redis::{
 
 use super::{loss_summary::LossSummary, output::Sink, source::Part};
 
-/// Bytes that are read at a time: few enough that they and their result stay in the processor's cache.
+/// Read chunk size, small enough that a chunk and its translation fit in the CPU cache.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Explains a first line such as `$EOF:…` or `$175`, which precedes a snapshot on a replication link.
+/// Error text for a file that starts with a replication header such as `$EOF:…` or `$175`.
 const TRANSFER_MARK: &str = "it begins with the mark of a transfer between servers, and no server loads such a file; \
                              remove the first line, such as with `tail -n +2`";
 
@@ -24,17 +24,17 @@ const TRANSFER_MARK: &str = "it begins with the mark of a transfer between serve
 pub(super) struct Job {
     pub work: Work,
     pub parts: Vec<Part>,
-    /// Sinks of the parts in the same order, or a single one for all parts.
+    /// Either one sink per part, in the same order, or a single sink for all parts.
     pub sinks: Vec<Sink>,
     pub progress: Progress,
 }
 
-/// Translation of the input.
+/// The translator that a conversion applies to its input.
 pub(super) enum Work {
-    /// Rewrites an RDB file of any release. Bytes behind its end are ignored, as a server does.
+    /// Rewrites an RDB file from any release. Trailing bytes are ignored, just as a server ignores them.
     Snapshot { rewriter: Box<rdb::Rewriter>, progress: rdb::Progress, ignored_bytes: u64 },
-    /// Rewrites an RDB file or an AOF of a known release. If `is_same`, the target release loads all of its files
-    /// unchanged, apart from the content of modules.
+    /// Rewrites an RDB file or AOF from a known release. `is_same` means that the target release can load that release's files
+    /// unchanged, except for module data.
     Log { rewriter: Box<aof::Rewriter>, is_same: bool },
 }
 
@@ -44,16 +44,16 @@ pub struct Report {
     pub written_bytes: u64,
     pub losses: LossSummary,
     pub cut_off: Option<CutOff>,
-    /// Bytes behind the end of an RDB file, which were omitted.
+    /// Number of trailing bytes after the end of an RDB file that were dropped.
     pub ignored_bytes: u64,
     pub highest_database: u64,
-    /// True if a part differs from its original.
+    /// Whether any part of the output differs from the input.
     pub changed: bool,
-    /// True if OUT is an exact copy of IN.
+    /// Whether the output is an exact copy of the input.
     pub copied: bool,
 }
 
-/// Incomplete end of a file, as a crash leaves it.
+/// Describes a file that ends in an incomplete command or transaction, as happens after a crash.
 #[derive(Debug)]
 pub struct CutOff {
     pub part: String,
@@ -80,7 +80,7 @@ impl Job {
         Ok(report)
     }
 
-    /// Converts one part into the sink with this index.
+    /// Converts one part of the input, writing it to the sink at index `sink`.
     fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Error> {
         let Some(sink) = self.sinks.get_mut(sink) else { return Ok(()) };
         let mut input = BytesMut::new();
@@ -130,7 +130,7 @@ impl Job {
     }
 }
 
-/// Appends the next bytes of a file to the input, and returns them.
+/// Reads the next chunk into the end of `input` and returns it. An empty slice means EOF.
 pub(super) fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
     let before = input.len();
     input.resize(before + CHUNK_BYTES, 0);
@@ -145,7 +145,7 @@ pub(super) fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io
 }
 
 impl Work {
-    /// Prepares for a file that is not in an AOF directory, and can therefore be an RDB file.
+    /// Configures the translator for a standalone file, which may be either an RDB file or an AOF.
     pub(super) fn of_single_file(self) -> Self {
         match self {
             Self::Log { rewriter, is_same } => Self::Log { rewriter: Box::new(rewriter.or_rdb()), is_same },
@@ -221,7 +221,7 @@ const COMMAND_REMEDY: &str = "if it is of a module that both servers have, name 
                               command, add --renamed COMMAND=NAME; otherwise omit it with --loss degrade";
 const CONTENT_REMEDY: &str = "delete it from the server, or omit it with --loss degrade";
 
-/// Returns why a conversion has failed, without the advice that refers to the arguments of `segue convert`.
+/// Returns the cause of a failed conversion, stripped of advice about `segue convert` flags.
 pub(crate) fn cause_of(error: Error) -> String {
     let text = match error {
         Error::Aborted { cause, .. } => cause,

@@ -1,4 +1,4 @@
-//! Opens IN: a file, stdin, or an AOF directory.
+//! Opens the input of a conversion: a file, stdin or an AOF directory.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -11,24 +11,24 @@ use std::{
 use segue_ops::Error;
 use segue_redis::aof::Manifest;
 
-/// Input: one file, or the files of an AOF directory in the order in which a server loads them.
+/// The input of a conversion: a single file, or the files of an AOF directory in load order.
 pub(super) struct Source {
     pub parts: Vec<Part>,
-    /// Length of all parts, if it is known.
+    /// Total size of all parts, if known.
     pub bytes: Option<u64>,
     pub directory: Option<Folder>,
 }
 
 pub(super) struct Part {
-    /// Name in messages: `IN`, or `IN/` and the file's name.
+    /// The name used in messages: `IN`, or `IN/<file name>` for a file in an AOF directory.
     pub name: String,
     pub reader: Box<dyn Read + Send>,
     pub path: PathBuf,
-    /// Metadata of a regular file.
+    /// The file's metadata, if it is a regular file.
     pub metadata: Option<Metadata>,
 }
 
-/// An AOF directory. Its parts are the files that its manifest names, in the same order.
+/// An AOF directory. The source's parts are the files listed in its manifest, in the same order.
 pub(super) struct Folder {
     pub metadata: Metadata,
     pub manifest: Manifest,
@@ -49,7 +49,7 @@ impl Source {
         Ok(Self::from_reader(path, Box::new(file), Some(metadata).filter(Metadata::is_file)))
     }
 
-    /// Same as [`Self::open`], but a directory may have several AOFs, of which this is the one with `appendfilename` set to `name`.
+    /// Like [`Self::open`], but if a directory holds several AOFs, opens the one whose `appendfilename` is `name`.
     pub(super) fn open_log(path: &Path, name: &Path) -> Result<Self, Error> {
         let manifest = path.join(format!("{}.manifest", name.display()));
         match fs::metadata(path) {
@@ -64,7 +64,7 @@ impl Source {
         Self { parts: vec![part], bytes, directory: None }
     }
 
-    /// Opens all files of a directory at once, because a running server may delete those that it has rewritten.
+    /// Opens all files of an AOF directory up front, because a running server may delete them after an AOF rewrite.
     fn from_directory(path: &Path, metadata: Metadata, manifest_path: &Path) -> Result<Self, Error> {
         let (file, manifest_metadata) = open_file(manifest_path)?;
         let mut text = Vec::new();
@@ -93,7 +93,8 @@ fn open_file(path: &Path) -> Result<(File, Metadata), Error> {
     opened.map_err(Error::cannot("read", path))
 }
 
-/// Finds the manifest in a directory. Ignores `temp-…`, which a server leaves behind if it stops while writing one.
+/// Finds the manifest in an AOF directory. Ignores `temp-…` files, which a server leaves behind if it stops while writing a
+/// manifest.
 fn manifest_path(directory: &Path) -> Result<PathBuf, Error> {
     let mut found = None;
     for entry in fs::read_dir(directory).map_err(Error::cannot("read", directory))? {

@@ -1,4 +1,4 @@
-//! Reads a config file with its includes, or an ACL file, and edits single lines of them.
+//! Parses a config file with its includes, or an ACL file, and edits individual lines.
 
 use std::path::{Path, PathBuf};
 
@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 
 use super::grammar::{Word, join, path_of, split};
 
-/// Number of includes, nested or not, up to which a config is read. A file that includes itself would have no end.
+/// Maximum total number of includes in a config, which guards against include cycles.
 const INCLUDES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub struct ConfigFiles {
-    /// The main file comes first.
+    /// The loaded files, with the main file first.
     files: Vec<File>,
-    /// The file and the index of each line, in the order in which a server reads them.
+    /// The file index and line index of every line, in the order in which a server reads them.
     order: Vec<(usize, usize)>,
-    /// An ACL file has no quotes.
+    /// Whether this is an ACL file, whose syntax has no quoting.
     is_acl: bool,
-    /// The server's working directory after it has read the files.
+    /// The server's working directory after all `dir` directives have been applied.
     pub dir: PathBuf,
     edits: Vec<LineEdit>,
 }
@@ -28,20 +28,20 @@ pub struct ConfigFiles {
 #[derive(Clone, Debug)]
 struct File {
     path: PathBuf,
-    /// Each line has its end. A removed one is empty.
+    /// The current lines, including their line endings. A removed line is left as an empty entry.
     lines: Vec<Vec<u8>>,
     original: Vec<u8>,
 }
 
-/// A line that isn't empty or a comment.
+/// A config line that isn't blank or a comment.
 #[derive(Clone, Debug)]
 pub struct Directive<'a> {
-    /// The option, by its [`portable_name`].
+    /// The option's name, normalized with [`portable_name`].
     pub name: String,
-    /// All words, the first of which is the option as it is spelled.
+    /// All words on the line, starting with the option's name as written.
     pub words: Vec<Word>,
     pub file: &'a Path,
-    /// Counts from 1.
+    /// The 1-based line number.
     pub line: usize,
     at: (usize, usize),
 }
@@ -63,7 +63,7 @@ impl Directive<'_> {
         self.words.get(1..).unwrap_or_default()
     }
 
-    /// Returns a word in lower case, or an empty text if there is none.
+    /// Returns the word at `index` in lowercase, or an empty string if there is none.
     #[must_use]
     pub fn keyword(&self, index: usize) -> String {
         self.words
@@ -74,10 +74,10 @@ impl Directive<'_> {
 }
 
 impl ConfigFiles {
-    /// Reads the files as a server does that starts in the directory `cwd`.
+    /// Reads a config file and its includes, resolving paths like a server started in `cwd`.
     ///
     /// # Errors
-    /// A file can't be read, or has a line that no server accepts.
+    /// Fails if a file can't be read or contains a malformed line.
     pub fn read(main: &Path, cwd: &Path) -> Result<Self> {
         Self::read_as(main, cwd, false)
     }
@@ -85,15 +85,16 @@ impl ConfigFiles {
     /// Reads an ACL file.
     ///
     /// # Errors
-    /// It can't be read.
+    /// Fails if the file can't be read.
     pub fn read_acl(file: &Path) -> Result<Self> {
         Self::read_as(file, Path::new("/"), true)
     }
 
-    /// Reads the files of a server that has ended up in `dir`, and returns them with a directory that it may have started in.
+    /// Reads the config of a server whose current working directory is `dir`. Also returns a guess at the directory that it was
+    /// started in, which relative paths depend on.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    /// Same as [`Self::read`].
     pub fn locate(main: &Path, dir: &Path) -> Result<(Self, PathBuf)> {
         let read = |cwd: &Path| anyhow::Ok((Self::read(main, cwd)?, cwd.to_owned()));
         let mut readable = dir.ancestors().chain(main.ancestors().skip(1)).filter_map(|cwd| read(cwd).ok());
@@ -101,13 +102,14 @@ impl ConfigFiles {
         exact.or_else(|| readable.next()).map_or_else(|| read(dir), Ok)
     }
 
-    /// Returns the file that an option specifies, if any.
+    /// Returns the path in the option `name`, resolved against the server's working directory, or `None` if it is unset or empty.
     #[must_use]
     pub fn path(&self, name: &str) -> Option<PathBuf> {
         self.value(name).filter(|file| !file.is_empty()).map(|file| self.dir.join(path_of(&file)))
     }
 
-    /// Returns the name that the files give to a command. A disabled command keeps its name, which the server then refuses.
+    /// Returns the name of `command` after applying `rename-command`. A disabled command keeps its original name, which the
+    /// server will reject.
     #[must_use]
     pub fn command(&self, command: &str) -> Word {
         let renames = |line: &Directive<'_>| {
@@ -195,7 +197,7 @@ impl ConfigFiles {
         })
     }
 
-    /// Returns the arguments of an option's last line, separated by spaces.
+    /// Returns the arguments from the last occurrence of an option, joined by spaces.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<Word> {
         Some(self.directives().filter(|line| line.name == name).last()?.arguments().join(&b' '))
@@ -206,7 +208,7 @@ impl ConfigFiles {
         self.value(name).is_some_and(|value| value.eq_ignore_ascii_case(b"yes"))
     }
 
-    /// Edits each line as `choose` says.
+    /// Calls `choose` for each directive, and applies the edit that it returns.
     pub fn edit(&mut self, mut choose: impl FnMut(&Directive<'_>) -> Edit) {
         let edits: Vec<_> = self.directives().map(|directive| (directive.at, choose(&directive))).collect();
         for (at, edit) in edits {
@@ -222,7 +224,7 @@ impl ConfigFiles {
         }
     }
 
-    /// Adds a line to the end of the main file, where it overrides all others.
+    /// Appends a line to the main file, where it overrides all earlier lines.
     pub fn append(&mut self, words: &[Word]) {
         let line = self.line(0, words);
         let end = self.line(0, &[]);
@@ -238,7 +240,8 @@ impl ConfigFiles {
         self.put(at, line);
     }
 
-    /// Gives an option these arguments: in the line that sets it last, unless that is in an include, which may be shared.
+    /// Sets an option by rewriting its last occurrence. If there is none, or it is in an included file that may be shared, a line
+    /// is appended to the main file instead.
     pub fn set(&mut self, name: &str, arguments: &[Word]) {
         let words = [&[name.into()], arguments].concat();
         let last = self
@@ -264,12 +267,12 @@ impl ConfigFiles {
         self.edits.extend((old != new).then_some(LineEdit(old, new)));
     }
 
-    /// Returns the edits since the last call.
+    /// Returns the edits made since the last call, and clears the list.
     pub fn take_edits(&mut self) -> Vec<LineEdit> {
         std::mem::take(&mut self.edits)
     }
 
-    /// Undoes those edits whose lines are still there.
+    /// Undoes the given edits, skipping any whose edited line is no longer present.
     pub fn revert(&mut self, edits: &[LineEdit]) {
         for LineEdit(old, new) in edits.iter().rev().filter(|LineEdit(_, new)| !new.is_empty()) {
             let found = self.order.iter().rfind(|(file, line)| self.files[*file].lines[*line] == *new);
@@ -279,7 +282,7 @@ impl ConfigFiles {
         }
     }
 
-    /// Returns each file with its content, and whether that has changed.
+    /// Returns each file's path, its current content, and whether it has been modified.
     pub fn contents(&self) -> impl Iterator<Item = (&Path, Vec<u8>, bool)> {
         self.files.iter().map(|file| {
             let content = file.lines.concat();

@@ -1,4 +1,4 @@
-//! Makes the snapshot and the append-only files of a stopped server fit another release.
+//! Converts a stopped server's snapshot and append-only files for another release.
 
 use std::{
     fs,
@@ -22,9 +22,9 @@ use tempfile::TempPath;
 use super::{header, path_of};
 use crate::convert;
 
-/// Subdirectory for the files that the running release can't read.
+/// The subdirectory to which files are moved if the running release can't read them.
 const ASIDE: &str = "aside";
-/// Number of bytes between two reports of progress.
+/// Progress is reported each time this many bytes have been processed.
 const REPORT_BYTES: u64 = 8 << 20;
 
 /// The names of a server's data files, relative to its working directory.
@@ -34,7 +34,7 @@ pub struct DataFiles {
     pub append_file: PathBuf,
     pub append_dir: PathBuf,
     pub nodes: PathBuf,
-    /// True if the server starts from its append-only files.
+    /// Whether `appendonly` is enabled, so that the server loads its append-only files at startup.
     pub appends: bool,
 }
 
@@ -42,7 +42,7 @@ pub struct DataFiles {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fitted {
     Readable,
-    /// The server would start empty, for this reason. Its files were set aside.
+    /// The server's files were set aside, so it will start empty. Holds the reason.
     Empty(String),
 }
 
@@ -61,8 +61,8 @@ impl DataFiles {
         }
     }
 
-    /// Returns the names in `settings`, which may be incomplete. Where they have none and the default is missing, the newest file of
-    /// that kind counts.
+    /// Like [`Self::of`], but for incomplete `settings`. If a name isn't set and the default file doesn't exist, the newest file
+    /// of that kind in `dir` is used.
     #[must_use]
     pub fn found_in(dir: &Path, settings: &Settings) -> Self {
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
@@ -93,7 +93,8 @@ impl DataFiles {
         files
     }
 
-    /// Returns the name of the snapshot that is kept from before the upgrade. Several servers may share a directory.
+    /// Returns the file name of the pre-upgrade backup. It is derived from the snapshot's name, because several servers may share
+    /// a directory.
     #[must_use]
     pub fn backup(&self) -> PathBuf {
         match self.snapshot.to_string_lossy() {
@@ -102,7 +103,8 @@ impl DataFiles {
         }
     }
 
-    /// Returns the existing files that move with the server, relative to `dir`. The backup stays at the path in the upgrade's record.
+    /// Lists the existing files, relative to `dir`, that must move if the server's data directory changes. The backup is
+    /// excluded, so that the path in the upgrade report stays valid.
     #[must_use]
     pub fn all(&self, dir: &Path) -> Vec<PathBuf> {
         let mut all = self.append_only(dir);
@@ -133,7 +135,8 @@ impl DataFiles {
         parts.chain(dir.join(&self.append_file).exists().then(|| self.append_file.clone())).collect()
     }
 
-    /// Returns whether the snapshot is at least as new as the append-only files. Only a snapshot lets a replica resume.
+    /// Returns whether the snapshot is at least as new as the append-only files. This matters because a replica can only do a
+    /// partial resync after loading a snapshot.
     #[must_use]
     pub fn has_fresh_snapshot(&self, dir: &Path) -> bool {
         let modified = |name: &PathBuf| fs::metadata(dir.join(name)).and_then(|file| file.modified()).ok();
@@ -144,11 +147,12 @@ impl DataFiles {
         modified(&self.snapshot).is_some_and(|saved| saved >= appended)
     }
 
-    /// Keeps the files that `reader` can load, converts the snapshot if that loses nothing, and sets all others aside. Without a
-    /// `writer`, nothing is taken to be readable. With `uses_snapshot`, the server starts from a fresh snapshot even if it appends.
+    /// Makes the data directory loadable by `reader`. Readable files are kept, the snapshot is converted if that is lossless, and
+    /// all other files are set aside. If `writer` is unknown, no file is assumed to be readable. With `uses_snapshot`, the server
+    /// starts from an up-to-date snapshot even if AOF is enabled.
     ///
     /// # Errors
-    /// A file can't be moved, or the step was abandoned.
+    /// Fails if a file can't be moved or the step is cancelled.
     pub fn fit(
         &self,
         dir: &Path,
@@ -181,14 +185,15 @@ impl DataFiles {
         Ok(fitted)
     }
 
-    /// Returns whether `reader` can get the data of a server that runs `writer` only from a snapshot.
+    /// Returns whether a switch from `writer` to `reader` needs a snapshot, because there is no append-only file that `reader`
+    /// can load.
     #[must_use]
     pub fn needs_snapshot(&self, writer: &Release, reader: &Release) -> bool {
         !(self.appends && reads_log(writer, reader, true))
     }
 
-    /// Returns whether the append-only files of a running server can be converted as they are. Their history may have content that
-    /// `reader` can't hold, even if the server no longer has it.
+    /// Returns whether a running server's current append-only files can be converted without loss. They may contain past writes
+    /// that `reader` can't represent, even if that data has since been deleted.
     #[must_use]
     pub fn can_convert_log(
         &self,
@@ -207,14 +212,14 @@ impl DataFiles {
         self.appends && aof::layout(writer) == aof::layout(reader) && !self.append_only(dir).is_empty()
     }
 
-    /// Returns the paths of the append-only files that have data.
+    /// Returns the paths of the non-empty append-only files, excluding the manifest.
     fn log_parts(&self, dir: &Path) -> Vec<PathBuf> {
         let is_empty = |file: &PathBuf| fs::metadata(file).is_ok_and(|file| file.len() == 0);
         let files = self.append_only(dir).into_iter().map(|name| dir.join(name));
         files.filter(|file| !is_manifest(file) && !is_empty(file)).collect()
     }
 
-    /// Converts each append-only file in its place, or none of them.
+    /// Converts the append-only files in place. None is replaced unless all of them convert successfully.
     fn convert_log(&self, dir: &Path, writer: &Release, reader: &Release, reporter: &Reporter) -> Result<()> {
         let mut converted = Vec::new();
         for file in self.log_parts(dir) {
@@ -230,12 +235,12 @@ impl DataFiles {
         Ok(())
     }
 
-    /// Same as [`Self::fit`] for a server that has no master to sync from. Append-only files that `reader` can't load are replaced
-    /// with a copy of the snapshot, which every release accepts as such a file. They are converted instead if the server has not
-    /// saved when it stopped, which is certain with `skipped_save`.
+    /// Like [`Self::fit`], but for a server that has no master to sync from and so must keep its data. Append-only files that
+    /// `reader` can't load are replaced with a copy of the snapshot, which every release accepts as an AOF. If the server didn't
+    /// save on shutdown, as `skipped_save` guarantees, they are converted instead.
     ///
     /// # Errors
-    /// The server would lose data. Nothing has been set aside then.
+    /// Fails if the server would lose data. In that case, no files have been set aside.
     pub fn fit_without_loss(
         &self,
         dir: &Path,
@@ -290,10 +295,10 @@ impl DataFiles {
         Ok(())
     }
 
-    /// Deletes what [`Self::fit`] has set aside.
+    /// Deletes the files that [`Self::fit`] set aside.
     ///
     /// # Errors
-    /// A file can't be deleted.
+    /// Fails if a file can't be deleted.
     pub fn clear_aside(&self, dir: &Path) -> Result<()> {
         self.all(dir)
             .iter()
@@ -308,27 +313,28 @@ fn is_manifest(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "manifest")
 }
 
-/// Returns whether `reader` can keep the append-only files of `writer`.
+/// Returns whether `reader` can use append-only files written by `writer` without converting them.
 fn reads_log(writer: &Release, reader: &Release, starts_from_log: bool) -> bool {
     // A release that keeps a directory takes over a single file only if it starts from that.
     releases::verdict(writer, reader) == Verdict::Same
         && (starts_from_log || aof::layout(writer) == aof::layout(reader))
 }
 
-/// Returns whether `reader` can load a snapshot. `last_writer` counts only if the file doesn't identify its own.
+/// Returns whether `reader` can load a snapshot file. If the file doesn't record which release wrote it, `last_writer` is
+/// assumed.
 fn reads_snapshot(file: &Path, last_writer: &Release, reader: &Release) -> bool {
     releases::reads_snapshots(header::writer(file).as_ref().unwrap_or(last_writer), reader)
 }
 
-/// Reads a whole snapshot, and checks its checksum and that a release can load it.
+/// Reads an entire snapshot to verify its checksum and that `release` can load it.
 ///
 /// # Errors
-/// It is damaged, or has content that the release lacks.
+/// Fails if the snapshot is corrupt or contains data that the release doesn't support.
 pub fn verify_snapshot(file: &Path, release: &Release, reporter: &Reporter) -> Result<()> {
     rewrite(file, Path::new("/dev/null"), None, release, Work::Verifying, reporter)
 }
 
-/// Converts a snapshot, or with `from` an append-only file.
+/// Converts a snapshot, or an append-only file if `from` is given, for the release `to`. Fails on any loss.
 fn rewrite(
     input: &Path,
     output: &Path,
@@ -372,7 +378,7 @@ fn rewrite(
         .map_err(|error| anyhow!(convert::cause_of(error)))
 }
 
-/// Returns the size of the newest snapshot or append-only file that is being written in a directory.
+/// Returns the current size of the newest `temp-` file in `dir`, which is the snapshot or AOF that the server is writing.
 #[must_use]
 pub fn written_bytes(dir: &Path) -> Option<u64> {
     let files = fs::read_dir(dir)

@@ -1,11 +1,11 @@
-//! Edits a server's text files for a release, a role or a setting.
+//! Edits a server's config files to suit another release, or to change its role or settings.
 
 use segue_config::StoreAddress;
 use segue_redis::releases::{StoreVersion, settings};
 
 use super::{ConfigFiles, Edit, Word};
 
-/// Options whose value is several words.
+/// Options whose value is a space-separated list.
 const LISTS: [&str; 6] = [
     "bind",
     "latency-tracking-info-percentiles",
@@ -16,8 +16,9 @@ const LISTS: [&str; 6] = [
 ];
 
 impl ConfigFiles {
-    /// Respells or comments out what a release doesn't know, as well as the `dropped` options, and returns the names of what it
-    /// has omitted. An option that restricts access stays, so that the release refuses to start instead of being open.
+    /// Adapts the config to a release: options that it doesn't support are renamed or commented out, and the `dropped` options
+    /// are commented out. Returns the names of the omitted options. Access-control options are always kept, so that the server
+    /// fails to start rather than running unprotected.
     pub fn fit(&mut self, level: StoreVersion, dropped: &[String]) -> Vec<String> {
         let mut left_out = Vec::new();
         self.edit(|line| {
@@ -60,7 +61,8 @@ impl ConfigFiles {
         left_out
     }
 
-    /// Fits the file of a Sentinel. From 7.0 on, a user that 6.0 has written could not subscribe to its events.
+    /// Adapts a Sentinel's config to a release. This also sets `acl-pubsub-default` if needed, because from 7.0 on, users defined
+    /// by 6.0 couldn't otherwise subscribe to Sentinel's events.
     pub fn fit_sentinel(&mut self, level: StoreVersion) {
         self.fit(level, &[]);
         let has_channel_rule = |word: &Word| word.starts_with(b"&") || word.ends_with(b"channels");
@@ -74,7 +76,8 @@ impl ConfigFiles {
         }
     }
 
-    /// Makes the server start as a replica of `master`, or else as a master. A node of a cluster has its role in `nodes.conf`.
+    /// Configures the server to start as a replica of `master`, or as a master if that is `None`. This doesn't apply to cluster
+    /// nodes, whose role is stored in `nodes.conf`.
     pub fn set_role(&mut self, master: Option<&StoreAddress>) {
         let arguments = master.map(|master| [master.host().into(), master.port().to_string().into()]);
         let main = self.main().to_owned();
@@ -97,7 +100,7 @@ impl ConfigFiles {
         }
     }
 
-    /// Sets an option to a value as `CONFIG GET` returns it.
+    /// Sets an option from a value in the format that `CONFIG GET` returns.
     pub fn set_value(&mut self, name: &str, value: &[u8]) {
         let words: Vec<Word> = value.split(|byte| *byte == b' ').map(Word::from).collect();
         let mut add = |lines: Vec<&[Word]>| {
@@ -122,7 +125,7 @@ impl ConfigFiles {
         }
     }
 
-    /// Defines a user as `ACL LIST` describes it, or removes the user.
+    /// Defines a user from its `ACL LIST` line, or removes the user if `description` is `None`.
     pub fn set_user(&mut self, name: &str, description: Option<&str>) {
         let mut words = description.map(|line| line.split(' ').map(Word::from).collect::<Vec<_>>());
         self.edit(|line| {
@@ -140,17 +143,17 @@ fn guards_access(option: &str) -> bool {
         .contains(&option)
 }
 
-/// Returns whether a rule grants or denies a command that `ACL SAVE` of 6.x lists, and that this release no longer has. Nobody can
-/// run such a command, so the rule has no effect.
+/// Returns whether an ACL rule refers to a command that `ACL SAVE` on 6.x writes out, but that no longer exists in this release.
+/// Such a rule has no effect and is safe to drop.
 fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
     const REMOVED_IN_7_0: [&str; 3] = ["post", "host:", "stralgo"];
     let command = rule.strip_prefix(['+', '-']).and_then(|rule| rule.split('|').next()).unwrap_or_default();
     level.number() >= (7, 0, 0) && REMOVED_IN_7_0.iter().any(|removed| command.eq_ignore_ascii_case(removed))
 }
 
-/// Removes the rules that a release doesn't know from a user's line.
+/// Removes the ACL rules that the target release doesn't support from a `user` line.
 fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -> Edit {
-    /// Rules that every newer release writes, and that restrict nothing.
+    /// Rules that newer releases always write, but that don't restrict anything.
     const IMPLIED: [&str; 5] = ["&*", "allchannels", "alldbs", "sanitize-payload", "skip-sanitize-payload"];
     let mut kept = Vec::new();
     let mut is_in_selector = false;
@@ -170,7 +173,7 @@ fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -
     if kept == words { Edit::Keep } else { Edit::Replace(kept) }
 }
 
-/// Returns the content of `nodes.conf` without the fields that a release refuses.
+/// Returns the content of `nodes.conf` with the fields removed that the target release would reject.
 #[must_use]
 pub fn fit_nodes(text: &str, level: StoreVersion) -> String {
     let fit_line = |line: &str| {

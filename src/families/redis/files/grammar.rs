@@ -1,10 +1,10 @@
-//! Splits a config line into words as the servers do, and quotes words so that they come out unchanged.
+//! Splits config lines into words the same way that the server does, and quotes words so that they round-trip.
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt, path::Path};
 
 use segue_redis::words::{self, AfterQuote};
 
-/// A word need not be text.
+/// A word in a config line. It may contain arbitrary bytes.
 pub type Word = Vec<u8>;
 
 #[must_use]
@@ -12,7 +12,7 @@ pub fn path_of(word: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(word))
 }
 
-/// Returns the words of a line, of which a comment has none. Returns `None` if a quote isn't closed.
+/// Splits a config line into words. A comment yields no words, and an unclosed quote yields `None`.
 #[must_use]
 pub fn split(line: &[u8]) -> Option<Vec<Word>> {
     // A server reads the line as a C string.
@@ -23,7 +23,7 @@ pub fn split(line: &[u8]) -> Option<Vec<Word>> {
     words::split(line, AfterQuote::WordContinues)
 }
 
-/// Returns a line with these words, without its end.
+/// Joins words into a config line, quoting them where needed. No line ending is added.
 #[must_use]
 pub fn join(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let is_plain = |byte: &u8| byte.is_ascii_graphic() && !b"\"'\\".contains(byte);

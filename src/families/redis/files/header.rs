@@ -1,19 +1,19 @@
-//! Reads from the start of a snapshot which release wrote it. A conversion doesn't change that.
+//! Reads a snapshot's header to find out which release wrote it. Conversions leave that field unchanged.
 
 use std::{fs::File, io::Read, path::Path};
 
 use segue_core::Release;
 use segue_redis::releases::{self, StoreKind};
 
-/// Length of the start of a snapshot that has its writer's version and its time.
+/// Number of bytes to read from the start of a snapshot, enough to cover the writer's version and the save time.
 const HEAD_BYTES: u64 = 128;
 
-/// Returns the writer of a file that begins with a snapshot.
+/// Returns the release that wrote a file, if the file starts with RDB data.
 pub fn writer(file: &Path) -> Option<Release> {
     in_head(&head(file)?)
 }
 
-/// Returns when the snapshot with which a file begins was saved, in Unix time. Unlike the file's own times, a copy keeps that.
+/// Returns the save time from a file's RDB header, in Unix seconds. Unlike the modification time, it survives copying.
 pub fn saved_at_s(file: &Path) -> Option<u32> {
     const FIELD: &[u8] = b"\xfa\x05ctime\xc2";
     let head = head(file)?;
@@ -21,7 +21,7 @@ pub fn saved_at_s(file: &Path) -> Option<u32> {
     head.get(at + FIELD.len()..)?.first_chunk().copied().map(u32::from_le_bytes)
 }
 
-/// Returns whether a file begins like a snapshot.
+/// Returns whether a file starts with an RDB magic string.
 pub fn is_snapshot(file: &Path) -> bool {
     head(file).is_some_and(|head| head.starts_with(b"REDIS0") || head.starts_with(b"VALKEY0"))
 }
@@ -32,7 +32,7 @@ fn head(file: &Path) -> Option<Vec<u8>> {
     Some(head)
 }
 
-/// Reads the first auxiliary field, such as `redis-ver`, which follows the nine bytes of the header.
+/// Parses the writer's release from the first auxiliary field, such as `redis-ver`, which follows the nine-byte RDB header.
 pub fn in_head(head: &[u8]) -> Option<Release> {
     let [0xfa, field @ ..] = head.get(9..)? else { return None };
     let (name, rest) = short_string(field)?;

@@ -1,12 +1,12 @@
-//! The files that belong to a release, and how they are made to fit another one.
+//! A server's config and data files, and how to adapt them to another release.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `grammar` | the words of a config line |
-//! | `config` | a config file with its includes, or an ACL file, and edits that preserve all other bytes |
-//! | `fit` | edits for a release or a role, also of `sentinel.conf` and `nodes.conf` |
-//! | `data` | the snapshot and the append-only files |
-//! | `header` | the release that wrote a snapshot |
+//! | `grammar` | splitting and quoting of config lines |
+//! | `config` | parses config and ACL files, and edits lines while preserving all other bytes |
+//! | `fit` | adapts config files, `sentinel.conf` and `nodes.conf` to a release or role |
+//! | `data` | converts the snapshot and append-only files |
+//! | `header` | detects which release wrote a snapshot |
 
 mod config;
 mod data;

@@ -1,4 +1,4 @@
-//! Recognizes from a running server how its host installs and starts it.
+//! Infers from a running server how it is installed and started on its host.
 
 use std::path::Path;
 
@@ -38,7 +38,8 @@ impl Recipes for RedisRecipes {
     }
 }
 
-/// Replaces the number of the release in a path, either whole or without its last part.
+/// Replaces the version number in a binary's path with the `VERSION` placeholder. The number may appear in full or without its
+/// patch level.
 fn with_placeholder(program: &str, version: &str) -> Option<String> {
     let short = version.rsplit_once('.').map(|(short, _)| short);
     let number = [Some(version), short].into_iter().flatten().find(|number| program.contains(*number))?;

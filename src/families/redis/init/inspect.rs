@@ -1,4 +1,4 @@
-//! Finds the server on this host, with its login and TLS files, for `segue deploy`.
+//! Finds the server on this host, along with its credentials and TLS files, for `segue deploy`.
 
 use std::{
     net::SocketAddr,
@@ -25,7 +25,7 @@ use crate::{
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const DEFAULT_PORT: u16 = 6379;
 
-/// The settings of a process that can't be queried yet: its unit's command line and its config files.
+/// A server's settings, read from its systemd unit's command line and its config files, for use before it can be queried.
 struct Settings {
     words: Vec<String>,
     files: ConfigFiles,
@@ -66,10 +66,10 @@ impl Settings {
     }
 }
 
-/// Returns the server on this host, or the master of its Sentinel.
+/// Finds the server on this host or, if there is only a Sentinel, the master that it monitors.
 ///
 /// # Errors
-/// The host has no such server, or one that systemd doesn't run.
+/// Fails if there is no matching server, or it isn't managed by systemd.
 pub async fn inspect(search: &Search) -> Result<Found> {
     let is_ours = |process: &Process| {
         // Some file systems no longer show the name of a binary that a package has replaced.
@@ -110,7 +110,7 @@ fn ports_of(process: Process) -> Vec<u16> {
     process.addresses().iter().map(SocketAddr::port).collect()
 }
 
-/// Returns the password of a Sentinel on this host, preferably of one that watches a server on this port.
+/// Returns the password of a Sentinel on this host, preferring one that monitors a server on `port`.
 fn sentinel_password(sentinels: &[Process], port: u16) -> Option<String> {
     let all: Vec<_> = sentinels.iter().filter_map(|sentinel| Settings::of(*sentinel).ok()).collect();
     let watches_port =
@@ -121,7 +121,8 @@ fn sentinel_password(sentinels: &[Process], port: u16) -> Option<String> {
     }
 }
 
-/// Reads the master from a Sentinel's config, which it keeps current. That needs no login.
+/// Reads the master's address from a Sentinel's config file. Sentinel keeps that file up to date, and reading it needs no
+/// credentials.
 fn monitored(sentinel: &Settings) -> Result<Found> {
     let lines =
         sentinel.files.directives().filter(|line| line.name == "sentinel" && line.keyword(1) == "monitor");

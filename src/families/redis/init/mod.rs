@@ -1,4 +1,5 @@
-//! The Redis parts of `segue init`: the kind of host, and the commands that route the servers' links through their sidecars.
+//! The Redis-specific parts of `segue init`: detects the kind of host, and generates the commands that route replication through
+//! the sidecars.
 
 mod hooks;
 mod inspect;
@@ -9,7 +10,7 @@ use segue_ops::init::{Member, Plan, PlannedNode, Way};
 pub use hooks::RedisRecipes;
 pub use inspect::inspect;
 
-/// Returns the commands that make each replica replicate from the sidecar of its source.
+/// Returns the shell commands that point each replica at its master's sidecar.
 pub fn follow_commands(plan: &Plan) -> Vec<String> {
     let command = |(replica, master): (_, &Member)| {
         format!("{} REPLICAOF {} {}", redis_cli(plan, replica), master.host, master.ports.link)
@@ -28,7 +29,7 @@ pub fn announce_commands(plan: &Plan) -> Vec<String> {
     with_login(plan, commands)
 }
 
-/// Prepends the command that exports the password, if there are commands that need it.
+/// Prepends a command that exports the password as `REDISCLI_AUTH`, if there is a password and `commands` isn't empty.
 fn with_login(plan: &Plan, mut commands: Vec<String>) -> Vec<String> {
     if let Some(login) = plan.access.credentials.as_ref().filter(|_| !commands.is_empty()) {
         commands.insert(0, format!("export REDISCLI_AUTH=\"$(cat {})\"", login.password_file.display()));
@@ -36,7 +37,7 @@ fn with_login(plan: &Plan, mut commands: Vec<String>) -> Vec<String> {
     commands
 }
 
-/// Returns the command that connects to a server. It takes the password from its environment.
+/// Returns the `redis-cli` command line for a node's server. The password is expected in the environment.
 fn redis_cli(plan: &Plan, planned: &PlannedNode) -> String {
     let store = &planned.node.address;
     let tls = plan.access.keys.as_ref().map(|keys| {
@@ -48,7 +49,7 @@ fn redis_cli(plan: &Plan, planned: &PlannedNode) -> String {
     format!("redis-cli{}{user} -h {} -p {}", tls.unwrap_or_default(), store.host(), store.port())
 }
 
-/// Returns the settings by which the nodes of a cluster with shards announce the links of their sidecars.
+/// Returns the `cluster-announce-*` settings that make each Redis Cluster node advertise its sidecar's ports.
 pub fn announce(plan: &Plan) -> Vec<(&PlannedNode, [(&'static str, u16); 2])> {
     if plan.way != Way::Links || !plan.has_shards {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! Finds the exact build that a server runs, and the one that it is upgraded to.
+//! Identifies the exact build that a server is running, and finds the build to upgrade it to.
 
 use std::{
     path::{Path, PathBuf},
@@ -27,15 +27,15 @@ pub struct Build {
     pub product: String,
     /// The full version, such as `8.0.6`.
     pub version: String,
-    /// Distinguishes builds of one version.
+    /// The build ID, which distinguishes different builds of the same version.
     id: String,
-    /// The server's binary once the build is installed.
+    /// The path of the server binary once this build is installed.
     pub program: PathBuf,
     pub packages: Option<Packages>,
 }
 
 impl Build {
-    /// Runs a binary as the server's user to learn what it is.
+    /// Identifies a binary by running it with `--version` as the server's user.
     pub fn identify(program: &Path, packages: Option<Packages>, account: &Account) -> Result<Self> {
         let mut build = Self {
             product: String::new(),
@@ -70,7 +70,7 @@ impl Build {
         releases::level(&self.release()?).with_context(|| format!("{} is not a release", self.name()))
     }
 
-    /// Returns whether the build belongs to a release, which may omit the patch level.
+    /// Returns whether this is a build of `release`. The patch level is only compared if `release` specifies one.
     pub fn belongs_to(&self, release: &Release) -> bool {
         let wanted = [Some(release.major()), Some(release.minor()), release.patch()];
         self.product == release.store()
@@ -82,7 +82,7 @@ impl Build {
             && server.build_id().is_none_or(|id| id == self.id)
     }
 
-    /// Returns whether a binary on disk is this build.
+    /// Returns whether the binary at `program` is this exact build.
     pub fn is_at(&self, program: &Path, account: &Account) -> bool {
         Self::identify(program, None, account)
             .is_ok_and(|found| found.version == self.version && found.id == self.id)
@@ -92,7 +92,7 @@ impl Build {
         self.packages.as_ref().map_or(Ok(()), Packages::fetch)
     }
 
-    /// Returns the command that runs the build, whether or not it is installed.
+    /// Returns a command that runs this build's server binary, even if its packages are only unpacked and not installed.
     pub fn command(&self) -> Command {
         let Some(root) = self.packages.as_ref().map(Packages::root).filter(|root| root.exists()) else {
             return Command::new(&self.program);
@@ -107,12 +107,12 @@ impl Build {
     }
 }
 
-/// Replaces the name of any product in the name of a package, a unit or a file.
+/// Replaces any product name (`redis`, `valkey` or `redict`) in a package, unit or file name with `product`.
 pub fn renamed(name: &str, product: &str) -> String {
     PRODUCTS.iter().fold(name.to_owned(), |name, other| name.replace(other, product))
 }
 
-/// Returns the release without its product, such as `8.0`.
+/// Returns a release's version number without the product name, such as `8.0`.
 pub fn number(release: &Release) -> String {
     release.to_string().rsplit('-').next().unwrap_or_default().to_owned()
 }
@@ -180,7 +180,7 @@ pub fn running(kind: &HostKind, running: &Running) -> Result<Build> {
     Ok(build)
 }
 
-/// Returns the newest available build of a release, and downloads it.
+/// Finds and downloads the newest available build of `release`.
 pub fn next(kind: &HostKind, account: &Account, current: &Build, release: &Release) -> Result<Build> {
     ensure!(PRODUCTS.contains(&release.store()), "{release} is no release of {}", PRODUCTS.join(", "));
     let packages = match (kind, &current.packages) {
@@ -196,7 +196,7 @@ pub fn next(kind: &HostKind, account: &Account, current: &Build, release: &Relea
     })
 }
 
-/// Returns the newest build of a release on a host with a directory for each.
+/// Finds the newest build of `release` on a host that keeps each build in its own directory.
 pub fn in_directory(template: &str, release: &Release, account: &Account) -> Result<Build> {
     let is_wanted = |build: &Build| build.belongs_to(release);
     let programs = directory::candidates(template, release.store(), &PRODUCTS, &number(&release.short()));

@@ -1,7 +1,7 @@
-//! Finds the edits with which another release has the settings, users and modules of the running server.
+//! Works out the config edits that carry a running server's settings, users and modules over to another release.
 //!
-//! No table of defaults is involved. A trial of the running build shows what its files lack, and a trial of the other build
-//! shows what that would do differently.
+//! This needs no table of defaults. A trial start of the current build shows what is missing from its config files, and a trial
+//! start of the target build shows what would change.
 
 use std::{collections::BTreeMap, os::unix::ffi::OsStrExt};
 
@@ -23,16 +23,17 @@ use crate::{
     files::{LineEdit, Word},
 };
 
-/// Number of trials of the other build. Each may reveal one more option that it doesn't know.
+/// Maximum number of trial starts of the target build. Each one may reveal another unsupported option.
 const TRIALS_MAX: usize = 64;
 
-/// The edits that a server's files need for a build.
+/// The edits that a server's config and ACL files need for a particular build.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Changes {
     settings: Settings,
-    /// Options that the build doesn't know, beyond those of the release tables.
+    /// Options that the build rejected in a trial start, in addition to those known from the release tables.
     dropped: Vec<String>,
-    /// Users whose definition in the files is outdated or missing, and `None` for those that were deleted.
+    /// Users whose definitions in the files are outdated or missing, with their current `ACL LIST` line. `None` marks a deleted
+    /// user.
     users: BTreeMap<String, Option<String>>,
     modules: Vec<Vec<Word>>,
     #[serde(skip)]
@@ -40,7 +41,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Reverts `earlier` edits and makes these. Returns those that belong to the build, and the names of what it lacks.
+    /// Reverts the `earlier` edits and applies these changes. Returns the build-specific edits, which a rollback must undo, and
+    /// the names of the options that the build doesn't support.
     pub fn apply(
         &self,
         files: &mut ServerFiles,
@@ -73,8 +75,9 @@ impl Changes {
 }
 
 impl Node<'_> {
-    /// Returns the edits for `target` of a server that runs `current`. For a rollback, `earlier` has the settings from before the
-    /// upgrade and the edits of the upgrade, and a setting that can't be kept is no reason to refuse.
+    /// Computes the config edits for moving a server from the build `current` to `target`. For a rollback, `earlier` holds the
+    /// pre-upgrade settings and the upgrade's edits, and a setting that can't be preserved is only noted instead of causing an
+    /// error.
     pub(super) async fn carry(
         &self,
         running: &Running,
@@ -158,7 +161,7 @@ impl Node<'_> {
     }
 }
 
-/// Returns the options that the unit's command line adds to the files.
+/// Returns the options on the systemd unit's command line, as config lines.
 fn command_line(running: &Running, target: &Build) -> Result<Vec<Vec<Word>>> {
     let mut lines = Vec::new();
     for (name, arguments) in &running.given {
@@ -178,7 +181,7 @@ fn command_line(running: &Running, target: &Build) -> Result<Vec<Vec<Word>>> {
     Ok(lines)
 }
 
-/// Returns the users and modules that a restart would lose, given what the files define.
+/// Finds the users and modules that exist only at runtime and would be lost on restart. `saved` is what the config files define.
 fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<Changes> {
     let live = &running.effective;
     let mut changes = Changes::default();
@@ -205,7 +208,7 @@ fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<C
     Ok(changes)
 }
 
-/// Returns the ports and paths of the running server that a start from these files would not have.
+/// Returns the running server's ports and paths that would change if it were started from `files`.
 fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Settings {
     let Running { effective, given, server, .. } = running;
     let default = |name: &str| {
@@ -232,7 +235,7 @@ fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Set
     places
 }
 
-/// Names the settings, modules and rights of the running server that a trial has not reproduced.
+/// Lists the running server's settings, modules and user permissions that the trial start failed to reproduce.
 fn shortfalls(live: &Effective, got: &Effective, lost: &Settings, ignored: &[String]) -> Vec<String> {
     let modules = live
         .modules

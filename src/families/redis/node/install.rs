@@ -1,4 +1,4 @@
-//! Makes the recorded server and its Sentinels start another build.
+//! Installs a build and switches the server and its Sentinels over to it.
 
 use std::path::Path;
 
@@ -15,12 +15,13 @@ use super::{
 pub struct Installer<'a> {
     pub record_file: &'a Path,
     pub reporter: &'a Reporter,
-    /// False if a hook starts the server, and chooses its binary.
+    /// Whether Segue selects the server's binary. False if a custom start hook does that.
     pub selects_server: bool,
 }
 
 impl Installer<'_> {
-    /// Installs the packages of a build, if it has any. A reboot meanwhile starts none of another product's units.
+    /// Installs a build's packages, if it has any. Another product's units are masked during the installation, so that a reboot
+    /// can't start them.
     pub fn install_packages(&self, record: &mut Record, build: &Build) -> Result<()> {
         let Some(packages) = &build.packages else { return Ok(()) };
         if record.held_units.is_empty() {
@@ -40,7 +41,8 @@ impl Installer<'_> {
         record.save(self.record_file)
     }
 
-    /// Points the stopped server at a build that is on disk, and restarts the Sentinels with it.
+    /// Configures the stopped server to start from `build`, which must already be on disk, and restarts the Sentinels with that
+    /// build.
     pub async fn switch_to(&self, record: &mut Record, build: &Build) -> Result<()> {
         // The server comes first, so that it takes its data along before a Sentinel takes over the directory.
         for index in 0..record.servers.len() {

@@ -1,6 +1,6 @@
-//! Moves a server between the packages of two products, which differ in unit, user and paths: `redis-server.service`, `redis` and
-//! `/etc/redis/redis.conf` become `valkey-server.service`, `valkey` and `/etc/valkey/valkey.conf`. A rollback is the same move in
-//! the other direction.
+//! Migrates a server between the packages of two products, which use different units, users and paths: `redis-server.service`,
+//! `redis` and `/etc/redis/redis.conf` become `valkey-server.service`, `valkey` and `/etc/valkey/valkey.conf`. A rollback is the
+//! same migration in reverse.
 
 use std::{
     fs,
@@ -24,10 +24,10 @@ use super::{
 };
 use crate::files::{DataFiles, Edit, Word, path_of};
 
-/// The directories in which each product's package has one of its own.
+/// The directories under which each product's package creates its own subdirectory.
 const PARENTS: [&str; 5] = ["/etc", "/var/lib", "/var/log", "/run", "/var/run"];
 
-/// Returns the unit of a server that has to move for a build.
+/// Returns the server's current systemd unit if switching to `build` requires migrating to another product's unit.
 fn unit_to_leave<'a>(server: &'a Server, build: &Build) -> Option<&'a Unit> {
     let changes_product = build.packages.is_some() && build.product != server.product && !server.keeps_place;
     // After an earlier upgrade that kept its place, the unit is already that of another product.
@@ -38,7 +38,7 @@ fn unit_to_leave<'a>(server: &'a Server, build: &Build) -> Option<&'a Unit> {
         .filter(|unit| changes_product && unit.0.contains(&server.product) && unit.is_packaged())
 }
 
-/// Returns where a path of the product `from` is under the product `to`. Data on a volume of its own stays there.
+/// Maps a path from the layout of product `from` to that of product `to`. A data directory on a separate volume keeps its path.
 fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
     let is_volume = |own: &Path| {
         let parent = own.parent().and_then(|parent| fs::metadata(parent).ok());
@@ -53,7 +53,7 @@ fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
     }
 }
 
-/// Notes what the operator has to adapt to a move.
+/// Reports how migrating to `build` will affect the server's unit, user and paths, so that the operator can adapt.
 pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let (from, to) = (&server.product, &build.product);
     if let Some(Unit(unit)) = server.service.unit.as_ref().filter(|_| server.keeps_place && from != to) {
@@ -71,7 +71,7 @@ pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     ));
 }
 
-/// Returns the units of another product's packages that must not start while those are installed.
+/// Returns the systemd units to mask while installing another product's packages, so that they don't start.
 pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
     let Some(packages) = build.packages.as_ref().filter(|_| build.product != server.product) else {
         return Ok(Vec::new());
@@ -86,7 +86,8 @@ pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
     Ok(idle)
 }
 
-/// Disables units that their new package has enabled, because they would start with its stock files at the next boot.
+/// Unmasks the `held` units and disables them. Their package has enabled them, so they would otherwise start with the stock
+/// config at the next boot.
 pub fn release_units(held: &[Unit]) -> Result<()> {
     for unit in held {
         unit.control(&["unmask"])?;
@@ -97,8 +98,8 @@ pub fn release_units(held: &[Unit]) -> Result<()> {
     Ok(())
 }
 
-/// Copies the drop-ins and the config of a stopped server to their places under a build's product, and returns the server as it
-/// is there. Returns `None` if it stays where it is.
+/// Copies a stopped server's systemd drop-ins and config files to the paths that the product of `build` uses, and returns the
+/// server's updated description. Returns `None` if no migration is needed.
 pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     let Some(old_unit) = unit_to_leave(server, build) else { return Ok(None) };
     let (from, to, old) = (&server.product, &build.product, &server.service.account);
@@ -169,8 +170,9 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     Ok(Some(moved))
 }
 
-/// Gives the data files, the files that have stayed in place, and the start at boot to the server in its new place. Neither
-/// unit starts while the files move, and the old one stays masked, because it would come up without them.
+/// Completes a migration from `left` to `server`: moves the data files, changes the owner of files that stay in place, and
+/// enables the new unit at boot. Neither unit can start while the files are moving, and the old one stays masked because it would
+/// start without its data.
 pub fn take_over(
     left: &Server,
     server: &Server,
@@ -218,7 +220,7 @@ pub fn take_over(
     Ok(())
 }
 
-/// Creates a directory for a product's user, unless it exists.
+/// Creates a directory owned by the product's user, if it doesn't exist yet.
 fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
     // Some packages leave the product's directory in /etc to root.
     if dir == Path::new("/etc").join(product) {
@@ -227,7 +229,7 @@ fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
     account.run(|| fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display())))
 }
 
-/// Passes what the old user or group owns of a file to the new one.
+/// Changes a file's owner and group from the `old` account to the `new` one, wherever they currently match `old`.
 fn give(path: &Path, old: &Account, new: &Account) -> Result<()> {
     let Ok(file) = fs::symlink_metadata(path) else { return Ok(()) };
     let uid = (file.uid() == old.uid).then_some(new.uid);

@@ -1,22 +1,22 @@
-//! Carries out the steps of an upgrade on a host, for `segue host`.
+//! Implements `segue host`, which runs the steps of an upgrade on a host.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | here | the tasks |
-//! | `record` | what the tasks of one upgrade know about the node |
-//! | `server` | a server or a Sentinel as it runs: its process, its files and its log |
+//! | this file | the tasks |
+//! | `record` | the state that an upgrade's tasks persist about the node |
+//! | `server` | a running server or Sentinel: its process, files and log |
 //! | `builds` | the binaries and packages of both releases |
-//! | `trial` | starts a release with the node's settings, but without its data, ports and role |
-//! | `carry` | finds the edits with which another release has the same settings, users and modules |
+//! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
+//! | `carry` | computes the edits that preserve settings, users and modules across releases |
 //! | `restart` | snapshots, stops and starts the server |
-//! | `neighbours`, `placement` | the host's other servers, and whether a build is installed or runs from a copy |
-//! | `install` | points the server and its Sentinels at a build |
-//! | `sentinels`, `sentinel_host` | the Sentinels beside the server, and those on a host without one |
-//! | `supervised` | the hooks for supervisord and runit |
-//! | `migrate` | moves a server between the units, users and paths of two products' packages |
-//! | [`scripts`] | the same steps for the sample hooks |
+//! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
+//! | `install` | switches the server and its Sentinels to a build |
+//! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
+//! | `supervised` | hooks for supervisord and runit |
+//! | `migrate` | migrates a server between the units, users and paths of two products' packages |
+//! | [`scripts`] | the same steps, as used by the sample hooks |
 //!
-//! Every task may be interrupted and repeated, and somebody else may change the node between two of them.
+//! Any task may be interrupted and rerun, and the node may be changed externally between tasks.
 
 mod builds;
 mod carry;
@@ -61,7 +61,7 @@ pub(crate) use sentinels::watched;
 use server::{Running, Server};
 pub(crate) use server::{is_sentinel, log_tail};
 
-/// This node, for the duration of one task.
+/// The context for running one task on this node.
 struct Node<'a> {
     upgrade: &'a Upgrade,
     host: &'a Host,
@@ -70,14 +70,15 @@ struct Node<'a> {
     request: &'a Request,
     reporter: &'a Reporter,
     record_file: PathBuf,
-    /// False for the sidecar of a single server, which has no links and intercepts nothing.
+    /// Whether the sidecar can translate replication. False for a standalone server's sidecar, which has no links or
+    /// interception.
     can_translate: bool,
 }
 
-/// Carries out a request on the server that `options` lead to.
+/// Runs the requested task on the server that `options` connects to.
 ///
 /// # Errors
-/// The reason and the remedy, for an operator.
+/// Returns a message for the operator that gives the cause and the remedy.
 pub async fn run(
     config: &Config,
     options: ConnectOptions,
@@ -111,17 +112,17 @@ pub async fn run(
     }
 }
 
-/// Returns the state directory of the tasks, and the file of their record.
+/// Returns the tasks' state directory and the path of their record file.
 fn state_of<'a>(config: &'a Config, host: &Host, options: &ConnectOptions) -> (&'a Path, PathBuf) {
     let dir = if host.socket.is_some() { Path::new(ROOT_STATE_DIR) } else { &config.state.dir };
     (dir, dir.join(format!("host-{}.json", options.address.port())))
 }
 
-/// Obtains a release without installing it, and returns the command that runs it: the build from before the current upgrade, or else
-/// the newest available one.
+/// Fetches a release without installing it, and returns a command that runs it. The pre-upgrade build is used if it matches
+/// `release`, and otherwise the newest available one.
 ///
 /// # Errors
-/// The release is unavailable, or the config has no `[upgrade.host]`.
+/// Fails if the release is unavailable or the config has no `[upgrade.host]`.
 pub async fn obtain(config: &Config, options: &ConnectOptions, release: &Release) -> Result<Command> {
     let host = config
         .upgrade
@@ -154,7 +155,8 @@ impl Node<'_> {
         Ok(record.filter(|record| record.transaction == self.request.transaction))
     }
 
-    /// Returns the record. A node that has had no check, because it has joined late or began upgraded, gets one from its server.
+    /// Loads this upgrade's record. If there is none, because the node joined late or was already upgraded and so skipped the
+    /// check, one is created from the running server.
     async fn record(&self) -> Result<Record> {
         if let Some(record) = self.stored_record()? {
             return Ok(record);
@@ -170,7 +172,7 @@ impl Node<'_> {
         Ok(record)
     }
 
-    /// Replaces a recorded build that isn't the release of the request, or is no longer on disk.
+    /// Selects a new target build if the recorded one doesn't match the requested release or is no longer on disk.
     fn choose_target(&self, record: &mut Record, current: &Build) -> Result<()> {
         let goal = if self.request.is_rollback { &self.request.from } else { &self.request.to };
         let Some(goal) = goal.as_deref().map(str::parse::<Release>).transpose()? else { return Ok(()) };
@@ -200,7 +202,7 @@ impl Node<'_> {
         Installer { record_file: &self.record_file, reporter: self.reporter, selects_server }
     }
 
-    /// Returns whether the server restarts as the master, so that nobody can give it its data back.
+    /// Returns whether the server will restart as a master, and so can't recover its data from another node.
     const fn has_only_copy(&self, record: &Record) -> bool {
         self.request.master.is_none() && !record.is_of_cluster
     }
@@ -241,7 +243,7 @@ impl Node<'_> {
         if self.request.transaction == 0 { Ok(()) } else { self.save(&record) }
     }
 
-    /// Refuses a server that has begun to replicate since it was set up as a single one.
+    /// Fails if a server that was set up as standalone has since gained a replica or a master.
     fn check_single(&self, running: &Running) -> Result<()> {
         let replicates =
             running.info.number("connected_slaves") > 0 || running.info.get("role") != Some("master");
@@ -300,7 +302,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Records the edits with which the target has what the running server has.
+    /// Computes and records the config edits that give the target build the running server's settings, users and modules.
     async fn plan_changes(&self, record: &mut Record, running: &Running, current: &Build) -> Result<()> {
         let old = record.old.build.clone();
         let new = record.new.build.clone();
@@ -330,7 +332,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Makes all files of the stopped server fit the release that starts next.
+    /// Adapts the stopped server's data and config files to the release that will start next.
     async fn set_aside(&self) -> Result<()> {
         self.check_down()?;
         let mut record = self.record().await?;
@@ -387,8 +389,9 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Fails for this reason. Before that, it restarts a server without a replica whose rollback can't go on, because the pause
-    /// would leave its clients without one. On the way up, the agent returns to the old release by itself.
+    /// Fails with `why`. During the rollback of a server without replicas, it first restarts the server on the new release, so
+    /// that clients aren't left without service while the rollback is paused. During an upgrade, the agent restores the old
+    /// release on its own.
     async fn serve_again(&self, record: Record, why: anyhow::Error) -> Result<()> {
         if !self.has_only_copy(&record) || !self.request.is_rollback {
             return Err(why);
@@ -433,7 +436,7 @@ impl Node<'_> {
     }
 }
 
-/// Checks that the host has room for two more snapshots, and memory for the pages that change while the server saves.
+/// Checks that the host has disk space for two more snapshots, and enough memory for copy-on-write while the server saves.
 fn check_room(running: &Running) -> Result<()> {
     const MIB: u64 = 1 << 20;
     let dir = &running.server.dir;

@@ -1,4 +1,4 @@
-//! The other servers on this host. An upgrade must leave each of them able to restart with the build that it runs.
+//! Finds the other servers on this host. An upgrade must leave each of them able to restart with its current build.
 
 use std::{
     fmt, fs,
@@ -19,9 +19,9 @@ use super::{
 
 pub struct Neighbour {
     pub unit: Option<Unit>,
-    /// Absent while it is down.
+    /// The server's port, or `None` if it isn't running.
     pub port: Option<u16>,
-    /// The binary that it would restart with.
+    /// The binary that the server would run if it were restarted.
     pub program: PathBuf,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Display for Neighbour {
 }
 
 impl Neighbour {
-    /// Returns whether it starts from this file, by whichever link.
+    /// Returns whether this server's binary is the same file as `program`, following links.
     pub fn starts(&self, program: &Path) -> bool {
         file_id(program).is_some_and(|file| file_id(&self.program) == Some(file))
     }
@@ -46,7 +46,8 @@ fn file_id(file: &Path) -> Option<(u64, u64)> {
     fs::metadata(file).ok().map(|file| (file.dev(), file.ino()))
 }
 
-/// Returns whether a binary's name is that of a product. Debian's servers are links to `redis-check-rdb`.
+/// Returns whether a file name looks like a Redis, Valkey or Redict server binary. `-check-rdb` counts too, because Debian's
+/// server binaries are symlinks to `redis-check-rdb`.
 pub fn is_of_product(program: &Path) -> bool {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     PRODUCTS.iter().any(|product| name.starts_with(&format!("{product}-")))
@@ -55,8 +56,8 @@ pub fn is_of_product(program: &Path) -> bool {
             .any(|end| name.trim_end_matches(" (deleted)").ends_with(end))
 }
 
-/// Lists the servers other than `own`. Units count as well as processes, because a neighbour may be restarting at this moment.
-/// `known` are units that were in use earlier.
+/// Lists the servers on this host other than `own`. Systemd units are checked as well as processes, because a server may be in
+/// the middle of a restart. Units in `known` were in use earlier, and are included even if they no longer are.
 pub fn find(own: Option<&Server>, known: &[Unit]) -> Result<Vec<Neighbour>> {
     let own_unit = own.and_then(|own| own.service.unit.as_ref());
     let mut found: Vec<Neighbour> = Vec::new();

@@ -1,8 +1,9 @@
-//! Decides whether a build's packages are installed, or its server starts from a copy of them.
+//! Decides whether to install a build's packages or run the server from an unpacked copy of them.
 //!
-//! A package has one binary for all servers of a host. It is therefore installed only when no other server starts that binary,
-//! which in a cluster is when the host's last node changes its release. A server that restarts without a replica uses a copy too,
-//! so that its clients don't wait for the package manager. The end of the upgrade installs what it can, and deletes unused copies.
+//! A package provides one binary for all servers on a host, so it is only installed once no other server depends on that binary.
+//! In a cluster, that happens when the host's last node switches release. A server without replicas also restarts from a copy, so
+//! that its clients don't have to wait for the package manager. When the upgrade finishes, packages are installed where possible
+//! and unused copies are deleted.
 
 use std::{fs, path::PathBuf};
 
@@ -26,7 +27,8 @@ use super::{
 use crate::effective::is_ignored;
 
 impl Node<'_> {
-    /// Returns the other servers whose binary the installation of a build would replace, unless the operator accepts that.
+    /// Returns the other servers whose binary would be replaced by installing `build`, except those that the operator has
+    /// exempted in `ignore_settings`.
     fn dependents(&self, server: &Server, known: &[Unit], build: &Build) -> Result<Vec<Neighbour>> {
         if build.packages.as_ref().map_or(Ok(true), Packages::are_installed)? {
             return Ok(Vec::new());
@@ -37,7 +39,7 @@ impl Node<'_> {
         Ok(found)
     }
 
-    /// Checks that a build can be put in place without harm to other servers, and notes how.
+    /// Checks that `build` can be deployed without affecting other servers on the host, and reports if it will run from a copy.
     pub(super) fn check_placement(&self, server: &Server, build: &Build) -> Result<()> {
         let dependents = self.dependents(server, &[], build)?;
         let others = neighbours::list(&dependents);
@@ -66,7 +68,7 @@ impl Node<'_> {
         }
     }
 
-    /// Makes sure that the target build is on disk.
+    /// Makes the target build available on disk, either by installing its packages or as an unpacked copy.
     pub(super) fn provide_build(&self, record: &mut Record) -> Result<()> {
         let server = record.server()?;
         let build = record.target(self.request).build.clone();
@@ -90,8 +92,8 @@ impl Node<'_> {
         self.installer().install_packages(record, &build)
     }
 
-    /// Installs the packages of a server that runs from a copy, if no other server is in the way. All units that start from that
-    /// copy then return to the installed binary.
+    /// Installs the packages for a server that runs from a copy, provided that no other server still needs the installed binary.
+    /// Units that use the copy are then switched back to the installed binary.
     pub(super) fn settle_packages(&self, record: &mut Record, running: &Running) -> Result<()> {
         if record.packages().next().is_none() {
             return Ok(());
@@ -119,7 +121,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Deletes the packages that only this upgrade has needed.
+    /// Deletes the downloaded packages and copies that only this upgrade needed.
     pub(super) fn forget_packages(&self, record: &Record) -> Result<()> {
         let own: Vec<_> = record.packages().collect();
         if own.is_empty() {
@@ -137,7 +139,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Returns the records of the other servers of this host whose upgrade is open.
+    /// Returns the records of the other servers on this host that have an upgrade in progress.
     fn other_records(&self) -> Vec<Record> {
         let entries = self.record_file.parent().into_iter().flat_map(fs::read_dir).flatten().flatten();
         let files = entries.map(|entry| entry.path()).filter(|file: &PathBuf| *file != self.record_file);

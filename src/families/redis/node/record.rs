@@ -1,4 +1,5 @@
-//! What the tasks of one upgrade know about the node. It says where things are and how to return, but not what runs at present.
+//! The state that an upgrade's tasks persist about the node. It records file locations and what a rollback needs, but not which
+//! build is currently running.
 
 use std::path::Path;
 
@@ -21,38 +22,39 @@ pub struct Record {
     pub transaction: u64,
     pub old: Side,
     pub new: Side,
-    /// The server, followed by the Sentinels on this host that change their release with it.
+    /// The server, followed by the Sentinels on this host that are upgraded along with it.
     pub servers: Vec<Server>,
-    /// A server's previous place, until its move from there is complete.
+    /// During a migration to another product's paths, the index into `servers` and that entry's previous description.
     pub moving: Option<(usize, Server)>,
-    /// The settings under the old release.
+    /// The server's settings before the upgrade.
     pub before: Settings,
     pub data: DataFiles,
     pub is_of_cluster: bool,
-    /// Name of the server's `CONFIG` command, if it can be used.
+    /// The name of the server's `CONFIG` command, or `None` if it is unavailable.
     pub config_command: Option<Vec<u8>>,
-    /// The edits for the new release, which a rollback reverts.
+    /// The config edits made for the new release, which a rollback reverts.
     pub edits: Vec<LineEdit>,
-    /// True once the data files may be those of the new release.
+    /// Whether the data files may have been written by the new release.
     pub has_new_data: bool,
-    /// True if files were set aside whose content the server didn't get.
+    /// Whether the set-aside files must be kept, because the server started without their data.
     pub keeps_aside: bool,
-    /// The release that the server ran when it was stopped, until its files fit the next one.
+    /// The release that the server was running when it was stopped. Cleared once its files have been adapted to the next release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
-    /// True if the snapshot exists only to carry a server without persistence across its restart.
+    /// Whether the snapshot is temporary, written only to carry a non-persistent server's data across the restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_stray_snapshot: bool,
-    /// True if the server stops without a snapshot, because its append-only files can be converted.
+    /// Whether the server is stopped without saving a snapshot, because its append-only files can be converted instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_save: bool,
-    /// Units that are masked while their package is installed.
+    /// Systemd units that are masked while their package is being installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_units: Vec<Unit>,
-    /// The units of the host's other servers when the upgrade began. One that is stopped and disabled later still counts.
+    /// The units of the host's other servers at the start of the upgrade. They stay listed even if they are later stopped and
+    /// disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub neighbours: Vec<Unit>,
-    /// True on a host that has only Sentinels, so that the first of `servers` is one too.
+    /// Whether the host runs only Sentinels, in which case the first entry of `servers` is a Sentinel too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_server: bool,
 }
@@ -108,7 +110,7 @@ impl Record {
         atomic_file::write_json(dir, file, self).with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Returns whether this one of `servers` is a Sentinel.
+    /// Returns whether the entry of `servers` at `index` is a Sentinel.
     pub const fn is_sentinel(&self, index: usize) -> bool {
         index > 0 || self.lacks_server
     }
@@ -117,7 +119,7 @@ impl Record {
         [&self.old, &self.new].into_iter().filter_map(|side| side.build.packages.as_ref())
     }
 
-    /// Returns the units of the server, its Sentinels and its neighbours.
+    /// Returns the systemd units of the server, its Sentinels and the host's other servers.
     pub fn known_units(&self) -> Vec<Unit> {
         self.servers
             .iter()
@@ -139,7 +141,7 @@ impl Record {
         self.servers.first().context("the record of the upgrade has no server")
     }
 
-    /// Returns the release that has last written the data files.
+    /// Returns the release that last wrote the data files.
     pub fn writer(&self) -> Result<Release> {
         match &self.stopped {
             Some(release) => Ok(release.parse()?),
@@ -155,7 +157,7 @@ mod tests {
 
     use super::*;
 
-    /// Segue may be updated between an upgrade and its rollback, which depends on this record.
+    /// Segue may be updated between an upgrade and its rollback, so records written by older versions must stay readable.
     #[test]
     fn the_record_of_format_9_is_read_completely() {
         let file = segue_lab::workspace().join("tests/compat/format-9/deployed/host-6379.json");

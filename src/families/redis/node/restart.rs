@@ -1,4 +1,4 @@
-//! Snapshots, stops and starts the server and the Sentinels beside it.
+//! Snapshots, stops and starts the server and the Sentinels on its host.
 
 use std::{
     fs,
@@ -31,14 +31,14 @@ use crate::{
     survey,
 };
 
-/// Time after which a server that still answers is asked again to stop. It waits up to 10 s for its replicas first.
+/// Interval between shutdown requests to a server that is still running. A server may first wait up to 10 s for its replicas.
 const STOP_PERIOD: Duration = Duration::from_secs(15);
-/// Number of times that it is asked.
+/// Maximum number of shutdown requests before giving up.
 const STOP_REQUESTS_MAX: u32 = 3;
-/// Time in which a Sentinel stops or starts.
+/// Timeout for stopping or starting a Sentinel.
 const SENTINEL_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Has the server save a snapshot in the background, and waits for that.
+/// Runs `BGSAVE` and waits for it to finish.
 async fn save_snapshot(
     server: &mut Connection,
     bgsave: &[u8],
@@ -78,7 +78,7 @@ async fn save_snapshot(
     }
 }
 
-/// Saves a snapshot, and links it to the name of the backup in `dir`.
+/// Saves a snapshot and hard-links it to the backup's file name in `dir`, copying it if linking fails.
 pub async fn keep_snapshot(
     server: &mut Connection,
     bgsave: &[u8],
@@ -98,7 +98,7 @@ pub async fn keep_snapshot(
 }
 
 impl Node<'_> {
-    /// Checks that [`Self::snapshot`] may send its command.
+    /// Checks that the sidecar's user may run `BGSAVE`, which [`Self::snapshot`] needs.
     pub(super) async fn check_snapshot(&self, running: &Running) -> Result<()> {
         let bgsave = running.files.config.command("BGSAVE");
         let missing = survey::missing_to_run(&self.options, &[&[&String::from_utf8_lossy(&bgsave)]]).await?;
@@ -137,8 +137,8 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Returns whether a server without save points can get to `target` by a conversion of its append-only files, which is several
-    /// times faster than a save.
+    /// Returns whether a server without save points can switch to `target` by converting its append-only files, which is several
+    /// times faster than saving a snapshot.
     pub(super) fn can_skip_save(&self, running: &Running, target: &Build) -> Result<bool> {
         let data = running.data();
         let writer = release_of(&running.info)?;
@@ -154,7 +154,7 @@ impl Node<'_> {
         service.account.run(|| Ok(data.can_convert_log(dir, &writer, &reader, self.reporter)))
     }
 
-    /// Checks that a server without a master keeps its data when it restarts as `target`.
+    /// Checks that a server with no master to sync from will keep its data when it restarts on `target`.
     pub(super) async fn check_survival(&self, running: &mut Running, target: &Build) -> Result<()> {
         let data = running.data();
         let writer = release_of(&running.info)?;
@@ -194,7 +194,7 @@ impl Node<'_> {
         })
     }
 
-    /// Records which release the server runs, and makes it save a snapshot when it exits if its next start needs one.
+    /// Records the server's current release and, if its next start needs a snapshot, ensures that it saves one on shutdown.
     async fn prepare_exit(&self, record: &mut Record, server: &mut Connection) -> Result<()> {
         let Ok(info) = server.info().await else { return Ok(()) };
         let writer = release_of(&info)?;
@@ -268,8 +268,8 @@ impl Node<'_> {
         service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
     }
 
-    /// Returns whether the server may start with its append-only file turned off. It then loads the snapshot, which unlike that
-    /// file has the position from which a replica resumes.
+    /// Returns whether the server may be started with AOF temporarily disabled. It then loads the snapshot, which, unlike the
+    /// AOF, stores the replication offset needed for a partial resync.
     pub(super) fn may_start_from_snapshot(&self, record: &Record) -> bool {
         let is_built_in = self.upgrade.hooks.start.is_built_in();
         is_built_in && record.data.appends && record.config_command.is_some() && self.request.master.is_some()
@@ -282,7 +282,7 @@ impl Node<'_> {
         self.start_as(record, &build).await
     }
 
-    /// Starts the server with the build that its files and its unit are set up for.
+    /// Starts the server with `build`. Its files and systemd unit must already be set up for that build.
     pub(super) async fn start_as(&self, mut record: Record, build: &Build) -> Result<()> {
         let server = record.server()?;
         let may_use_snapshot = self.may_start_from_snapshot(&record);
@@ -349,7 +349,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Turns the append-only file on again once the server has loaded its data, and returns whether that is done.
+    /// Re-enables AOF, if needed, once the server has loaded its data. Returns false while it is still loading.
     async fn complete_start(&self, record: &Record, may_be_off: bool) -> Result<bool, StoreError> {
         let mut server = Connection::open(&self.options).await?;
         let info = server.info().await?;
@@ -365,7 +365,8 @@ impl Node<'_> {
     }
 }
 
-/// Stops a Sentinel, and fits its file, which it rewrites for as long as it runs. Like the installation, this isn't abandoned.
+/// Stops a Sentinel and adapts its config to `build`. The config can't be edited earlier, because a running Sentinel keeps
+/// rewriting it. Like package installation, this step can't be cancelled.
 pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
     let process = Process::listening(sentinel.service.port, None);
     let until = Instant::now() + SENTINEL_TIME_MAX;

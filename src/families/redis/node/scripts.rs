@@ -1,4 +1,4 @@
-//! The steps behind the sample hooks in `config/hooks`, whose comments describe the arguments.
+//! The implementation of the sample hooks in `config/hooks`. The comments in those scripts describe the arguments.
 
 use std::{
     fs,
@@ -36,10 +36,11 @@ use crate::{
     files::{ConfigFiles, DataFiles, Fitted, verify_snapshot},
 };
 
-/// Runs the hook with this name. `connect` returns the login to a server, and looks for its files in a directory if it gets one.
+/// Runs a hook, given its name and arguments in `words`. `connect` builds the connection options for a server, reading password
+/// and TLS files from a directory if one is passed.
 ///
 /// # Errors
-/// The arguments are wrong, or the step has failed.
+/// Fails if the arguments are invalid or the step fails.
 pub async fn run(
     words: &[&str],
     connect: impl Fn(StoreAddress, Option<&Path>) -> Result<ConnectOptions>,
@@ -141,7 +142,7 @@ fn suffixed(file: &Path, suffix: &str) -> PathBuf {
     format!("{}.{suffix}", file.display()).into()
 }
 
-/// Returns the release that a config file is for, as [`select_files`] has noted it.
+/// Returns the release that a config file is currently set up for, as recorded by [`select_files`].
 fn release_of(config: &Path) -> Option<String> {
     Some(fs::read_to_string(suffixed(config, "release")).ok()?.trim().to_owned())
 }
@@ -157,7 +158,7 @@ fn write(files: &ConfigFiles) -> Result<()> {
         .try_for_each(|(file, content, _)| Account::own().replace(file, &content, false))
 }
 
-/// Tries a build with the files that [`select_files`] would give it.
+/// Test-starts `build` with the config and ACL files that [`select_files`] would choose for it.
 async fn check_start(release: &str, config: &str, mut build: Build, account: &Account) -> Result<()> {
     let config = resolved(config)?;
     let is_kept = release_of(&config).as_deref() != Some(release);
@@ -175,7 +176,8 @@ async fn check_start(release: &str, config: &str, mut build: Build, account: &Ac
     trial(&build, &files, &[], account, &Reporter::plain()).await.map(drop)
 }
 
-/// Keeps or restores the config and ACL files of the release `from`, and makes the server start as a replica.
+/// Backs up the config and ACL files of release `from` when upgrading, or restores them when rolling back. Then configures the
+/// server to replicate from `master`, if given.
 fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config: &Path) -> Result<()> {
     let copy = |from: &Path, to: &Path| {
         command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)

@@ -1,4 +1,5 @@
-//! Upgrades the Sentinels of a host without a server. They have no data, so this happens once the cluster's upgrade is final.
+//! Upgrades the Sentinels on a host that has no server. Sentinels hold no data, so this is done after the cluster's upgrade has
+//! been finalized.
 
 use std::{
     collections::BTreeSet,
@@ -30,21 +31,22 @@ use super::{
 
 const RECORD_FILE: &str = "sentinels.json";
 
-/// What the Sentinels are to run.
+/// The release to upgrade a host's Sentinels to, and which Sentinels to include.
 pub struct Goal {
     pub release: Release,
     pub kind: HostKind,
-    /// The cluster's servers. A Sentinel that monitors none of them is left alone.
+    /// The cluster's servers. Sentinels that monitor none of them are not upgraded.
     pub servers: Vec<StoreAddress>,
 }
 
-/// Checks that [`upgrade`] can get and install the release.
+/// Checks that [`upgrade`] would be able to download and install the release.
 pub fn check(goal: &Goal) -> Result<()> {
     let Some(record) = plan(goal)? else { return Ok(()) };
     record.new.build.packages.as_ref().map_or(Ok(()), Packages::try_install)
 }
 
-/// Restarts the Sentinels with the release, or else with their old build again. A rerun completes an interrupted call.
+/// Restarts the Sentinels on the target release, reverting to their old build if that fails. Running it again completes an
+/// interrupted upgrade.
 pub async fn upgrade(goal: &Goal, reporter: &Reporter) -> Result<()> {
     let record_file = &Path::new(ROOT_STATE_DIR).join(RECORD_FILE);
     // The interrupted call may have been for another release or cluster, so a new plan follows it.
@@ -81,7 +83,7 @@ async fn switch(mut record: Record, record_file: &Path, reporter: &Reporter) -> 
     Ok(())
 }
 
-/// Returns `None` if there is nothing to do.
+/// Finds the Sentinels to upgrade and their old and new builds. Returns `None` if none needs upgrading.
 fn plan(goal: &Goal) -> Result<Option<Record>> {
     let ours = resolve(&goal.servers);
     let mut sentinels = Vec::new();
@@ -128,7 +130,8 @@ fn plan(goal: &Goal) -> Result<Option<Record>> {
     Ok(Some(Record::of_sentinels([old, new], sentinels.into_iter().map(|(sentinel, _)| sentinel).collect())))
 }
 
-/// Returns a Sentinel's build with the server's binary, by which the packages and the other builds are found.
+/// Returns a Sentinel's build with its path changed to the server binary, which is what packages and other builds are looked up
+/// by.
 fn as_server(build: &Build, kind: &HostKind) -> Result<Build> {
     let mut server = build.clone();
     server.program = build.program.with_file_name(format!("{}-server", build.product));

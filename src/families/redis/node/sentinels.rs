@@ -1,4 +1,4 @@
-//! The Sentinels on a server's host that change their release with it.
+//! Finds the Sentinels on a server's host that are upgraded along with it.
 
 use std::net::ToSocketAddrs;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{connection::Connection, files::ConfigFiles, info::Info};
 
-/// Returns each server that a Sentinel's file lists, with the name of its group.
+/// Returns every master and replica listed in a Sentinel's config, each with its master group name.
 pub fn watched(files: &ConfigFiles) -> Vec<(String, StoreAddress)> {
     let lists_server = |keyword: String| ["monitor", "known-replica", "known-slave"].contains(&&*keyword);
     let lines = files.directives().filter(|line| line.name == "sentinel" && lists_server(line.keyword(1)));
@@ -24,7 +24,7 @@ pub fn watched(files: &ConfigFiles) -> Vec<(String, StoreAddress)> {
         .collect()
 }
 
-/// The groups of a Sentinel, relative to one server.
+/// Whether a Sentinel monitors a given server's master group, other groups, or both.
 #[derive(PartialEq, Eq)]
 enum Groups {
     OnlyOwn,
@@ -32,7 +32,7 @@ enum Groups {
     OnlyOthers,
 }
 
-/// Returns which groups a Sentinel watches, from the view of the server on this port of this host.
+/// Classifies the groups that a Sentinel monitors, relative to the local server on `port`.
 fn groups_of(files: &ConfigFiles, port: u16) -> Groups {
     let is_own = |address: &StoreAddress| {
         let is_here =
@@ -51,8 +51,8 @@ fn groups_of(files: &ConfigFiles, port: u16) -> Groups {
 }
 
 impl Node<'_> {
-    /// Returns the Sentinels that run the same build as the server, and that this process can restart. With `is_build_shared`,
-    /// another server runs that build too, and a Sentinel that watches other groups stays with it.
+    /// Returns the Sentinels that run the same build as the server and that this process can restart. `is_build_shared` means
+    /// that another server also runs that build, in which case Sentinels that monitor other groups are excluded.
     pub(super) async fn sentinels(&self, running: &Running, is_build_shared: bool) -> Vec<Server> {
         let mut found = Vec::new();
         for process in Process::all().filter(|process| is_sentinel(*process)) {
@@ -67,7 +67,8 @@ impl Node<'_> {
         found
     }
 
-    /// Returns `None` for a Sentinel that belongs to another server of this host.
+    /// Inspects one Sentinel process. Returns `None` if it belongs to another server on this host, and an error if it can't be
+    /// restarted along with this one.
     async fn sentinel(
         &self,
         process: Process,
@@ -95,7 +96,7 @@ impl Node<'_> {
         Ok(Some(sentinel))
     }
 
-    /// Returns the port on which a Sentinel answers, and its `INFO`.
+    /// Tries each of a Sentinel's listening addresses, and returns the first port that responds along with its `INFO`.
     async fn query(&self, process: Process) -> Option<(u16, Info)> {
         for address in process.addresses() {
             for keys in [None, self.options.keys.clone()] {

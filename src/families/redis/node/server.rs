@@ -1,4 +1,4 @@
-//! A server or a Sentinel as it runs: its process, its files and its log.
+//! Describes a running server or Sentinel: its process, its files and its log.
 
 use std::{
     fs::{self, File},
@@ -25,35 +25,36 @@ use crate::{
     upkeep::align_role,
 };
 
-/// Size of the end of a log that is searched for its last lines. It holds a whole crash report.
+/// Number of bytes to read from the end of a log, enough to hold a complete crash report.
 const LOG_TAIL_BYTES: u64 = 256 << 10;
-/// Number of lines at the start of a crash report that give its cause.
+/// Number of lines at the start of a crash report that state its cause.
 const CAUSE_LINES: usize = 2;
 
-/// What a server or a Sentinel needs to start again.
+/// Everything needed to restart a server or Sentinel.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Server {
     pub service: Service,
-    /// The product whose unit, user and paths it has.
+    /// The product whose systemd unit, user and paths the server uses.
     pub product: String,
     pub config: PathBuf,
-    /// The directory that it starts in.
+    /// The working directory that the process is started in.
     pub cwd: PathBuf,
-    /// The directory that it works in.
+    /// The working directory that the server runs in, after applying `dir`.
     pub dir: PathBuf,
     pub log: Option<PathBuf>,
     pub daemonize: Option<String>,
-    /// The binary that its unit started before the upgrade.
+    /// The binary that the server's systemd unit ran before the upgrade.
     pub unit_program: Option<PathBuf>,
-    /// Paths in its config that a move has left in place.
+    /// Paths referenced by the config that weren't relocated by a migration to another product.
     pub named: Vec<PathBuf>,
-    /// True if its unit is to start at boot once a move is complete.
+    /// Whether to enable the server's unit at boot once a migration is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_at_boot: bool,
-    /// True if it keeps its unit, user and paths under another product, because it may share those with other servers.
+    /// Whether the server keeps its unit, user and paths when switching products, because it may share them with other servers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_place: bool,
-    /// True if its unit names the config file, so that root may write that for it.
+    /// Whether the systemd unit specifies this config file, which makes it safe for root to write the file on the server's
+    /// behalf.
     is_trusted: bool,
 }
 
@@ -64,14 +65,14 @@ pub struct ServerFiles {
     pub acl: Option<ConfigFiles>,
 }
 
-/// A server that answers.
+/// A running server, with an open connection and its observed state.
 pub struct Running {
     pub connection: Connection,
     pub info: Info,
     pub server: Server,
     pub files: ServerFiles,
     pub effective: Effective,
-    /// The options on its unit's command line, each with its arguments.
+    /// The options on the command line of the server's systemd unit, each with its arguments.
     pub given: Vec<(String, Vec<Word>)>,
 }
 
@@ -130,7 +131,8 @@ impl Server {
         Ok((server, files))
     }
 
-    /// Takes over a newer observation of the server. Under another unit, nothing of the earlier one applies.
+    /// Updates this description from a newer observation, keeping the pre-upgrade fields. If the systemd unit has changed,
+    /// everything is replaced.
     pub fn update(&mut self, now: Self) {
         if now.service.unit != self.service.unit {
             *self = now;
@@ -144,12 +146,12 @@ impl Server {
         };
     }
 
-    /// Returns its supervisor, unless that is systemd.
+    /// Returns the server's process supervisor, if it has one other than systemd.
     pub fn supervisor(&self) -> Option<Supervisor> {
         Supervisor::of(self.foreground_process()?, &self.config)
     }
 
-    /// Returns its process if the parent of that could be a supervisor.
+    /// Returns the server's process if it runs in the foreground outside systemd, in which case its parent may be a supervisor.
     pub fn foreground_process(&self) -> Option<Process> {
         // A daemon's parent has only adopted it.
         if self.service.unit.is_some() || self.daemonize.as_deref() == Some("yes") {
@@ -168,15 +170,15 @@ impl Server {
             .try_for_each(|(path, content, is_trusted)| account.replace(path, &content, is_trusted))
     }
 
-    /// Makes the server start as a replica of `master`, or else as a master.
+    /// Configures the server to start as a replica of `master`, or as a master if that is `None`.
     pub fn set_role(&self, master: Option<&StoreAddress>) -> Result<()> {
         let mut files = self.read()?;
         files.config.set_role(master);
         self.write(&files)
     }
 
-    /// Checks that [`Self::write`] will succeed, with `sets_role` for either role. Also checks the log, because a running server
-    /// ignores that it can't open it, and a starting one exits.
+    /// Checks that [`Self::write`] will succeed, including the edits for either role if `sets_role` is true. Also checks that the
+    /// log file is writable, because a running server tolerates an unwritable log but a starting one exits.
     pub fn check_write(&self, mut files: ServerFiles, sets_role: bool) -> Result<()> {
         if sets_role {
             files.config.set_role(None);
@@ -196,7 +198,7 @@ impl Server {
         log.map_or(Ok(()), |log| explain(account.check_append(log), log, "the server would not start again"))
     }
 
-    /// Returns each edited file with its content, and whether root may write it.
+    /// Returns each modified file with its new content, and whether root may write it.
     fn changed<'a>(&self, files: &'a ServerFiles) -> impl Iterator<Item = (&'a Path, Vec<u8>, bool)> {
         // The edits of an include only disable or respell its lines, but those of an ACL file come from the server.
         let config = files.config.contents().map(|file| (file, self.is_trusted));
@@ -206,7 +208,7 @@ impl Server {
         })
     }
 
-    /// Makes the server's unit, if it has one, start a build.
+    /// Points the server's systemd unit, if it has one, at the binary of `build`.
     pub fn select(&self, build: &Build) -> Result<()> {
         let (Some(unit), Some(original)) = (&self.service.unit, &self.unit_program) else { return Ok(()) };
         let sentinel = build.program.with_file_name(format!("{}-sentinel", build.product));
@@ -225,7 +227,8 @@ impl Server {
         unit.set_program(&program)
     }
 
-    /// Returns the last lines of the server's log, as the end of a sentence.
+    /// Returns the last lines of the server's log, formatted as a suffix for an error message. `elsewhere` is additional output
+    /// to include.
     pub fn log_tail(&self, elsewhere: &str) -> String {
         let file = self.log.as_deref().or(self.service.output());
         let logged = file.and_then(|file| self.service.account.run(|| Ok(log_tail(file))).ok()?);
@@ -239,7 +242,7 @@ impl Server {
     }
 }
 
-/// Returns the last lines of a log file, without the process ID and the time of each.
+/// Returns the last lines of a log file, with the process ID and timestamp stripped from each.
 pub fn log_tail(file: &Path) -> Option<String> {
     let size = fs::metadata(file).ok().filter(fs::Metadata::is_file)?.len();
     let mut log = File::open(file).ok()?;
@@ -254,7 +257,7 @@ pub fn log_tail(file: &Path) -> Option<String> {
     Some(tail(&lines.collect::<Vec<_>>().join("\n")))
 }
 
-/// Returns the lines of a log. If it ends with a crash report, that is reduced to its cause.
+/// Splits a log into lines. If it ends with a crash report, only the lines that state the cause are returned.
 fn up_to_cause(log: &str) -> Vec<&str> {
     let lines: Vec<_> = log.lines().collect();
     let last_with = |text: &str| lines.iter().rposition(|line| line.contains(text));
@@ -316,7 +319,7 @@ impl Running {
         Ok(Self { connection, info, server, files, effective, given })
     }
 
-    /// Checks that Segue can stop the server, and start it in another role.
+    /// Checks that Segue can stop the server and restart it in a different role.
     pub fn check_control(&self) -> Result<()> {
         self.server.service.check_rights()?;
         let (Some(unit), config) = (&self.server.service.unit, self.server.config.display()) else {
@@ -330,7 +333,8 @@ impl Running {
         Ok(())
     }
 
-    /// Returns whether the server neither has a snapshot nor would save one. It would load a forgotten one at a later restart.
+    /// Returns whether the server has no snapshot and no save points. A snapshot must not be left behind for such a server,
+    /// because it would load that stale data on a later restart.
     pub fn keeps_no_snapshot(&self) -> bool {
         !self.server.dir.join(self.data().snapshot).exists() && self.effective.text("save").is_empty()
     }

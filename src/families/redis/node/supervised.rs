@@ -1,7 +1,7 @@
-//! The hooks for a server under supervisord or runit, and the refusal that prints them.
+//! Hooks for servers that run under supervisord or runit, and the check that tells the operator to configure them.
 //!
-//! They replace only the steps that go through the supervisor, and take the builds and the server's files from the record of
-//! `[upgrade.host]`.
+//! The hooks replace only the steps that involve the supervisor. They get the builds and the server's files from the record that
+//! `[upgrade.host]` maintains.
 
 use std::path::Path;
 
@@ -16,7 +16,8 @@ use segue_hosts::{
 use super::{Node, record::Record, server::Server};
 
 impl Node<'_> {
-    /// Refuses a server that a supervisor would restart behind Segue's back, or later with the old build.
+    /// Fails if the server runs under a supervisor, which could restart it unexpectedly or with the old build. Where possible,
+    /// the error includes the hooks to configure.
     pub(super) fn check_supervisor(&self, server: &Server) -> Result<()> {
         let Some(Supervisor { name, entry }) = server.supervisor() else {
             self.note_unknown_parent(server);
@@ -40,7 +41,8 @@ impl Node<'_> {
         )
     }
 
-    /// Warns about a parent that Segue doesn't recognize. It can't be refused, because it may just be a terminal.
+    /// Warns if the server has a parent process that Segue doesn't recognize. This isn't an error, because the parent may just be
+    /// a shell.
     fn note_unknown_parent(&self, server: &Server) {
         if let Some(parent) = server.foreground_process().and_then(supervisor::parent_name) {
             self.reporter.note(format!(
@@ -71,7 +73,7 @@ fn hooks_for(entry: &Entry, segue: &Path, record_file: &Path) -> String {
     text
 }
 
-/// Runs one of the hooks.
+/// Runs the `check`, `stop`, `install` or `start` hook for a supervised server.
 pub fn run(entry: &Entry, arguments: &[&str]) -> Result<()> {
     let read = |file: &str| {
         atomic_file::read_json::<Record>(file.as_ref()).with_context(|| format!("cannot read {file}"))

@@ -1,4 +1,5 @@
-//! Starts a build with a node's settings and reads them back. It gets a temporary directory and socket, and no data or master.
+//! Test-starts a build with a node's config, and reads back its effective settings. The trial server uses a temporary directory
+//! and Unix socket, and has no data or master.
 
 use std::{
     fs::{self, File},
@@ -27,25 +28,25 @@ use crate::{
     files::{Word, join, path_of},
 };
 
-/// Time in which a server without data starts.
+/// Startup timeout for the trial server.
 const START_TIME_MAX: Duration = Duration::from_secs(30);
-/// The user that the trial adds for its queries.
+/// The ACL user that is added to the trial server in order to query it.
 const USER: &str = "segue-trial";
-/// Commands that the trial needs under their own names.
+/// Commands that the trial relies on, for which `rename-command` is ignored.
 const COMMANDS: [&str; 6] = ["acl", "auth", "client", "config", "info", "module"];
-/// Distance between a node's port and that of its cluster bus.
+/// The offset from a node's client port to its cluster bus port.
 const BUS_OFFSET: u16 = 10_000;
 
-/// The reason why a build doesn't start.
+/// The error returned when a build refuses to start with the given config.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
     message: String,
-    /// An option that it doesn't know.
+    /// The unrecognized option that caused the failure, if any.
     pub unknown: Option<String>,
 }
 
-/// Kills the server when the trial ends.
+/// A guard that kills the trial server when dropped.
 struct Started(Child);
 
 impl Drop for Started {
@@ -54,7 +55,8 @@ impl Drop for Started {
     }
 }
 
-/// Returns what a build has when it starts with these files and the `extra` lines, or fails with a [`Refusal`].
+/// Starts `build` with `files` plus the `extra` config lines, and returns its effective settings, users and modules. Fails with a
+/// [`Refusal`] if it doesn't start.
 pub async fn trial(
     build: &Build,
     files: &ServerFiles,
@@ -112,7 +114,7 @@ pub async fn trial(
     Err(refusal(build, files, &log, &origins, dir.path()).into())
 }
 
-/// Writes one config file with the lines of all, and returns the file and the number that each line comes from.
+/// Merges all config files into a single trial config, and returns the source file and line number of each line.
 fn write_config(
     dir: &Path,
     files: &ServerFiles,
@@ -164,7 +166,7 @@ fn write_config(
     Ok(origins)
 }
 
-/// Returns a free port on loopback whose bus port is free too.
+/// Finds a free loopback port whose cluster bus port is also free.
 fn cluster_port() -> Result<u16> {
     const TRIES_MAX: usize = 100;
     let free =
@@ -173,7 +175,8 @@ fn cluster_port() -> Result<u16> {
     (0..TRIES_MAX).find_map(pair).context("there is no free port for a trial start")
 }
 
-/// Explains a failed start by the server's own words, with the real files and line numbers.
+/// Builds the error for a failed start from the server's log, mapping the trial config's paths and line numbers back to the real
+/// files.
 fn refusal(
     build: &Build,
     files: &ServerFiles,

@@ -1,4 +1,4 @@
-//! What `segue rehearse` asks of the live server, and what it sets on the scratch server that follows it for a while.
+//! The Redis commands that `segue rehearse` uses to query the live server and to configure its temporary servers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,36 +17,36 @@ use crate::{
     survey,
 };
 
-/// Commands by which a replica gets its master's data.
+/// The commands that a replica sends to sync from its master.
 const REPLICATION: &[&[&str]] = &[&["REPLCONF"], &["PSYNC", "?", "-1"]];
-/// The rights to them. Some releases tell only about one.
+/// The ACL rules that allow the replication commands. Both are always suggested, because some releases report only one as
+/// missing.
 const REPLICATION_RIGHTS: [&str; 2] = ["+replconf", "+psync"];
-/// Write commands that many servers have disabled. If one was renamed instead, both scratch servers keep keys that the live one has
-/// dropped, which makes no difference between them.
+/// Write commands that are often disabled, and are therefore exempt from the check for renamed commands. If one was in fact
+/// renamed, both temporary servers keep keys that the live server has flushed, so they still match each other.
 const OFTEN_DISABLED: [&str; 2] = ["flushall", "flushdb"];
-/// Time without a byte from its master after which a server of the rehearsal would give up the link. The stream stands still
-/// during a comparison.
+/// The `repl-timeout` for the temporary servers. It is very long because the replication stream is paused during a comparison.
 const LINK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Messages for every kind of write. The kinds `m` and `n` are omitted, because reads cause the one, and the other one repeats
-/// what a second message says.
+/// The `notify-keyspace-events` value that reports every kind of write. It omits `m`, which is triggered by reads, and `n`, which
+/// duplicates another event.
 const WRITE_MESSAGES: &str = "EA";
-/// Largest value, by the memory that it takes, in which losses are looked for.
+/// Maximum memory usage of a value that is checked for losses.
 const DUMPED_BYTES_MAX: u64 = 64 << 20;
-/// Memory of the values that a server is asked for at a time, unless a single one takes more.
+/// Maximum combined memory usage of the values in one batch of `DUMP` commands. A single larger value gets a batch of its own.
 const DUMPED_TOGETHER_BYTES_MAX: u64 = 4 << 20;
 
-/// Load of a server, as far as it reports it.
+/// A server's memory usage and snapshot cost, as reported by `INFO`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Memory that the data take.
+    /// Memory used by the data (`used_memory`).
     pub data_bytes: u64,
-    /// Memory of the process.
+    /// Resident memory of the process (`used_memory_rss`).
     pub process_bytes: u64,
-    /// Time for which clients waited while the process was copied for its last snapshot.
+    /// Duration of the last `fork`, during which clients were blocked.
     pub fork: Duration,
-    /// Memory that was copied because clients wrote during that snapshot.
+    /// Copy-on-write memory used during the last snapshot.
     pub copied_bytes: u64,
-    /// True while the server writes a snapshot.
+    /// Whether a background save is in progress.
     pub is_saving: bool,
 }
 
@@ -63,15 +63,15 @@ impl From<&Info> for Load {
     }
 }
 
-/// Asks a server for its load.
+/// Queries a server's current load.
 ///
 /// # Errors
-/// The server can't be reached, or refuses the question.
+/// Fails if the server is unreachable or rejects `INFO`.
 pub async fn load(store: &ConnectOptions) -> Result<Load, DriverError> {
     Ok(Load::from(&connect(store).await?.info().await.map_err(not_yet(store))?))
 }
 
-/// Reports a server's load again and again. A server that does not answer is asked again.
+/// Polls a server's load every `period` and passes it to `report`, reconnecting after errors. Never returns.
 pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl Fn(Load)) {
     loop {
         if let Ok(mut connection) = Connection::open(store).await {
@@ -84,19 +84,19 @@ pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl F
     }
 }
 
-/// Returns the command that lets the user replicate, if the server refuses that.
+/// Checks whether the user may replicate from the server. If not, returns the `ACL SETUSER` command that would allow it.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub async fn missing_grant(store: &ConnectOptions) -> Result<Option<String>, DriverError> {
     let missing = survey::missing_rights(connect(store).await?, REPLICATION).await.map_err(not_yet(store))?;
     Ok((!missing.is_empty()).then(|| survey::grant(store, &REPLICATION_RIGHTS.map(str::to_owned))))
 }
 
-/// Gives a new server a password, and keeps it from saving snapshots and from becoming master.
+/// Sets a password on a new scratch server, disables its snapshots, and makes it ineligible for promotion.
 ///
 /// # Errors
-/// The server can't be reached, or has a password already.
+/// Fails if the server is unreachable or already has a password.
 pub async fn protect(scratch: &ConnectOptions, password: &Secret) -> Result<(), DriverError> {
     let mut store = connect(scratch).await?;
     for (name, value) in [("save", ""), ("replica-priority", "0"), ("requirepass", password.reveal())] {
@@ -105,10 +105,10 @@ pub async fn protect(scratch: &ConnectOptions, password: &Secret) -> Result<(), 
     Ok(())
 }
 
-/// Makes a server replicate from the master at `address`, with this login.
+/// Makes a scratch server replicate from the master at `address`, authenticating with `login`.
 ///
 /// # Errors
-/// The server can't be reached, or its release knows no users.
+/// Fails if the server is unreachable, or `login` has a user name and the release doesn't support ACL users.
 pub async fn follow(
     scratch: &ConnectOptions,
     address: &StoreAddress,
@@ -138,19 +138,19 @@ async fn set(
         .map_err(|error| DriverError::Failed(format!("{}: CONFIG SET {name}: {error}", options.address)))
 }
 
-/// Prepares a server of the rehearsal for a stream that stands still at times.
+/// Raises `repl-timeout` on a scratch server, so that it tolerates pauses in the replication stream.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub async fn expect_pauses(scratch: &ConnectOptions) -> Result<(), DriverError> {
     let mut store = connect(scratch).await?;
     set(&mut store, scratch, "repl-timeout", &LINK_TIMEOUT.as_secs().to_string()).await
 }
 
-/// Prepares the server that others compare with: it sends its snapshot at once, and reports which keys are written.
+/// Configures the reference server to start full syncs without delay and to publish keyspace events for all writes.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub async fn prepare_reference(reference: &ConnectOptions) -> Result<(), DriverError> {
     let mut store = connect(reference).await?;
     for (name, value) in [("repl-diskless-sync-delay", "0"), ("notify-keyspace-events", WRITE_MESSAGES)] {
@@ -159,19 +159,19 @@ pub async fn prepare_reference(reference: &ConnectOptions) -> Result<(), DriverE
     Ok(())
 }
 
-/// What another server needs to hold the same data.
+/// The binary and database count needed to start another server that can hold the same data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Program {
-    /// Path of the program, as the server reports it. It may be on another host.
+    /// The path of the server's binary, as reported by `INFO`. It may refer to another host.
     pub path: Option<String>,
-    /// Number of its databases.
+    /// The server's `databases` setting, if it can be read.
     pub databases: Option<u64>,
 }
 
-/// Asks a server for its program.
+/// Queries a server for its binary's path and its number of databases.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub async fn program(store: &ConnectOptions) -> Result<Program, DriverError> {
     let mut connection = connect(store).await?;
     let info = connection.info().await.map_err(not_yet(store))?;
@@ -181,11 +181,11 @@ pub async fn program(store: &ConnectOptions) -> Result<Program, DriverError> {
     Ok(Program { path, databases: databases.and_then(|number| number.parse().ok()) })
 }
 
-/// Returns a command that the live server may send to its replicas, and that the reference server doesn't know by that name. Of two
-/// servers of the same release, one has a module, or has renamed the command.
+/// Finds a command that the live server may replicate but that the reference server wouldn't recognize. Both run the same
+/// release, so this means that the live server has loaded a module or renamed the command.
 ///
 /// # Errors
-/// A server can't be reached.
+/// Fails if either server is unreachable.
 pub async fn missing_command(
     live: &ConnectOptions,
     reference: &ConnectOptions,
@@ -204,7 +204,7 @@ pub async fn missing_command(
     Ok(renamed.into_iter().find_map(|(name, (found, other))| (!found && other).then_some(name)))
 }
 
-/// Returns the original names of all commands, and whether they write.
+/// Maps the original name of each of the server's commands to whether it is a write command.
 async fn commands(store: &ConnectOptions) -> Result<BTreeMap<String, bool>, DriverError> {
     let answer: Vec<Value> =
         connect(store).await?.ask(&redis::cmd("COMMAND")).await.map_err(not_yet(store))?;
@@ -224,12 +224,12 @@ async fn are_known(store: &ConnectOptions, commands: &[String]) -> Result<Vec<bo
     Ok(answer.iter().map(|entry| matches!(entry, Value::Array(parts) if !parts.is_empty())).collect())
 }
 
-/// The position of a replica, and of its own replica.
+/// The replication position of a replica that has a downstream replica of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Offset of the last command that the replica has applied.
     pub offset: u64,
-    /// True if its own replica has acknowledged all of that.
+    /// Whether the downstream replica has acknowledged everything up to `offset`.
     pub is_acknowledged: bool,
 }
 
@@ -245,31 +245,35 @@ impl Position {
     }
 }
 
-/// A connection to the server that others are compared with.
+/// A connection to the reference server, for reading its position and values.
 pub struct Reader {
     connection: Connection,
     options: ConnectOptions,
 }
 
-/// Value of a key, as far as it indicates what another release loses.
+/// A key's value, fetched in order to check what an older release would lose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dumped {
-    /// Strings have the same form in every release.
+    /// A string or a missing key. These need no check, because strings are encoded the same way in every release.
     Plain,
     Value(Vec<u8>),
-    /// The value takes too much memory to be read at once, or its size can't be asked safely.
+    /// The value is too large to fetch, or its size can't be queried safely.
     TooLarge,
 }
 
 impl Reader {
+    /// Connects to the reference server.
+    ///
     /// # Errors
-    /// The server can't be reached.
+    /// Fails if the server is unreachable.
     pub async fn open(options: &ConnectOptions) -> Result<Self, DriverError> {
         Ok(Self { connection: connect(options).await?, options: options.clone() })
     }
 
+    /// Returns the server's current replication position.
+    ///
     /// # Errors
-    /// The server does not answer, or is no replica.
+    /// Fails if the server doesn't respond or reports no replication offset.
     pub async fn position(&mut self) -> Result<Position, DriverError> {
         let info = self.connection.info().await.map_err(not_yet(&self.options))?;
         Position::read(&info).ok_or_else(|| {
@@ -277,10 +281,10 @@ impl Reader {
         })
     }
 
-    /// Returns the values of keys in the server's own form.
+    /// Fetches the `DUMP` payloads of `keys` in database `db`, skipping strings and oversized values.
     ///
     /// # Errors
-    /// The server does not answer.
+    /// Fails if the server doesn't respond.
     pub async fn dump(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Dumped>, DriverError> {
         self.dumped(db, keys).await.map_err(not_yet(&self.options))
     }
@@ -325,7 +329,7 @@ impl Reader {
         Ok(dumped)
     }
 
-    /// Enters the values of `wanted` keys at their places.
+    /// Runs `DUMP` on each key in `wanted`, and stores the payload in `dumped` at the paired index.
     async fn fill(
         &mut self,
         dumped: &mut [Dumped],
@@ -348,10 +352,10 @@ impl Reader {
     }
 }
 
-/// Opens a blocking connection to a server of the rehearsal, which listens on loopback without TLS.
+/// Opens a blocking connection to one of the rehearsal's temporary servers, which listen on loopback without TLS.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub fn connect_blocking(store: &ConnectOptions) -> Result<redis::Connection, DriverError> {
     let mut login = redis::RedisConnectionInfo::default();
     if let Some(credentials) = &store.credentials {
@@ -365,10 +369,11 @@ pub fn connect_blocking(store: &ConnectOptions) -> Result<redis::Connection, Dri
     opened.map_err(|error| not_yet(store)(error))
 }
 
-/// Returns keys that are written within the given time, at most `keys_max`. Blocks the thread meanwhile.
+/// Collects up to `keys_max` keys that are written during the next `time`, using keyspace events. Blocks the thread for that
+/// whole duration.
 ///
 /// # Errors
-/// The server can't be reached, or closes the connection.
+/// Fails if the server is unreachable or closes the connection.
 pub fn written_keys(
     reference: &ConnectOptions,
     time: Duration,
@@ -409,10 +414,10 @@ pub struct Sync {
     pub loaded_bytes: u64,
 }
 
-/// Asks a replica for the progress of its sync.
+/// Queries the progress of a replica's initial sync.
 ///
 /// # Errors
-/// The server can't be reached.
+/// Fails if the server is unreachable.
 pub async fn sync(scratch: &ConnectOptions) -> Result<Sync, DriverError> {
     let info = connect(scratch).await?.info().await.map_err(not_yet(scratch))?;
     let loaded = info.get("loading_loaded_bytes").and_then(|bytes| bytes.parse().ok());
@@ -420,7 +425,7 @@ pub async fn sync(scratch: &ConnectOptions) -> Result<Sync, DriverError> {
     Ok(Sync { is_complete, loaded_bytes: loaded.unwrap_or(0) })
 }
 
-/// Ends a server without saving its data. Returns false if none can be reached.
+/// Stops a server with `SHUTDOWN NOSAVE`. Returns false if it is unreachable.
 pub async fn shut_down(scratch: &ConnectOptions) -> bool {
     let Ok(mut store) = Connection::open(scratch).await else { return false };
     // The server closes the connection in place of an answer.

@@ -1,8 +1,9 @@
-//! Waits until servers are in sync, and compares the scratch server with the live one if there is no reference server.
+//! Waits for a rehearsal's servers to sync and, if there is no reference server, compares the scratch server directly with the
+//! live one.
 //!
-//! A sample of keys is then compared twice: right after the sync, which checks the snapshot, and after some seconds of the clients'
-//! writes. Clients go on writing meanwhile, so a key is compared until both servers agree, or the live one has it unchanged while the
-//! scratch server still differs.
+//! In that case, a sample of keys is compared twice: right after the sync, to check the snapshot, and again after a few seconds
+//! of client writes. Since clients keep writing, each key is rechecked until both servers agree, or until it is stable on the
+//! live server and still differs on the scratch server.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,37 +27,37 @@ use super::{
 };
 use crate::rehearse::commands::{self, Key};
 
-/// Time for which the scratch server receives writes between the two comparisons.
+/// How long the scratch server replicates live writes between the two comparisons.
 const FOLLOW_TIME: Duration = Duration::from_secs(5);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// Time without any progress after which a sync counts as failed.
+/// A sync is considered failed after this long without progress.
 const STALL_TIME_MAX: Duration = Duration::from_secs(60);
-/// Number of refused links after which a sync counts as failed. The first may be refused because a server answered slowly.
+/// A sync is considered failed after this many link refusals. A single refusal may only mean that a server was slow to respond.
 const REFUSALS_MAX: usize = 3;
 
 pub struct Compared {
-    /// Number of bytes that the live server sent until the scratch server was in sync.
+    /// Number of bytes that the live server sent for the initial sync.
     pub snapshot_bytes: u64,
-    /// Number of keys in the last comparison of all keys, or of a sample without a reference server.
+    /// Number of keys compared: all of them with a reference server, and otherwise the size of the last sample.
     pub keys: u64,
-    /// Number of keys among them that differ because of a loss.
+    /// Number of compared keys whose difference is explained by a known loss.
     pub explained: u64,
-    /// Keys that differ although no loss explains it, the first ones if there are many.
+    /// Keys that differ for no known reason. The list may be truncated.
     pub differing: Vec<Key>,
-    /// Number of all of them.
+    /// Total number of keys that differ for no known reason.
     pub differing_total: u64,
     pub losses: LossesStatus,
-    /// What only a reference server reveals.
+    /// Additional results that are only available with a reference server.
     pub exact: Option<Exact>,
 }
 
 #[derive(Default)]
 pub struct Exact {
-    /// Number of keys that were compared again because clients had written them.
+    /// Number of keys that were compared again after clients wrote to them.
     pub written: u64,
-    /// Number of keys with content that the older release can't hold, by the kind and the grade of the loss, as their labels.
+    /// Number of keys with content that the older release can't hold, indexed by the labels of the loss's kind and grade.
     pub losing: BTreeMap<(&'static str, &'static str), u64>,
-    /// Number of keys in whose values no losses could be looked for, mostly because they are too large.
+    /// Number of keys whose values couldn't be checked for losses, usually because they are too large.
     pub unread: u64,
 }
 
@@ -92,20 +93,20 @@ pub async fn run(
     Ok(Compared { snapshot_bytes, keys, explained, differing, differing_total, losses, exact: None })
 }
 
-/// Returns whether a loss of content is one of this key.
+/// Returns whether `loss` is a data loss that affects `key`.
 fn names(loss: &LossStatus, key: &Key) -> bool {
     let name = loss.key.as_ref().is_some_and(|name| *name == key.name.escape_ascii().to_string());
     name && loss.db == key.db && loss.grade == Grade::Data.label()
 }
 
-/// What stands between a server and the one that it replicates from.
+/// The proxy through which a temporary server replicates: the gate or the rehearsal's sidecar.
 pub enum Source<'a> {
     Gate(&'a Gate),
     Sidecar(&'a Sidecar),
 }
 
 impl Source<'_> {
-    /// Returns the number of bytes that were sent to the server, and the reasons for which links were refused.
+    /// Returns the number of bytes sent to the replica so far, and the reasons for any link refusals.
     async fn state(&self) -> Result<(u64, Vec<String>), Error> {
         match self {
             Self::Gate(gate) => Ok((gate.received(), Vec::new())),
@@ -119,7 +120,7 @@ impl Source<'_> {
     }
 }
 
-/// Waits until a server is in sync. Returns the number of bytes that it was sent.
+/// Waits for a server to finish its initial sync, and returns the number of bytes sent to it.
 pub async fn sync(
     load: &LoadWatch,
     store: &ConnectOptions,
@@ -173,7 +174,8 @@ async fn compare(
     Ok(compared)
 }
 
-/// Returns whether a release can't hold a value as a whole. `kind` is the answer to `TYPE`, `value` that to `DUMP`.
+/// Returns whether the target release would lose all or part of a value. `kind` is its `TYPE` reply, and `value` is its `DUMP`
+/// payload.
 fn is_lost(target: &Target, kind: &str, value: Option<&[u8]>) -> bool {
     if kind == "none" {
         return false;

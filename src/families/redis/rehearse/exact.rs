@@ -1,8 +1,8 @@
-//! Compares the scratch server with the reference server while both stand still.
+//! Compares the scratch server with the reference server while replication to both is paused.
 //!
-//! All keys are compared, in pieces if the gate can't hold back so many writes at a time. Every piece is compared at an offset that
-//! both servers have reached, and again if that offset did not last. Then the stream goes on, and some of the keys that clients have
-//! written in the meantime are compared in the same way.
+//! All keys are compared, in several batches if the gate can't buffer the incoming writes for long enough. Each batch is compared
+//! with both servers at the same offset, and is retried if that offset moves. Replication then resumes, and a sample of the keys
+//! written in the meantime is compared in the same way.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -34,35 +34,36 @@ use super::{
 };
 use crate::rehearse::commands::{self, Dumped, Key, Position, Reader};
 
-/// Number of times that newly written keys are compared, and the time of writes before each.
+/// Number of rounds in which newly written keys are compared. Each round first collects writes for `FOLLOW_TIME`.
 const SAMPLES: usize = 2;
 const FOLLOW_TIME: Duration = Duration::from_secs(3);
-/// Time for the reference server to take what the gate has held back.
+/// Timeout for the reference server to drain the gate's buffer.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for both servers to reach the same offset behind a closed gate. Replicas acknowledge once a second.
+/// Timeout for both servers to reach the same offset after the gate closes. Replicas only acknowledge once a second.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 const LOSSES_PERIOD: Duration = Duration::from_millis(250);
-/// Number of times that keys are compared while clients write too much for the gate.
+/// Maximum number of attempts to compare a batch when heavy writes keep overflowing the gate.
 const TRIES_MAX: u32 = 10;
-/// Number of written keys that are compared at a time.
+/// Batch size for comparing newly written keys.
 const KEYS_TOGETHER_MAX: usize = 1000;
-/// Number of keys that are compared at a time if many differ. Each has at most two differences, its expiry and its value, so that
-/// all are kept.
+/// Batch size for rechecking keys that differ. A key has at most two differences, its expiry and its value, so all of a batch's
+/// differences are recorded.
 const DIFFERING_TOGETHER_MAX: usize = DIFFERENCES_KEPT_MAX / 2;
-/// Time for a scratch server to answer. A busy host delays it.
+/// Reply timeout for the temporary servers. It is generous because the host may be busy.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-/// Number of differing keys that the report names. Further ones are counted.
+/// Maximum number of differing keys listed in the report. Any further ones are only counted.
 const NAMED_MAX: usize = commands::KEYS_MAX;
-/// Number of keys with losses that are remembered by name. Values that still have lost content explain themselves.
+/// Maximum number of key names remembered from the sidecar's loss reports. Keys that still contain unsupported content can be
+/// explained from their values alone.
 const LOSSES_NAMED_MAX: usize = 100_000;
-/// Time after which a differing key is compared again, because a part of it may have expired between the two readings.
+/// Delay before rechecking a key that differs, in case part of it expired between the two reads.
 const EXPIRY_PERIOD: Duration = Duration::from_millis(20);
 
-/// Compares until the scratch server was checked at several offsets.
+/// Syncs both temporary servers and compares them: first all keys, then samples of newly written keys.
 ///
 /// # Errors
-/// A server does not sync or does not answer, or the reference server can't keep up with the writes.
+/// Fails if a server doesn't sync or respond, or the reference server can't keep up with the writes.
 pub async fn run(
     options: &RehearseOptions,
     load: &LoadWatch,
@@ -120,13 +121,13 @@ struct Examiner<'a> {
     reference: &'a Reference,
     sidecar: &'a Sidecar,
     stage: &'a mut Stage,
-    /// Absent only while another thread uses it.
+    /// `None` only while the comparer has been moved to a blocking thread.
     comparer: Option<Comparer>,
     reader: Reader,
     target: Option<Target>,
-    /// Offset at which both servers stand.
+    /// The offset at which both servers are currently paused, if any.
     settled: Option<u64>,
-    /// Database and name of keys of which the sidecar has omitted something.
+    /// The database and name of each key for which the sidecar has reported a data loss.
     named: HashSet<(u64, String)>,
     found: Found,
 }
@@ -135,27 +136,27 @@ struct Examiner<'a> {
 struct Found {
     keys: u64,
     explained: u64,
-    /// Database and name of the first differing keys.
+    /// The database and name of each differing key, up to `NAMED_MAX`.
     differing: BTreeSet<(u64, Vec<u8>)>,
     differing_total: u64,
     losing: BTreeMap<(&'static str, &'static str), u64>,
     unread: u64,
 }
 
-/// What a comparison of some keys has found at one offset.
+/// The result of comparing one batch of keys at a single offset.
 struct Piece {
     keys: u64,
     /// Keys that differ.
     differing: BTreeSet<Vec<u8>>,
-    /// Losses of each key, if they were looked for.
+    /// The losses found in each key's value. Empty if the values weren't checked.
     losses: BTreeMap<Vec<u8>, KeyLosses>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct KeyLosses {
-    /// Kind and grade of each.
+    /// The kind and grade of each loss.
     kinds: BTreeSet<(&'static str, &'static str)>,
-    /// True if the value was too large, or has a form that the translator can't read.
+    /// Whether the value couldn't be checked, because it was too large or the translator can't parse it.
     is_unread: bool,
 }
 
@@ -189,7 +190,7 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Lets the stream go on for a while, and compares keys that were written. Returns their number.
+    /// Resumes replication for a while, then compares the keys written during that time. Returns how many were compared.
     async fn compare_written(&mut self, keys_max: usize, databases_max: Option<u64>) -> Result<u64, Error> {
         self.release().await?;
         let options = self.reference.store.options.clone();
@@ -218,7 +219,8 @@ impl Examiner<'_> {
         Ok(count)
     }
 
-    /// Compares keys at one offset. `listed_by` is the server that has listed them, if one has.
+    /// Compares `keys` with both servers at the same offset, retrying if the offset moves. `listed_by` is the server whose scan
+    /// produced the keys, if any.
     async fn compare(&mut self, db: u64, listed_by: Option<Which>, keys: &[Vec<u8>]) -> Result<Piece, Error> {
         for _ in 0..TRIES_MAX {
             let offset = self.settle().await?;
@@ -273,7 +275,8 @@ impl Examiner<'_> {
         self.blocking(compare).await
     }
 
-    /// Adds what was found. Only a comparison of all keys counts them, so that none is counted twice.
+    /// Adds a batch's results to the totals. Key and loss counts are only updated during the full pass (`is_of_all`), so that no
+    /// key is counted twice.
     async fn enter(&mut self, db: u64, piece: Piece, is_of_all: bool) -> Result<(), Error> {
         let Piece { keys, differing, losses } = piece;
         if is_of_all {
@@ -324,7 +327,8 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Waits until both servers stand at the same offset, and returns it. Lets them go on first if the gate has held back much.
+    /// Closes the gate, waits until both servers reach the same offset, and returns that offset. Drains the gate first if its
+    /// buffer is filling up.
     async fn settle(&mut self) -> Result<u64, Error> {
         let gate = &self.reference.gate;
         if let Some(offset) = self.settled.filter(|_| gate.is_closed() && !gate.is_filling()) {
@@ -361,7 +365,7 @@ impl Examiner<'_> {
         self.reader.position().await.map_err(Error::failed)
     }
 
-    /// Runs a part of the comparison, which blocks its thread.
+    /// Runs `work` with the comparer on a blocking thread.
     async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Comparer) -> Result<T, E> + Send + 'static,
@@ -390,7 +394,7 @@ fn names(comparison: &Comparison) -> BTreeSet<Vec<u8>> {
     comparison.differences.iter().map(|difference| difference.key.clone()).collect()
 }
 
-/// Returns a key as a loss names it.
+/// Formats a key the way that loss reports do: truncated and escaped.
 fn shown(key: &[u8]) -> String {
     key.get(..Loss::KEY_BYTES_MAX).unwrap_or(key).escape_ascii().to_string()
 }

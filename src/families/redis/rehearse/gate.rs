@@ -1,6 +1,7 @@
-//! The gate between the live server and the reference server: a copy loop that can hold the stream back for a while.
+//! The gate: a proxy between the live server and the reference server that can pause the replication stream.
 //!
-//! The live server doesn't notice a closed gate, because its bytes are read on and kept here. Acknowledgements pass all the time.
+//! The live server doesn't notice when the gate is closed, because the gate keeps reading and buffers the stream. The replica's
+//! acknowledgements are always forwarded.
 
 use std::{
     io,
@@ -28,9 +29,9 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Bytes that a closed gate keeps. Then it opens by itself.
+/// Buffer limit of a closed gate. When it is reached, the gate opens automatically.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Bytes that an open gate keeps. Then it reads no more from the live server until the reference server has taken some.
+/// Buffer limit of an open gate. When it is reached, reading from the live server stops until the reference server catches up.
 const PASSING_BYTES_MAX: usize = 256 << 10;
 const READ_BYTES: usize = 64 << 10;
 const POLL_PERIOD: Duration = Duration::from_millis(20);
@@ -43,13 +44,13 @@ pub struct Gate {
 
 struct Shared {
     is_closed: watch::Sender<bool>,
-    /// Number of bytes that were read from the live server.
+    /// Number of bytes read from the live server so far.
     received: AtomicU64,
     held: AtomicUsize,
 }
 
 impl Gate {
-    /// Listens on loopback, and connects everyone who comes to the live server.
+    /// Listens on a loopback port and proxies every incoming connection to the live server.
     pub async fn open(live: &ConnectOptions) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address: SocketAddr = listener.local_addr()?;
@@ -66,7 +67,7 @@ impl Gate {
         self.shared.is_closed.send_replace(true);
     }
 
-    /// Lets the stream go on, and waits until the reference server has been sent what was kept.
+    /// Opens the gate and waits until its buffer has mostly drained to the reference server.
     pub async fn release(&self) {
         self.shared.is_closed.send_replace(false);
         while self.shared.held.load(Ordering::Relaxed) >= PASSING_BYTES_MAX {
@@ -78,7 +79,7 @@ impl Gate {
         *self.shared.is_closed.borrow()
     }
 
-    /// Returns whether so much is kept that the gate should be opened soon.
+    /// Returns whether the buffer is at least half full, so that the gate should be opened soon.
     pub fn is_filling(&self) -> bool {
         self.shared.held.load(Ordering::Relaxed) >= HELD_BYTES_MAX / 2
     }
@@ -123,7 +124,7 @@ async fn connect(replica: TcpStream, live: &ConnectOptions, shared: &Shared) -> 
     }
 }
 
-/// Copies the stream of the live server, but only reads it while the gate is closed.
+/// Forwards the live server's stream, buffering it while the gate is closed.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -166,7 +167,8 @@ mod tests {
 
     use super::*;
 
-    /// Starts a closed gate. Returns it with the ends of the live and of the reference server, whose pipes hold this many bytes.
+    /// Starts a closed gate. Returns its state, the live and reference ends of its pipes, each with a capacity of `bytes`, and
+    /// its task.
     fn closed(bytes: usize) -> (Arc<Shared>, DuplexStream, DuplexStream, JoinHandle<io::Result<()>>) {
         let is_closed = watch::Sender::new(true);
         let shared = Arc::new(Shared { is_closed, received: AtomicU64::new(0), held: AtomicUsize::new(0) });

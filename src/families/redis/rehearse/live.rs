@@ -24,15 +24,15 @@ const LOAD_PERIOD: Duration = Duration::from_millis(250);
 pub struct Live {
     pub options: ConnectOptions,
     pub release: Release,
-    /// Version as the server writes it, such as `8.0.6`.
+    /// The version that the server reports, such as `8.0.6`.
     pub version: String,
     is_master: bool,
-    /// Its load before the rehearsal.
+    /// The server's load before the rehearsal started.
     pub load: Load,
 }
 
 impl Live {
-    /// Checks that the server of the config can be followed by one of the release `to`.
+    /// Inspects the node's server, and checks that a server of release `to` can safely replicate from it.
     pub async fn find(
         config: &Config,
         servers: &Servers,
@@ -80,21 +80,24 @@ impl Live {
         Ok(Self { is_master: description.is_master, options, release, version, load })
     }
 
-    /// Returns whether a release reads everything from the live server as it is, but not the other way round.
+    /// Returns whether the live release is strictly older than `other`: its stream needs no translation for `other`, but the
+    /// reverse does.
     pub fn is_older_than(&self, other: &Release) -> bool {
         Redis.verdict(&self.release, other) == Verdict::Same
             && Redis.verdict(other, &self.release) != Verdict::Same
     }
 
-    /// Returns whether this host has the memory for so many copies of the data, as far as it reports it.
+    /// Returns whether this host has enough memory for `copies` copies of the data. Assumes so if the available memory is
+    /// unknown.
     pub fn has_memory_for(&self, copies: u64) -> bool {
         available_memory().is_none_or(|available| available >= self.load.data_bytes.saturating_mul(copies))
     }
 
-    /// Says what the rehearsal will need here for so many copies of the data.
+    /// Returns a message that describes the rehearsal's memory needs for `copies` copies of the data, and its impact on the live
+    /// server.
     ///
     /// # Errors
-    /// This host has too little memory.
+    /// Fails if this host doesn't have enough memory.
     pub fn announcement(&self, copies: u64) -> Result<String, Error> {
         let address = &self.options.address;
         let needed = BinaryBytes(self.load.data_bytes.saturating_mul(copies));
@@ -120,14 +123,14 @@ impl Live {
     }
 }
 
-/// Returns the memory that programs can still get without swapping, if the system reports it.
+/// Returns the memory available without swapping (`MemAvailable`), if the system reports it.
 fn available_memory() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Observes what the live server bears, until it is dropped.
+/// Monitors the live server's load in the background until dropped.
 pub struct LoadWatch {
     seen: Arc<Mutex<Load>>,
     _watching: AbortOnDropHandle<()>,
@@ -148,7 +151,7 @@ impl LoadWatch {
         Self { seen, _watching: AbortOnDropHandle::new(watching) }
     }
 
-    /// Returns the newest load, with the peak of the memory.
+    /// Returns the latest load sample, with `process_bytes` set to the peak so far.
     pub fn seen(&self) -> Load {
         *self.seen.lock()
     }

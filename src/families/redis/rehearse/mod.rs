@@ -1,29 +1,29 @@
-//! `segue rehearse`: shows what an older release would hold of this node's data.
+//! `segue rehearse`: tests how much of this node's data would survive a rollback to an older release.
 //!
-//! A scratch server of that release replicates from the live server through a sidecar of its own. Everything is ended afterwards, and the
-//! cluster does not notice more than a replica that comes and goes.
+//! A scratch server running that release replicates from the live server through a dedicated sidecar. Everything is shut down
+//! afterwards, so the cluster only sees a replica connect and disconnect.
 //!
 //! ```text
 //! live server ─► gate ─► reference server ─► sidecar ─► scratch server
 //!                       live release                  older release
 //! ```
 //!
-//! While the gate is closed, both servers of the rehearsal stand still at the same offset, so that they can be compared exactly
-//! although clients write. Without a program for the reference server, the scratch server replicates from the live one directly.
+//! While the gate is closed, both temporary servers stay at the same offset, so they can be compared exactly even though clients
+//! keep writing. If no binary is available for the reference server, the sidecar connects directly to the live server.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this file | the order of events |
-//! | `options` | the options |
-//! | `live` | the live server: whether it can be followed, and what it bears |
+//! | this file | runs the steps in order |
+//! | `options` | the command's options |
+//! | `live` | checks that the live server can be replicated from, and monitors its load |
 //! | [`commands`] | the commands that are sent to the servers |
-//! | `gate` | holds back the stream of the live server |
-//! | `reference` | finds the program of the reference server, and starts it |
-//! | `stage` | the temporary directory, and the programs that run there |
+//! | `gate` | pauses the live server's replication stream |
+//! | `reference` | finds a binary for the reference server, and starts it |
+//! | `stage` | the temporary directory, and the processes that run in it |
 //! | `scratch` | starts an empty server |
 //! | `sidecar` | starts the sidecar, and queries it for losses |
 //! | `exact` | compares the scratch server with the reference server |
-//! | `comparison` | waits for a sync; without a reference server, compares with the live one |
+//! | `comparison` | waits for a sync, and compares with the live server if there is no reference server |
 //! | `report` | the result |
 
 pub mod commands;
@@ -57,10 +57,11 @@ pub use self::{
     scratch::{ScratchCommand, parse_command},
 };
 
-/// Rehearses a rollback, and saves the result for the node's sidecar. Stops with the error that `interrupted` returns.
+/// Rehearses a rollback, and saves the result for the node's sidecar to report. If `interrupted` completes first, aborts with the
+/// error that it yields.
 ///
 /// # Errors
-/// The scratch server is unsuitable, or it can't replicate from the live one.
+/// Fails if the scratch server is unsuitable or can't replicate from the live server.
 pub async fn run(
     options: &RehearseOptions,
     config: &Config,

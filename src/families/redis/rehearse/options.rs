@@ -1,4 +1,4 @@
-//! Options of `segue rehearse`; its help describes them.
+//! Options for `segue rehearse`. See the command's help for details.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,6 @@ pub struct RehearseOptions {
     pub reference: Option<ScratchCommand>,
     pub keys: u64,
     pub dir: Option<PathBuf>,
-    /// Segue's own binary, which runs the sidecar of the rehearsal.
+    /// The path of the `segue` binary, which is used to run the rehearsal's sidecar.
     pub program: PathBuf,
 }

@@ -1,7 +1,7 @@
-//! The reference server: a server of the live release that replicates from the live one through a [`Gate`].
+//! The reference server: a temporary server of the live release that replicates from the live server through a [`Gate`].
 //!
-//! While the gate is closed, it stands still with everything that replicates from it. So it can be compared exactly, and the live server
-//! bears no more than one replica.
+//! Closing the gate freezes the reference server and everything downstream of it. This allows an exact comparison while adding
+//! the load of only one replica to the live server.
 
 use std::{fmt::Display, process::Stdio, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::rehearse::commands;
 
 const NAME: &str = "the reference server";
 const OPTION: &str = "--reference";
-/// Time for a program to print its version.
+/// Timeout for running a binary with `--version`.
 const VERSION_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub struct Reference {
@@ -28,15 +28,16 @@ pub struct Reference {
     pub gate: Gate,
 }
 
-/// A program for the reference server.
+/// The command chosen to run the reference server.
 pub struct Choice {
     command: ScratchCommand,
-    /// True if the operator has named it. Then the rehearsal fails without it.
+    /// Whether the operator specified the command with `--reference`. If so, failing to start it fails the rehearsal.
     is_demanded: bool,
 }
 
 impl Choice {
-    /// Returns the operator's command, or the program of the live server if this host has it. The error says why there is none.
+    /// Chooses the operator's `--reference` command, or else the live server's binary if it exists on this host. The error
+    /// explains why neither can be used.
     pub async fn find(options: &RehearseOptions, config: &Config, live: &Live) -> Result<Self, String> {
         if let Some(command) = &options.reference {
             return Ok(Self { command: command.clone(), is_demanded: true });
@@ -55,10 +56,11 @@ impl Choice {
         Ok(Self { command: ScratchCommand::of_program(&path, program.databases), is_demanded: false })
     }
 
-    /// Starts the server, and lets it replicate from the live one. Returns `None` if the live server's binary doesn't do, and says why.
+    /// Starts the reference server and has it replicate from the live server. If an auto-detected binary turns out to be
+    /// unsuitable, logs a warning and returns `None`.
     ///
     /// # Errors
-    /// The operator's command fails, or its server can't stand for the live one.
+    /// Fails if the operator's own command fails or starts a server that doesn't match the live one.
     pub async fn start(
         &self,
         config: &Config,
@@ -111,8 +113,8 @@ impl Choice {
     }
 }
 
-/// Returns the live server's binary according to `program` in `[upgrade.host]`. A server that was started through `PATH` reports a
-/// wrong path for itself.
+/// Locates the live server's binary through `program` in `[upgrade.host]`. This is needed because a server that was started
+/// through `PATH` reports the wrong path for itself.
 async fn configured_program(config: &Config, live: &Live) -> Option<String> {
     let host = config.upgrade.as_ref()?.host.as_ref()?;
     if !matches!(host.kind, HostKind::Directory(_)) {
@@ -124,7 +126,7 @@ async fn configured_program(config: &Config, live: &Live) -> Option<String> {
     prints_version(&path, &live.version).await.then_some(path)
 }
 
-/// Explains what the rehearsal does without a reference server.
+/// Returns the warning for a rehearsal that has no reference server and falls back to a sampled comparison.
 pub fn less_exact(reason: impl Display) -> String {
     format!(
         "{reason}\nwithout a reference server, a sample of keys is compared while clients write, which is less exact; \
@@ -132,7 +134,7 @@ pub fn less_exact(reason: impl Display) -> String {
     )
 }
 
-/// Returns whether a program of this host prints this version of a server.
+/// Returns whether running `program --version` on this host reports `version`.
 async fn prints_version(program: &str, version: &str) -> bool {
     let mut command = Command::new(program);
     command.arg("--version").stdin(Stdio::null()).kill_on_drop(true);

@@ -1,4 +1,4 @@
-//! The result of a rehearsal: what the older release would hold, and what the rehearsal has cost.
+//! The result of a rehearsal: what data the older release would keep, and the impact on the live server.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,29 +13,30 @@ use super::{
     sidecar::ms,
 };
 
-/// Output of `--json`. Its fields never change.
+/// The result of a rehearsal, as printed by `--json`. Its field names are a stable interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// True if nothing differs, and no content is lost that a user would miss.
+    /// Whether the rehearsal passed, with no unexplained differences and no data loss.
     pub ok: bool,
     pub at_ms: u64,
-    /// Value of `--to`.
+    /// The older release that was tested (`--to`).
     pub release: String,
-    /// Program and version of the scratch server.
+    /// The product and version of the scratch server.
     pub scratch: String,
-    /// Program and version of the reference server. Without one, only a sample of keys was compared, while clients wrote.
+    /// The product and version of the reference server. `None` means that only a sample of keys was compared, while clients were
+    /// writing.
     pub reference: Option<String>,
     pub live: LiveReport,
     pub keys: u64,
-    /// Number of keys that were compared again because clients had written them. Only a reference server reveals which.
+    /// Number of keys that were compared again after clients wrote to them. Only available with a reference server.
     pub written_keys: Option<u64>,
-    /// Number of keys that differ because of a loss.
+    /// Number of keys whose difference is explained by a known loss.
     pub explained: u64,
-    /// The first keys that differ without a loss.
+    /// Keys that differ for no known reason. The list may be truncated.
     pub differences: Vec<Difference>,
-    /// Number of all of them.
+    /// Total number of keys that differ for no known reason.
     pub differences_total: u64,
-    /// Number of keys in whose values no losses could be looked for, mostly because they are too large.
+    /// Number of keys whose values couldn't be checked for losses, usually because they are too large.
     pub unread_keys: Option<u64>,
     pub losses: Vec<LossCount>,
     pub snapshot_bytes: u64,
@@ -49,7 +50,7 @@ pub struct LiveReport {
     pub fork_us: u64,
     pub memory_before_bytes: u64,
     pub memory_peak_bytes: u64,
-    /// Memory that was copied because clients wrote during the snapshot.
+    /// Copy-on-write memory that the live server used during the snapshot.
     pub copied_bytes: u64,
 }
 
@@ -62,12 +63,12 @@ pub struct Difference {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LossCount {
     pub kind: String,
-    /// `data` or `bookkeeping`.
+    /// The grade of the loss: `data` or `bookkeeping`.
     pub grade: String,
     pub count: u64,
-    /// Number of keys that held such content when all were compared. Known only with a reference server.
+    /// Number of keys affected by this kind of loss in the full comparison. Only available with a reference server.
     pub keys: Option<u64>,
-    /// A key that the loss concerns.
+    /// An example of an affected key.
     pub example: Option<String>,
 }
 
@@ -113,7 +114,7 @@ impl Report {
         }
     }
 
-    /// Returns what the sidecar of the node remembers.
+    /// Returns the summary that is saved for the node's sidecar to report.
     pub fn status(&self) -> RehearsalStatus {
         RehearsalStatus {
             at_ms: self.at_ms,
@@ -124,7 +125,7 @@ impl Report {
         }
     }
 
-    /// Describes what the older release would lack, if it is anything.
+    /// Describes what the older release would lose, or returns `None` if the rehearsal passed.
     pub fn shortfall(&self) -> Option<String> {
         let differences = self.differences_total;
         let losses = lost(&self.losses);
@@ -165,7 +166,7 @@ fn losses(compared: &Compared) -> Vec<LossCount> {
     losses
 }
 
-/// Returns the number of losses that a user would miss.
+/// Returns the total number of data losses, excluding bookkeeping losses.
 fn lost(losses: &[LossCount]) -> u64 {
     let lost = losses.iter().filter(|loss| loss.grade == Grade::Data.label());
     lost.fold(0, |sum, loss| sum.saturating_add(loss.count))

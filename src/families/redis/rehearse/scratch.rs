@@ -1,4 +1,5 @@
-//! New, empty servers on this host: the scratch server of the older release, and the reference server of the live one.
+//! Starts a rehearsal's temporary servers on this host: the scratch server on the older release, and the reference server on the
+//! live release.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -12,14 +13,14 @@ use tokio::time::{Instant, sleep};
 use super::stage::Stage;
 use crate::{RedisProbe, rehearse::commands};
 
-/// Option that names the command of the older release.
+/// The command-line option that specifies how to start the older release.
 pub const OPTION: &str = "--scratch";
 const PORT: &str = "{port}";
 const DIR: &str = "{dir}";
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 
-/// Words of the command, with placeholders.
+/// The command line for a temporary server, with `{port}` and `{dir}` placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScratchCommand {
     program: String,
@@ -43,7 +44,7 @@ pub fn parse_command(text: &str) -> Result<ScratchCommand, String> {
 }
 
 impl ScratchCommand {
-    /// Returns the command that runs this program with a number of databases.
+    /// Builds the default command for running the binary `program`, optionally with the given number of databases.
     pub(super) fn of_program(program: &str, databases: Option<u64>) -> Self {
         let mut arguments = ["--port", PORT, "--dir", DIR, "--bind", "127.0.0.1"].map(str::to_owned).to_vec();
         if let Some(databases) = databases {
@@ -63,30 +64,30 @@ impl ScratchCommand {
     }
 }
 
-/// A server that is to be started.
+/// The specification of a temporary server to start.
 pub struct Wanted<'a> {
-    /// Name in messages, such as "the scratch server".
+    /// The name used in messages, such as "the scratch server".
     pub name: &'static str,
     pub command: &'a ScratchCommand,
     pub release: &'a Release,
-    /// Option that names the command.
+    /// The command-line option that supplies `command`, for use in error messages.
     pub option: &'static str,
-    /// Name of its directory and of its password file.
+    /// The base name of the server's data directory and password file.
     pub directory: &'static str,
 }
 
 pub struct Scratch {
     pub options: ConnectOptions,
-    /// Program and version, such as `redis 6.0.16`.
+    /// The product and version, such as `redis 6.0.16`.
     pub version: String,
-    /// Number of its databases, if it reports it.
+    /// The number of databases, if the server reports it.
     pub databases: Option<u64>,
 }
 
-/// Starts the server, and waits until it answers.
+/// Starts a temporary server, waits until it responds, and protects it with a random password.
 ///
 /// # Errors
-/// The command fails, or its server runs another release or can't be set up.
+/// Fails if the command fails, or the server runs the wrong release or can't be configured.
 pub async fn start(
     wanted: &Wanted<'_>,
     config: &Config,
@@ -127,7 +128,7 @@ pub async fn start(
     Ok(Scratch { options, version, databases })
 }
 
-/// Waits until the server answers, and checks its release. Returns its version and the number of its databases.
+/// Waits until the server responds, and checks that it runs the expected release. Returns its version and number of databases.
 async fn await_release(
     wanted: &Wanted<'_>,
     store: &ConnectOptions,
@@ -165,7 +166,7 @@ async fn await_release(
     Ok((version, capabilities.number(DATABASES)))
 }
 
-/// Returns whether a server of release `found` can stand for `wanted`, which may lack the patch number.
+/// Returns whether the release `found` matches `wanted`. The patch level is ignored if either one omits it.
 fn is_of(found: &Release, wanted: &Release) -> bool {
     let has_one_patch = found.patch().is_none() || wanted.patch().is_none();
     found == wanted || has_one_patch && found.short() == wanted.short()

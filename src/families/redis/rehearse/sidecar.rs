@@ -1,4 +1,4 @@
-//! The sidecar of the rehearsal: an ordinary one with a link to the server that the scratch server replicates from.
+//! The rehearsal's sidecar: a regular `segue run` process with one link, to the server that the scratch server replicates from.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -24,14 +24,14 @@ const POLL_PERIOD: Duration = Duration::from_millis(100);
 
 pub struct Sidecar {
     admin: client::Sidecar,
-    /// Address from which the scratch server replicates.
+    /// The address that the scratch server replicates from.
     pub link: StoreAddress,
 }
 
-/// Starts the sidecar, and waits until it accepts links.
+/// Starts the rehearsal's sidecar and waits until it is ready.
 ///
 /// # Errors
-/// It does not start.
+/// Fails if the sidecar doesn't start.
 pub async fn start(
     options: &RehearseOptions,
     config: &Config,
@@ -75,8 +75,8 @@ impl Sidecar {
     }
 }
 
-/// Returns the content of the config file: the reference server or else the live one, as the node's own file describes it, and
-/// everything else for this rehearsal.
+/// Builds the config of the rehearsal's sidecar. Its upstream is the reference server if there is one, and otherwise the live
+/// server, with the connection settings from the node's own config.
 fn settings(
     options: &RehearseOptions,
     config: &Config,
@@ -135,7 +135,7 @@ fn add_login(store: &mut Value, login: Option<&Credentials>) {
     }
 }
 
-/// Returns a path that does not depend on the directory of the config file.
+/// Returns `path` as an absolute path, so that it doesn't depend on where the config file is written.
 fn path(path: &Path) -> Value {
     json!(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string())
 }

@@ -1,4 +1,4 @@
-//! The temporary directory of a rehearsal, and the programs that run there.
+//! The temporary directory of a rehearsal, and the child processes that run in it.
 
 use std::{
     fs::{self, File},
@@ -20,20 +20,23 @@ use tokio::{
 
 use crate::rehearse::commands;
 
-/// Part of a program's output that an error shows: the last lines, from the last bytes.
+/// Maximum number of trailing lines of a child's output to include in an error. They are taken from its last `SHOWN_BYTES_MAX`
+/// bytes.
 const SHOWN_LINES_MAX: usize = 8;
 const SHOWN_BYTES_MAX: u64 = 4096;
-/// Time for a server to answer whose program has ended without an error.
+/// How long to keep trying to shut down a server whose launcher exited successfully and may have left it running in the
+/// background.
 const DETACHED_TIME_MAX: Duration = Duration::from_secs(5);
 const DETACHED_POLL_PERIOD: Duration = Duration::from_millis(100);
-/// By this value the kernel ends a process first if memory runs out.
+/// The `oom_score_adj` value that makes a process the OOM killer's first choice.
 const FIRST_TO_END: &str = "1000";
 
-/// Directory and programs. Dropping them ends the programs by force; [`Stage::end`] is gentler and leaves no files.
+/// Owns a rehearsal's temporary directory and child processes. Dropping it kills the processes, whereas [`Stage::end`] shuts them
+/// down gracefully and leaves no files behind.
 pub struct Stage {
     pub progress: Progress,
     programs: Vec<Program>,
-    /// Declared last, so that the programs have ended when it is removed.
+    /// Declared last, so that the child processes are killed before the directory is removed.
     directory: TempDir,
 }
 
@@ -41,18 +44,18 @@ struct Program {
     name: &'static str,
     child: Child,
     group: ProcessGroup,
-    /// Ends the program if this process is killed.
+    /// A watchdog that kills the child if this process is killed.
     guard: Child,
     output: PathBuf,
-    /// The server that the program runs. It may have put it into the background.
+    /// How to connect to the server that this child started, which may have been daemonized.
     store: Option<ConnectOptions>,
 }
 
-/// Waits for the end of standard input, then ends a process group and removes a directory.
+/// The watchdog's shell script. It waits for stdin to close, then kills a process group and removes a directory.
 const GUARD: &str = r#"read -r _; kill -s KILL -- "-$1"; sleep 1; rm -rf -- "$2""#;
 
 impl Stage {
-    /// Creates the directory in `parent`, or where the system keeps temporary files.
+    /// Creates the temporary directory in `parent`, or in the system's temporary directory.
     pub fn new(parent: Option<&Path>, progress: Progress) -> Result<Self, Error> {
         let mut directory = tempfile::Builder::new();
         directory.prefix("segue-rehearsal-");
@@ -76,8 +79,8 @@ impl Stage {
         self.directory.path()
     }
 
-    /// Starts a program, with its output in a file. `works_in` is its working directory, unless it has that of this process. `store` is
-    /// the one that it runs, if it does.
+    /// Spawns a child process with its output redirected to a log file. `works_in` overrides its working directory. If it runs a
+    /// server, `store` specifies how to connect to that server.
     pub fn start(
         &mut self,
         name: &'static str,
@@ -114,17 +117,17 @@ impl Stage {
         Ok(())
     }
 
-    /// Remembers a new login of the server that was started last.
+    /// Updates the connection options of the most recently started server, after its password has been set.
     pub fn set_login(&mut self, store: &ConnectOptions) {
         if let Some(program) = self.programs.last_mut() {
             program.store = Some(store.clone());
         }
     }
 
-    /// Checks that all programs run.
+    /// Checks that all child processes are still running.
     ///
     /// # Errors
-    /// One has ended. The message has the end of its output.
+    /// Fails if one has exited. The message includes the end of its output.
     pub fn check(&mut self) -> Result<(), Error> {
         for program in &mut self.programs {
             if let Ok(Some(status)) = program.child.try_wait() {
@@ -136,13 +139,13 @@ impl Stage {
         Ok(())
     }
 
-    /// Returns an error with the end of all outputs.
+    /// Builds an error from `message` and the last lines of each child's output.
     pub fn failure(&self, message: &str) -> Error {
         let outputs: String = self.programs.iter().map(Program::shown_output).collect();
         Error::failed(format_args!("{message}{outputs}"))
     }
 
-    /// Ends all programs, the first one first, and removes the directory.
+    /// Stops all child processes in the order in which they were started, and removes the directory.
     pub async fn end(mut self) {
         for program in self.programs.drain(..) {
             program.end().await;
@@ -156,7 +159,7 @@ impl Stage {
         }
     }
 
-    /// Ends the program that was started last.
+    /// Stops the most recently started child process.
     pub async fn end_last(&mut self) {
         if let Some(program) = self.programs.pop() {
             program.end().await;
@@ -172,7 +175,7 @@ impl Program {
         self.group.end(&mut self.child).await;
     }
 
-    /// Ends the server by command, because its program may have put it into the background, such as into a container.
+    /// Stops the server with `SHUTDOWN`, because it may be running outside the child's process group, for example in a container.
     async fn end_store(&mut self) {
         let Some(store) = &self.store else { return };
         let is_detached = matches!(self.child.try_wait(), Ok(Some(status)) if status.success());
@@ -194,7 +197,7 @@ impl Program {
     }
 }
 
-/// Returns the path of a program for any working directory. A mere name is looked up in `PATH`.
+/// Makes a relative binary path absolute, so that it works from any working directory. A bare name is left for `PATH` lookup.
 fn from_anywhere(program: &Path) -> io::Result<PathBuf> {
     if program.components().count() > 1 { std::path::absolute(program) } else { Ok(program.to_owned()) }
 }
@@ -208,7 +211,7 @@ fn end_of(file: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns ports of loopback that nobody uses.
+/// Returns `COUNT` distinct free ports on loopback.
 pub fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT], Error> {
     let failed = |error| Error::failed(format_args!("there are no free ports on loopback: {error}"));
     // All of them are open at the same time, so that they differ.

@@ -1,4 +1,4 @@
-//! Checks that Sentinels and the sidecars will not work against each other.
+//! Preflight checks that the Sentinels and the sidecars won't conflict during an upgrade.
 
 use std::{convert::Infallible, future::pending, time::Duration};
 
@@ -23,9 +23,10 @@ use crate::role_notice::count_listeners;
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 impl SentinelWatch {
-    /// Fails if the Sentinels know a server by two addresses, or by one at which another server answers, because they would then
-    /// make a master its own replica, or take replicas off the sidecars. Also fails if they could not learn of a new master.
-    /// Returns the rights without which that takes longer.
+    /// Checks that the Sentinel setup is safe for a switchover. Fails if the Sentinels know a server by two addresses, or by an
+    /// address that reaches a different server, because they would then make a master its own replica or point replicas away from
+    /// the sidecars. Also fails if they can't be informed of a new master. Returns warnings about missing permissions that would
+    /// delay informing them.
     pub async fn check(
         &self,
         own: &mut Connection,
@@ -35,14 +36,15 @@ impl SentinelWatch {
         self.listen_during(self.check_heard(own, info, options), options).await
     }
 
-    /// Returns who watches this node's server, once every Sentinel was heard.
+    /// Waits for a hello message from every Sentinel, then returns the Sentinel groups that monitor this node's server.
     pub async fn find(&self, options: &ConnectOptions) -> Result<Vec<Manager>, DriverError> {
         let mut own = connect(options).await?;
         self.listen_during(self.await_hellos(&mut own, options), options).await?;
         Ok(self.managers())
     }
 
-    /// Listens while `task` runs, because a command such as `segue check` has no other task that does.
+    /// Runs `task` while listening for Sentinel hello messages. Commands such as `segue check` need this because they have no
+    /// background listener.
     pub async fn listen_during<T>(&self, task: impl Future<Output = T>, options: &ConnectOptions) -> T {
         let listen = async {
             // Without the right to listen, `task` hears nobody and says so.
@@ -103,8 +105,8 @@ impl SentinelWatch {
         Ok(missing)
     }
 
-    /// Waits until every Sentinel that listens on this node's server was heard. Fails if the sidecar hears none, because they
-    /// would have to find out by themselves that the master has moved, which stops the service for minutes.
+    /// Waits for a hello message from every Sentinel that is subscribed on this node's server. Fails if none arrives, because the
+    /// Sentinels would then have to detect a switchover on their own, which causes minutes of downtime.
     pub async fn await_hellos(
         &self,
         own: &mut Connection,
@@ -125,8 +127,8 @@ impl SentinelWatch {
     }
 }
 
-/// Returns how many Sentinels listen to each other at a server. A user without the right to ask knows them by the names of
-/// their connections.
+/// Counts the Sentinels subscribed to a server's hello channel. If `PUBSUB NUMSUB` isn't allowed, they are counted by their
+/// connection names instead.
 pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
     match count_listeners(store, CHANNEL).await {
         Ok(listening) => Ok(listening as u64),
@@ -138,7 +140,7 @@ pub async fn count(store: &mut Connection) -> Result<u64, StoreError> {
     }
 }
 
-/// Counts the Sentinels in a `CLIENT LIST`. Each has a connection for messages, such as `sentinel-5f1c0a2b-pubsub`.
+/// Counts the Sentinels in `CLIENT LIST` output. Each has one pub/sub connection, with a name such as `sentinel-5f1c0a2b-pubsub`.
 fn count_by_name(clients: &str) -> u64 {
     let is_sentinel = |line: &&str| {
         client_field(line, "name")

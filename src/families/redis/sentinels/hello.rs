@@ -1,30 +1,30 @@
-//! The message by which Sentinels tell each other who they are, and which server they take for the master.
+//! Sentinel's hello message, in which each Sentinel announces itself and the server that it considers the master.
 
 use std::str::FromStr;
 
 use segue_config::StoreAddress;
 
-/// Channel on which every Sentinel publishes a hello every 2 s, on each server that it watches.
+/// The channel on which each Sentinel publishes a hello every 2 s, on every server that it monitors.
 pub const CHANNEL: &str = "__sentinel__:hello";
 
-/// `ip,port,run ID,current epoch,name,master's host,master's port,configuration epoch`
+/// A Sentinel hello message. Its wire format is `ip,port,run ID,current epoch,master name,master host,master port,config epoch`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Address at which the Sentinel answers.
+    /// The address that the Sentinel listens on.
     pub sentinel: StoreAddress,
     pub run_id: String,
     pub current_epoch: u64,
-    /// Name by which the Sentinels know the master and its replicas.
+    /// The master name under which the Sentinels monitor the master and its replicas.
     pub group: String,
     pub master: StoreAddress,
-    /// Number of the failover that made this server master. A hello with a higher one replaces the master that its
-    /// readers know.
+    /// The epoch of the failover that promoted `master`. A Sentinel that receives a hello with a higher epoch adopts that hello's
+    /// master.
     pub config_epoch: u64,
-    /// True if a sidecar has published it in the Sentinel's name, by [`Hello::with_master`].
+    /// Whether a sidecar published this hello on the Sentinel's behalf, using [`Hello::with_master`].
     pub is_told: bool,
 }
 
-/// Marks a hello of a sidecar: it stands before the current epoch, which Sentinels read as the same number.
+/// A leading zero on the current epoch, which marks a hello as published by a sidecar. Sentinels still parse the same number.
 const TOLD: char = '0';
 
 impl FromStr for Hello {
@@ -49,7 +49,7 @@ impl FromStr for Hello {
 }
 
 impl Hello {
-    /// Returns this Sentinel's hello with another master, as of a failover with the number `epoch`.
+    /// Builds a hello on this Sentinel's behalf that announces `master`, as if it had been promoted by a failover in `epoch`.
     pub fn with_master(&self, master: &StoreAddress, epoch: u64) -> String {
         let Self { sentinel, run_id, group, .. } = self;
         format!(
@@ -61,9 +61,9 @@ impl Hello {
         )
     }
 
-    /// Returns a hello that removes this Sentinel from the reader's peers and raises the reader's current epoch to `epoch`,
-    /// without changing the master. A Sentinel drops a peer whose address has changed, and can't add it again with an invalid
-    /// port.
+    /// Builds a hello that makes the receiving Sentinel drop this one from its peers and raise its current epoch to `epoch`,
+    /// without changing the master. It announces an invalid port: a Sentinel removes a peer whose address has changed, and then
+    /// fails to add it again.
     pub fn withdrawal(&self, epoch: u64) -> String {
         let Self { sentinel, run_id, group, master, .. } = self;
         format!("{},-1,{run_id},{epoch},{group},{},{},0", sentinel.host(), master.host(), master.port())

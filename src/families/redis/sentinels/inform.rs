@@ -1,9 +1,10 @@
 //! Informs Sentinels that the master role has moved.
 //!
-//! A hello with another master and a higher epoch makes its readers adopt that master at once and notify their clients
-//! (`+switch-master`). It is published on the new master in the name of two Sentinels, because each ignores its own name there
-//! ([`tell`]). Where that is impossible or has no effect, it is sent to the Sentinels directly, which requires their login if they
-//! have a password ([`confirm`]). Where neither can work, the role must not move ([`check_way`]).
+//! A Sentinel that receives a hello with a new master and a higher epoch adopts that master at once and notifies its clients
+//! (`+switch-master`). Segue publishes such a hello on the new master on behalf of two Sentinels, because each one ignores hellos
+//! that carry its own ID ([`tell`]). If that is impossible or has no effect, the hello is sent to the Sentinels directly, which
+//! requires their password if they have one ([`confirm`]). If neither method can work, the switchover must not start
+//! ([`check_way`]).
 //!
 //! `SENTINEL FAILOVER` is never used: the Sentinel would choose the replica itself, and could promote a second server.
 
@@ -24,37 +25,38 @@ use super::{
     view::{Instance, View, any_of, query, views},
 };
 
-/// Distance from the highest epoch that was heard to that of the hello. A failover that begins meanwhile takes the next
-/// one.
+/// How far the announced epoch is set above the highest one seen. This leaves a gap for a concurrent failover, which would use
+/// the next epoch.
 const EPOCH_STEP: u64 = 2;
-/// Time within which every Sentinel should confirm the new master by a hello of its own. Each sends one every 2 s.
+/// Timeout for every Sentinel to confirm the new master in its own hello. Each sends one every 2 s.
 const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 const ADOPTION_POLL_PERIOD: Duration = Duration::from_millis(1);
-/// Time that Sentinels get to read a hello, if the sidecar can't ask them.
+/// How long to wait for the Sentinels to process a hello if the sidecar can't query them.
 const UNSEEN_ADOPTION_TIME: Duration = Duration::from_millis(20);
-/// Time within which a Sentinel connects with this node's server again. It tries once a second, and a switchover ends the
-/// connections of clients.
+/// Timeout for a Sentinel to reconnect to this node's server after a switchover has closed all client connections. Sentinels
+/// retry once a second.
 const RECONNECT_TIME_MAX: Duration = Duration::from_secs(3);
-/// Length of the part of its run ID that a Sentinel puts into the names of its connections.
+/// Number of run ID characters that a Sentinel includes in its connection names.
 const RUN_ID_PART: usize = 8;
-/// Largest answer of a Sentinel. It describes each replica in a KiB.
+/// Size limit for a Sentinel's replies, which take about 1 KiB per replica.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
 impl SentinelGroup {
-    /// Returns whether a hello reaches every Sentinel of the group. A single one would ignore its own name.
+    /// Returns whether publishing hellos on a server can reach every Sentinel in the group. That takes at least two Sentinels,
+    /// because each ignores hellos with its own ID.
     pub fn can_be_told(&self) -> bool {
         self.heard.len() > 1
     }
 
-    /// Returns the epoch for a hello that replaces the master that was heard.
+    /// Returns an epoch high enough for a hello to override the master that the Sentinels currently announce.
     fn next_epoch(&self) -> u64 {
         let heard = self.hellos().map(|hello| hello.current_epoch.max(hello.config_epoch));
         heard.max().unwrap_or_default().saturating_add(EPOCH_STEP)
     }
 
-    /// Returns whether the Sentinels have confirmed a master since a moment: all of them, or after a while those that
-    /// speak at all. One may have died. They may name it by its IP address although it announces the name of its host.
+    /// Returns whether all Sentinels have announced `master` since `since`. If `is_late` is set, silent Sentinels are ignored, as
+    /// they may have died. Addresses are resolved, because Sentinels may report an IP for a master that announces a host name.
     async fn confirms(&self, master: &StoreAddress, since: Instant, is_late: bool) -> bool {
         let mut is_confirmed = false;
         for named in self.named_since(since).filter(|named| !is_late || named.is_some()) {
@@ -67,7 +69,7 @@ impl SentinelGroup {
         is_confirmed
     }
 
-    /// Describes what the first Sentinel says that names another master, for an operator.
+    /// Describes the first Sentinel that still reports a different master, for an error message.
     async fn dissenter(&self, master: &StoreAddress) -> String {
         for other in self.hellos() {
             if !same_address(&other.master, master).await {
@@ -78,7 +80,7 @@ impl SentinelGroup {
     }
 }
 
-/// Publishes on the new master that it is one, for every group. Takes one round trip.
+/// Announces the new master to every Sentinel group by publishing hellos on that server, in a single round trip.
 pub async fn tell(
     groups: &[SentinelGroup],
     new_master: &mut Connection,
@@ -93,7 +95,8 @@ pub async fn tell(
     if hellos.is_empty() { Ok(()) } else { new_master.ask_all(&hellos).await }
 }
 
-/// Waits until the Sentinels that answer direct clients to the new master. Informs them directly unless they were `told`.
+/// Waits until all reachable Sentinels report the new master. They are first informed directly, unless `is_told` indicates that
+/// hellos were already published.
 pub async fn await_adoption(
     groups: &[SentinelGroup],
     own: &ConnectOptions,
@@ -117,11 +120,12 @@ pub async fn await_adoption(
     }
 }
 
-/// Checks that a group can learn of a new master, by a hello on this server or directly. Returns the right that is missing for
-/// the former, which reaches the Sentinels before writes resume.
+/// Checks that a Sentinel group can be informed of a new master, either by a hello on this server or directly. Only the former
+/// reaches the Sentinels before writes resume, so a warning is returned if the permission for it is missing.
 ///
 /// # Errors
-/// Neither can work. The Sentinels would lead clients to the old master, and then promote another server themselves.
+/// Fails if neither method works. The Sentinels would then keep sending clients to the old master, and eventually promote another
+/// server on their own.
 pub async fn check_way(
     group: &SentinelGroup,
     own: &ConnectOptions,
@@ -168,7 +172,7 @@ pub async fn check_way(
     }
 }
 
-/// Checks that one of the Sentinels accepts a hello directly.
+/// Checks that at least one Sentinel accepts a hello published directly to it.
 async fn check_direct(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
     let mut answers = Vec::new();
     for View { hello, mut sentinel, .. } in views(group, own).await? {
@@ -178,11 +182,11 @@ async fn check_direct(group: &SentinelGroup, own: &ConnectOptions) -> Result<(),
     any_of(answers).map(drop)
 }
 
-/// Informs the Sentinels directly unless they know the new master, and waits until they report it themselves. Any sidecar may
-/// call this, any number of times. A failover that a Sentinel completes meanwhile is left in force.
+/// Informs the Sentinels directly unless they already know the new master, then waits until their own hellos confirm it. Any
+/// sidecar may call this repeatedly. It never overrides a failover that a Sentinel completes in the meantime.
 ///
 /// # Errors
-/// They still report another master. The message has the remedy.
+/// Fails if the Sentinels still report a different master. The message includes the remedy.
 pub async fn confirm(
     watch: &SentinelWatch,
     own: &ConnectOptions,
@@ -217,7 +221,7 @@ pub async fn confirm(
     Ok(())
 }
 
-/// Sends the hello to the Sentinels directly, unless one of them knows the new master and will pass it on.
+/// Sends the hello directly to the Sentinels, unless one of them already knows the new master and will propagate it.
 ///
 /// The epoch is reserved first, so every failover is either visible in the checks that follow or has a higher epoch. The hello
 /// is therefore harmless however late it arrives.
@@ -268,7 +272,8 @@ async fn inform(
     Ok(())
 }
 
-/// Fails if a Sentinel is choosing a master, or has chosen another one since `group` was heard.
+/// Fails if a Sentinel is in the middle of a failover, or has chosen a different master since the hellos in `group` were
+/// received.
 async fn check_undecided(view: &View, group: &SentinelGroup, address: &StoreAddress) -> Result<(), String> {
     let View { hello: Hello { sentinel, .. }, master, .. } = view;
     if master.has_flag("failover_in_progress") {
@@ -285,8 +290,9 @@ fn publish(message: &str) -> Cmd {
     redis::cmd("PUBLISH").arg(CHANNEL).arg(message).take()
 }
 
-/// Connects to a Sentinel, and logs in if it asks for that. The login of the server must not reach an address that anybody can
-/// publish, and that of the Sentinels only the host of one that is connected with this node's server.
+/// Connects to a Sentinel, authenticating only if it requires that. Anyone can publish a hello with an arbitrary address, so the
+/// server's credentials are never sent, and the Sentinel credentials are only sent to a host that has a Sentinel connection to
+/// this node's server.
 pub(super) async fn open(
     hello: &Hello,
     group: &SentinelGroup,
@@ -307,8 +313,8 @@ pub(super) async fn open(
     }
 }
 
-/// Returns whether this node's server has, or soon gets, a connection from the host of this Sentinel, with the name that the
-/// sentinel gives it.
+/// Returns whether this node's server has a connection from this Sentinel's host with the expected client name, waiting briefly
+/// for a reconnect.
 async fn is_connected(hello: &Hello, own: &ConnectOptions) -> Result<bool, StoreError> {
     let mut store = Connection::open(own).await?;
     let name = format!("sentinel-{}-cmd", hello.run_id.get(..RUN_ID_PART).unwrap_or(&hello.run_id));

@@ -1,7 +1,7 @@
-//! Sentinels: who watches this node's server, and which server they take for the master.
+//! Tracks the Sentinels that monitor this node's server, and which server they consider the master.
 //!
-//! Sentinels talk to each other through the servers that they watch, by [`Hello`]s. The sidecar listens there too, so it
-//! needs neither the addresses nor the passwords of the Sentinels.
+//! Sentinels exchange [`Hello`] messages through the servers that they monitor. The sidecar subscribes to those too, so it needs
+//! neither the Sentinels' addresses nor their passwords.
 
 mod check;
 mod hello;
@@ -29,20 +29,21 @@ pub use priority::OldPriority;
 pub use processes::processes;
 pub use view::{address_of, check_at_rest};
 
-/// Age up to which a hello counts. A Sentinel sends one every 2 s.
+/// Maximum age at which a hello is still considered current. Sentinels send one every 2 s.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(7);
-/// Age of its last hello from which on a Sentinel is missed before a node is touched. A node is upgraded within 2 or 3 s, so a
-/// longer time would let the next one follow before its Sentinel is back.
+/// A Sentinel whose last hello is older than this is considered missing when the next node is about to be upgraded. Upgrading a
+/// node takes only 2 to 3 s, so a longer threshold would let the next one start before the previous node's Sentinel is back.
 const MISSED_AFTER: Duration = Duration::from_secs(4);
-/// Time for which a Sentinel that has become silent is expected back. One that was removed is forgotten then.
+/// How long a silent Sentinel is expected to return. After that, it is assumed to have been removed.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// Largest number of Sentinels that are remembered. Anybody who may publish on the channel can invent some.
+/// Maximum number of Sentinels tracked. The limit is needed because any client that can publish on the hello channel can fake
+/// them.
 const SENTINELS_MAX: usize = 256;
 
-/// The Sentinels that were heard on this node's server.
+/// The Sentinels discovered from hello messages on this node's server.
 #[derive(Default)]
 pub struct SentinelWatch {
-    /// By the name of the group and the Sentinel's run ID.
+    /// The latest hello from each Sentinel, keyed by master name and run ID.
     heard: Mutex<BTreeMap<(String, String), ReceivedHello>>,
     login: Mutex<Option<Credentials>>,
 }
@@ -51,32 +52,32 @@ pub struct SentinelWatch {
 pub struct ReceivedHello {
     hello: Hello,
     at: Instant,
-    /// Time at which the Sentinel itself has spoken last, and not a sidecar in its name.
+    /// When the Sentinel last sent a hello itself, ignoring those that a sidecar published on its behalf.
     spoke_at: Option<Instant>,
     names_own_store: bool,
-    /// True if the Sentinel runs on the host of this node's server.
+    /// Whether the Sentinel runs on the same host as this node's server.
     is_on_own_host: bool,
 }
 
 impl ReceivedHello {
-    /// Returns whether the Sentinel is expected to be heard, now or soon.
+    /// Returns whether the Sentinel has been active recently enough that further hellos are expected from it.
     fn is_expected(&self) -> bool {
         self.spoke_at.unwrap_or(self.at).elapsed() < SILENCE_MAX
     }
 }
 
-/// The Sentinels that watch the same master under the same name.
+/// The Sentinels that monitor the same master under the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentinelGroup {
     pub name: String,
     /// The last hello of each Sentinel.
     heard: Vec<ReceivedHello>,
-    /// Login for those that ask for one.
+    /// The credentials for Sentinels that require authentication.
     login: Option<Credentials>,
 }
 
 impl SentinelGroup {
-    /// Returns the hello of the newest failover.
+    /// Returns the hello with the highest config epoch, which reflects the most recent failover.
     fn newest(&self) -> Option<&ReceivedHello> {
         self.heard.iter().max_by_key(|heard| heard.hello.config_epoch)
     }
@@ -85,8 +86,8 @@ impl SentinelGroup {
         self.heard.iter().map(|heard| &heard.hello)
     }
 
-    /// Returns the masters that the Sentinels themselves have named after this moment. A Sentinel that has not spoken since
-    /// names none.
+    /// Yields the master that each Sentinel has itself announced since `since`, or `None` for a Sentinel that hasn't sent a hello
+    /// since then.
     fn named_since(&self, since: Instant) -> impl Iterator<Item = Option<&StoreAddress>> {
         let is_new = move |heard: &ReceivedHello| heard.at >= since && !heard.hello.is_told;
         self.heard.iter().map(move |heard| is_new(heard).then_some(&heard.hello.master))
@@ -98,10 +99,10 @@ impl SentinelWatch {
         *self.login.lock() = login.cloned();
     }
 
-    /// Listens on this node's server until the connection ends.
+    /// Subscribes to hello messages on this node's server, and records them until the connection closes.
     ///
     /// # Errors
-    /// The server can't be reached, or its user may not subscribe to [`CHANNEL`].
+    /// Fails if the server is unreachable or the user may not subscribe to [`CHANNEL`].
     pub async fn listen(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let own = OwnAddresses::ask(options).await?;
         let mut messages = subscribe_uncounted(options, CHANNEL).await?;
@@ -142,21 +143,22 @@ impl SentinelWatch {
         }
     }
 
-    /// Returns a Sentinel that was heard within [`SILENCE_MAX`], but not since this moment, or not lately. Such a Sentinel is
-    /// also found when all are silent.
+    /// Describes a Sentinel that was active within [`SILENCE_MAX`], but has sent no hello recently or none after `since`. This
+    /// works even if all Sentinels are silent.
     pub fn silent(&self, since: Option<Instant>) -> Option<String> {
         let since = since.max(lately());
         let heard = self.heard.lock();
         heard.values().find(|heard| heard.is_expected() && heard.spoke_at < since).map(not_heard)
     }
 
-    /// Returns whether a Sentinel runs on the host of this node's server.
+    /// Returns whether a Sentinel runs on the same host as this node's server.
     pub fn are_on_own_host(&self) -> bool {
         let heard = self.heard.lock();
         heard.values().any(|heard| heard.is_on_own_host && heard.is_expected())
     }
 
-    /// Returns a Sentinel on another host that is silent, if one runs on the host of this node's server. They should not both be down.
+    /// If a Sentinel runs on this node's host, describes a Sentinel on another host that is currently silent. Upgrading this node
+    /// would then leave both down at once.
     pub fn needed(&self) -> Option<String> {
         if !self.are_on_own_host() {
             return None;
@@ -166,7 +168,7 @@ impl SentinelWatch {
         others.find(|heard| heard.spoke_at < lately()).map(not_heard)
     }
 
-    /// Returns the groups that were heard lately.
+    /// Returns the Sentinel groups that have sent hellos recently.
     pub fn groups(&self) -> Vec<SentinelGroup> {
         self.groups_within(HELLO_AGE_MAX)
     }
@@ -203,7 +205,7 @@ impl SentinelWatch {
     }
 }
 
-/// Returns the time since which a Sentinel has to have spoken.
+/// Returns the cutoff time: a Sentinel with no hello since then is considered missing.
 fn lately() -> Option<Instant> {
     Instant::now().checked_sub(MISSED_AFTER)
 }
@@ -216,7 +218,7 @@ fn not_heard(silent: &ReceivedHello) -> String {
     )
 }
 
-/// Addresses by which others may know this node's server.
+/// The hosts and ports under which Sentinels may know this node's server.
 struct OwnAddresses {
     hosts: Vec<String>,
     ports: Vec<u16>,
@@ -239,7 +241,7 @@ impl OwnAddresses {
         self.ports.contains(&address.port()) && self.share_host(address).await
     }
 
-    /// Returns whether an address belongs to the host of this node's server.
+    /// Returns whether `address` is on the same host as this node's server.
     async fn share_host(&self, address: &StoreAddress) -> bool {
         if self.hosts.iter().any(|host| host == address.host()) {
             return true;

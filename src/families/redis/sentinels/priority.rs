@@ -1,7 +1,7 @@
-//! Restores a `replica-priority` that an earlier release of Segue has changed.
+//! Restores a `replica-priority` that an older version of Segue left modified.
 //!
-//! Those releases gave the successor the best priority before they requested a failover from a Sentinel, and saved its own
-//! priority in a file. The file remains if the sidecar exited during the switchover.
+//! Those versions gave the successor the best priority before requesting a Sentinel failover, and saved the original value in a
+//! file. That file is left behind if the sidecar exited during the switchover.
 
 use std::path::{Path, PathBuf};
 
@@ -14,14 +14,14 @@ use super::super::{connection::Connection, settings::set};
 const FILE: &str = "replica-priority.json";
 const PRIORITY: &str = "replica-priority";
 
-/// Content of the file.
+/// The content of `replica-priority.json`.
 #[derive(Deserialize)]
 struct Saved {
     store: String,
     priority: String,
 }
 
-/// The priority that a replica had before Sentinels were made to prefer it.
+/// A replica's original `replica-priority`, from before it was changed to make Sentinels prefer that replica.
 pub struct OldPriority {
     dir: PathBuf,
     store: StoreAddress,
@@ -29,19 +29,19 @@ pub struct OldPriority {
 }
 
 impl OldPriority {
-    /// Returns the old priority of a server, if an earlier process has left a new one there.
+    /// Loads the original priority of `store`, if a previous sidecar process left it modified.
     pub fn of(dir: &Path, store: &StoreAddress) -> Self {
         let saved = read(dir);
         let value = saved.filter(|saved| saved.store == store.to_string()).map(|saved| saved.priority);
         Self { dir: dir.to_owned(), store: store.clone(), value }
     }
 
-    /// Returns the server whose priority an earlier process has not restored.
+    /// Returns the address of the server whose priority a previous sidecar process failed to restore, if any.
     pub fn left_at(dir: &Path) -> Option<StoreAddress> {
         read(dir)?.store.parse().ok()
     }
 
-    /// Gives the server its own priority again. The Sentinels may have saved the other one in the server's config file.
+    /// Restores the server's original priority, and rewrites its config file in case Sentinel persisted the temporary value.
     pub async fn restore(&mut self, store: &mut Connection) {
         let Some(old) = self.value.take() else { return };
         if let Err(error) = store.ask::<()>(&set(PRIORITY, &old)).await {

@@ -8,7 +8,7 @@ use tokio::{net::lookup_host, time::timeout};
 
 use super::{ReceivedHello, SentinelGroup, inform::open};
 
-/// Time for which a plan or a report waits for a Sentinel.
+/// Timeout for querying a Sentinel on behalf of a plan or report.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub async fn processes(groups: &[SentinelGroup], directory: &NodeDirectory) -> Vec<ManagerProcess> {

@@ -1,4 +1,4 @@
-//! Which server the Sentinels take for the master right now.
+//! Determines which server the Sentinels currently consider the master.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{
 };
 
 impl SentinelWatch {
-    /// Queries the Sentinels. Their hellos stand in for those that don't answer within `time_max`.
+    /// Queries the Sentinels for the current master, falling back to their latest hellos if they don't respond within `time_max`.
     pub async fn verdict(&self, own: &ConnectOptions, time_max: Duration) -> Option<Verdict> {
         // A paused server passes on no hellos, but the Sentinels are still where they were.
         let recent = self.groups();

@@ -1,4 +1,4 @@
-//! What the Sentinels themselves know about the master and its replicas.
+//! Queries the Sentinels' own view of the master and its replicas.
 //!
 //! A Sentinel identifies servers by address and never forgets one. If two addresses lead to the same server and one of them
 //! becomes the master's, the Sentinel treats the other as a misconfigured replica and makes the master a replica of itself.
@@ -45,13 +45,13 @@ impl Instance {
         self.address().map_or_else(|| self.field("name").to_owned(), |address| address.to_string())
     }
 
-    /// Returns whether the address leads to a server. A dead one keeps the run ID that it had last.
+    /// Returns whether the Sentinel can currently reach this instance. An unreachable one still shows its last known run ID.
     fn is_alive(&self) -> bool {
         !self.has_flag("disconnected") && !self.has_flag("s_down")
     }
 }
 
-/// The answers of one Sentinel, and the connection to it.
+/// One Sentinel's view of the master and its replicas, along with the connection to that Sentinel.
 pub(super) struct View {
     pub hello: Hello,
     pub sentinel: Connection,
@@ -77,8 +77,8 @@ impl View {
         Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
     }
 
-    /// Fails if the Sentinel knows a replica under an address that the master does not list. Run IDs reveal that only after up
-    /// to 10 s, which is too late if the replica has just been restarted with another address.
+    /// Fails if the Sentinel knows a replica under an address that the master doesn't list. Comparing run IDs can take up to 10 s
+    /// to reveal such an alias, which is too late if the replica has just restarted with a different address.
     async fn check_listed(&self, listed: &[StoreAddress]) -> Result<(), String> {
         let Some(master) = self.master.address() else { return Ok(()) };
         let mut unlisted = Vec::new();
@@ -112,7 +112,7 @@ impl View {
     }
 }
 
-/// Returns two live addresses that have the same run ID.
+/// Finds two live instances that share a run ID, and returns their addresses.
 fn same_server<'a>(instances: impl Iterator<Item = &'a Instance>) -> Option<[String; 2]> {
     let mut seen = HashMap::new();
     instances.filter(|instance| instance.is_alive() && !instance.field("runid").is_empty()).find_map(
@@ -124,7 +124,7 @@ pub(super) fn query(subcommand: &str, group: &SentinelGroup) -> Cmd {
     redis::cmd("SENTINEL").arg(subcommand).arg(&group.name).take()
 }
 
-/// Queries all Sentinels of a group concurrently. Fails if none answers; otherwise skips those that don't.
+/// Queries all Sentinels of a group concurrently, skipping those that don't respond. Fails if none does.
 pub(super) async fn views(group: &SentinelGroup, own: &ConnectOptions) -> Result<Vec<View>, String> {
     let mut queries = JoinSet::new();
     for hello in group.hellos().cloned() {
@@ -141,7 +141,7 @@ pub(super) async fn views(group: &SentinelGroup, own: &ConnectOptions) -> Result
     Ok(views)
 }
 
-/// Returns the successes, or an error if there are none.
+/// Returns the successful results, or the first error if all of them failed.
 pub(super) fn any_of<T>(results: Vec<Result<T, String>>) -> Result<Vec<T>, String> {
     if let Some(Err(error)) = results.first().filter(|_| results.iter().all(Result::is_err)) {
         return Err(error.clone());
@@ -149,12 +149,13 @@ pub(super) fn any_of<T>(results: Vec<Result<T, String>>) -> Result<Vec<T>, Strin
     Ok(results.into_iter().flatten().collect())
 }
 
-/// Checks that the Sentinels will accept a switchover away from this node's server. Sentinels that don't answer are skipped.
+/// Checks that the Sentinels will accept a switchover away from this node's server. Unreachable Sentinels are skipped.
 ///
 /// # Errors
-/// A Sentinel is leading a failover. Until that finishes, it reports the server that it has promoted, even if a hello gives the
-/// role back to the previous master. Or it knows a server under two addresses, because the upgrade has restarted one whose
-/// announced address was not in effect yet. Each call then resets one Sentinel, once the previous one has recovered.
+/// Fails if a Sentinel is leading a failover, because until that finishes, it reports the server that it promoted even if a hello
+/// says otherwise. Also fails if a Sentinel knows a server under two addresses, which happens when the upgrade restarts a server
+/// whose announced address hadn't taken effect yet. In that case each call resets one Sentinel, once the previous one has
+/// recovered.
 pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Result<(), String> {
     let Ok(views) = views(group, own).await else { return Ok(()) };
     let info = async { Connection::open(own).await?.info().await }.await;

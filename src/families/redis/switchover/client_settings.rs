@@ -1,6 +1,7 @@
-//! Settings that clients would notice if the successor had other values than the master.
+//! Compares the client-visible settings of the master and its successor, and copies them where needed.
 //!
-//! `CONFIG SET` reaches one server, and applications use it: session stores turn keyspace events on when they start.
+//! These can differ because `CONFIG SET` isn't replicated, and applications do use it. Session stores, for example, enable
+//! keyspace events at startup.
 
 use redis::RedisResult;
 use segue_store::cause::StepError;
@@ -8,7 +9,8 @@ use segue_store::cause::StepError;
 use super::{RedisSession, StorePair, links};
 use crate::{effective::is_ignored, settings};
 
-/// Settings that are copied. Limits that depend on a host's size, such as `maxmemory`, are the operator's choice.
+/// The settings that are copied to the successor. Limits that depend on the host's size, such as `maxmemory`, are left to the
+/// operator.
 const COPIED: [&str; 5] = [
     "notify-keyspace-events",
     "proto-max-bulk-len",
@@ -16,10 +18,10 @@ const COPIED: [&str; 5] = [
     "lua-time-limit",
     "timeout",
 ];
-/// Never copied, because another policy can delete data.
+/// The eviction policy. It is compared but never copied, because changing it can delete data.
 const EVICTION: &str = "maxmemory-policy";
 const CLIENTS_MAX: &str = "maxclients";
-/// A replica ignores this limit. Once promoted, it evicts keys or refuses writes.
+/// The memory limit. A replica ignores it, but starts evicting keys or rejecting writes once it is promoted.
 const MEMORY_MAX: &str = "maxmemory";
 
 struct Difference {
@@ -28,7 +30,7 @@ struct Difference {
     of_successor: String,
 }
 
-/// Returns a value for each name, or `None` where the server doesn't know the setting or refuses to show it.
+/// Reads each setting in `names`, yielding `None` for those that the server doesn't have or won't return.
 async fn read(server: &mut RedisSession<'_>, names: &[&str]) -> Vec<Option<String>> {
     let mut queries = redis::pipe();
     for name in names {
@@ -61,10 +63,11 @@ impl StorePair<'_> {
         differences
     }
 
-    /// Checks that the successor has room for the master's clients and data, before anything connects to it for them.
+    /// Checks that the successor's `maxclients` and `maxmemory` can accommodate the master's clients and data. This runs before
+    /// any client connections are opened to it.
     ///
     /// # Errors
-    /// One of its limits is lower than the master's, and too low.
+    /// Fails if one of these limits is both lower than the master's and insufficient.
     pub(super) async fn check_room(&mut self) -> Result<(), StepError> {
         for Difference { name, of_master, of_successor } in self.differences(&[CLIENTS_MAX, MEMORY_MAX]).await
         {
@@ -91,11 +94,11 @@ impl StorePair<'_> {
         Ok(())
     }
 
-    /// Gives the successor the master's values, in an upgrade and wherever links carry clients. A hand-over by itself only warns,
-    /// because it may be part of a rollout that changes them on purpose.
+    /// Copies the master's client-visible settings to the successor during an upgrade, or if links are carrying clients. A
+    /// standalone hand-over only warns, because it may be part of a rollout that changes them on purpose.
     ///
     /// # Errors
-    /// A value can't be copied.
+    /// Fails if a value can't be copied.
     pub(super) async fn align_settings(&mut self) -> Result<(), StepError> {
         let must_match = self.control.agreement().is_some() || self.links.connections() > Some(0);
         // The policy comes first, so that nothing is copied for a switchover that it stops.

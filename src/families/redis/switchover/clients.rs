@@ -1,4 +1,4 @@
-//! Closes the old master's connections before their clients can get an error. Libraries retry a closed connection.
+//! Disconnects the old master's clients before they can receive an error, since client libraries retry after a closed connection.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -12,19 +12,20 @@ use crate::{
     role_notice,
 };
 
-/// Number of clients up to which they are listed to count them. A server serves nobody for 2 µs per line.
+/// Maximum number of clients for which `CLIENT LIST` is used to count them. That command blocks the server for about 2 µs per
+/// client.
 const LISTED_CLIENTS_MAX: usize = 1000;
-/// Beyond that, the number of connections that are taken to be Segue's for each of its subscriptions.
+/// The number of connections assumed to belong to Segue per subscription, used when there are too many clients to list.
 const OWN_CONNECTIONS_PER_LISTENER: usize = 4;
 
-/// Disconnects the clients that `REPLICAOF` would answer with `UNBLOCKED`. After the first call, writes can't block any more,
-/// because they wait in the pause.
+/// Disconnects blocked clients, which would otherwise get an `UNBLOCKED` error from `REPLICAOF`. Later calls can set
+/// `only_reads`, because paused write commands can no longer block.
 async fn kill_blocked(server: &mut Connection, only_reads: bool) -> Result<(), StoreError> {
     let clients: String = server.ask(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
     kill(server, blocked_ids(&clients, only_reads)).await.map(drop)
 }
 
-/// Disconnects the clients with these IDs, and returns their number.
+/// Disconnects the clients with the given IDs, and returns how many there were.
 async fn kill(server: &mut Connection, ids: impl Iterator<Item = &str>) -> Result<usize, StoreError> {
     let mut commands = redis::pipe();
     for id in ids {
@@ -49,8 +50,8 @@ fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
     clients.lines().filter(is_blocked).filter_map(|line| client_field(line, "id"))
 }
 
-/// Estimates the number of connections that belong to applications. Those of replicas, Sentinels and sidecars don't count, nor do
-/// those that last polled the server's state.
+/// Estimates the number of application connections. It excludes replicas, Sentinels, sidecars, and clients whose last command was
+/// `INFO` or `CONFIG`.
 pub async fn count_applications(server: &mut Connection) -> Result<usize, StoreError> {
     let mut queries = redis::pipe();
     queries.cmd("INFO").arg("clients");
@@ -74,7 +75,7 @@ fn may_be_application(line: &str) -> bool {
     !(is_replication || is_known || is_polling)
 }
 
-/// Disconnects the clients whose address is selected, except for replicas, and returns their number.
+/// Disconnects the clients whose IP address matches `is_selected`, except replication links, and returns how many there were.
 pub async fn disconnect_from(
     server: &mut Connection,
     is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
@@ -101,7 +102,7 @@ pub fn disconnect_all() -> redis::Pipeline {
 }
 
 impl StorePair<'_> {
-    /// See [`kill_blocked`]. Where that fails, the clients get an error.
+    /// Runs [`kill_blocked`] on the old master. If that fails, blocked clients get an `UNBLOCKED` error instead.
     pub(super) async fn disconnect_blocked(&mut self, only_reads: bool) {
         if !self.pause.as_ref().is_some_and(WritePause::is_answering) {
             return;
@@ -115,7 +116,8 @@ impl StorePair<'_> {
         }
     }
 
-    /// Disconnects the clients if that has failed during the pause. Returns a note for the operator if they stay connected.
+    /// Retries disconnecting the old master's clients if that failed during the pause. Returns a note for the operator if they
+    /// remain connected.
     pub(super) async fn disconnect_late(&mut self) -> Result<Option<String>, StepError> {
         let error = match self.disconnect_error.take() {
             // A server with `replica-serve-stale-data no` refuses this until it has the new master's data.

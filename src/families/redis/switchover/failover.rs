@@ -1,4 +1,4 @@
-//! `FAILOVER`, with which the two servers exchange their roles themselves.
+//! Switchover through the `FAILOVER` command, in which the two servers swap roles on their own.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use super::{
     POLL_PERIOD, StorePair,
 };
 
-/// Time limit for the servers' handshake, which follows the time in which the replica has to catch up.
+/// Timeout for the servers' failover handshake, on top of the time that the replica gets to catch up.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Field of `INFO` with the state of a failover, and its value once the replica was asked to take over.
+/// The `INFO` field that holds the failover state. Its value is `IN_HANDSHAKE` once the replica has been told to take over.
 const FAILOVER_STATE: &str = "master_failover_state";
 const IN_HANDSHAKE: &str = "failover-in-progress";
 
-/// Returns true if the servers can do this themselves. Both have to know `FAILOVER`, and this node's server has to list the
-/// replica under `dial`: `FAILOVER` takes only a listed address, and afterwards this node's server replicates from that address.
+/// Returns whether `FAILOVER` can be used. Both servers must support it, and this node's server must list the replica at `dial`,
+/// because `FAILOVER` only accepts a listed address and the old master then replicates from it.
 ///
-/// The replication IDs have to be equal. If the replica has one of its own, a sidecar translates its stream and may
-/// have shifted its offsets, and would then refuse the handshake.
+/// The replication IDs must also match. A different ID means that a sidecar is translating the replica's stream and may have
+/// shifted its offsets, so the handshake would be rejected.
 fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
     let is_dial = |ip: &str, port| ip == dial.host() && port == dial.port();
     own.can_pause_writes_only()
@@ -32,7 +32,8 @@ fn is_possible(own: &Info, secondary: &Info, dial: &StoreAddress) -> bool {
 }
 
 impl StorePair<'_> {
-    /// Lets the servers exchange their roles, if they can. Returns false if they did not; nothing has changed then.
+    /// Swaps the servers' roles with `FAILOVER`, if possible. Returns false if that didn't happen, in which case nothing has
+    /// changed.
     pub(super) async fn try_failover(&mut self) -> Result<bool, DriverError> {
         let (own, secondary) = self.read_both().await?;
         if !is_possible(&own, &secondary, &self.switchover.dial) || !self.control.still_wanted().await {
@@ -73,10 +74,12 @@ impl StorePair<'_> {
     }
 }
 
-/// Waits for a `FAILOVER` that an earlier call or somebody else has begun, and returns the reason to try again later.
+/// Waits for a `FAILOVER` that was started by an earlier attempt or externally, and returns a retryable error that describes its
+/// state.
 ///
-/// Its time limit holds only until the replica has caught up. Afterwards the server is a replica that offers its role, and no
-/// server is master while the replica is away. So the failover is aborted then, which makes the server master again.
+/// The command's own timeout only applies until the replica has caught up. After that, the old master is already a replica, so
+/// there is no master for as long as the successor is unreachable. A failover that is stuck at that stage is aborted, which
+/// restores the old master.
 pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> DriverError {
     let until = Instant::now() + HANDSHAKE_TIME_MAX;
     let not_yet = |why: &str| DriverError::NotYet(format!("{}: {why}", options.address));

@@ -1,7 +1,7 @@
-//! The commands of a switchover between two Redis servers. [`segue_store::switchover`] puts them in order.
+//! The Redis commands for each step of a switchover. [`segue_store::switchover`] runs the steps in order.
 //!
-//! `FAILOVER`, with which two servers exchange their roles themselves, can't be fenced and pauses writes a hundred times longer.
-//! It is used only where the sidecar's user may not pause writes ([`failover`]).
+//! The built-in `FAILOVER` command can't be fenced and pauses writes about a hundred times longer. It is only used if the
+//! sidecar's user isn't allowed to pause writes ([`failover`]).
 
 mod client_settings;
 mod clients;
@@ -43,19 +43,19 @@ use session::replicaof;
 pub use shared::Shared;
 pub use write_block::Tools;
 
-/// Time between two requests to a server whose state is waited for.
+/// Polling interval while waiting for a server's state to change.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// Time for which clients wait until the new master has the replicas that `min-replicas-to-write` demands. Their sidecars
-/// notice the commit within a second, and take the switchover over after two.
+/// How long clients are held while the new master waits for the replicas that `min-replicas-to-write` requires. The replicas'
+/// sidecars notice the commit within one second, and would take over the switchover after two.
 const REPLICAS_TIME_MAX: Duration = Duration::from_millis(1500);
-/// Time in which links usually finish the commands that are under way.
+/// How far ahead of the write pause the links are put on hold. This is usually enough for in-flight commands to finish.
 const LINKS_LEAD: Duration = Duration::from_millis(40);
-/// Time for which clients wait until every Sentinel knows the new master.
+/// Maximum time for which clients are held while the Sentinels adopt the new master.
 const ADOPTION_TIME_MAX: Duration = Duration::from_millis(500);
-/// Largest lag of a successor at which the switchover begins. With more, writes would be paused for too long.
+/// Maximum replication lag, in bytes, at which a switchover may start. More lag would keep writes paused for too long.
 const LAG_BYTES_MAX: u64 = 1 << 20;
-/// Length of the pause that holds a successor: a year in milliseconds. Unlike a setting, it blocks scripts too, makes clients wait
-/// instead of failing, is never written to a config file, and can be lifted by anyone.
+/// The `CLIENT PAUSE` duration used to hold a successor: one year, in milliseconds. Unlike a config setting, a pause also blocks
+/// scripts, makes clients wait instead of failing, is never written to a config file, and can be lifted by anyone.
 const HOLD_MS: u64 = 31_536_000_000;
 
 struct StorePair<'a> {
@@ -65,24 +65,25 @@ struct StorePair<'a> {
     switchover: &'a Switchover,
     control: &'a (dyn SwitchoverControl + 'a),
     addresses: ReplicaAddresses,
-    /// The address by which Sentinels and clients know the successor.
+    /// The address under which Sentinels and clients know the successor.
     known_as: StoreAddress,
     can_hold: bool,
-    /// Time shortly before the successor's next acknowledgement, if the pause has to wait for one.
+    /// When to start the pause if it must wait for a replication ACK: just before the successor's next one is due.
     acknowledges_at: Option<Instant>,
     pause: Option<WritePause>,
     postponement: Option<Postponement>,
     is_pause_refused: bool,
     links: Announcer<'a>,
-    /// Number of clients that are connected to the old master directly.
+    /// Number of clients connected directly to the old master, rather than through a link.
     direct_clients: usize,
-    /// The time at which the carried clients could continue.
+    /// When the links resumed their clients.
     links_resumed_at: Option<Instant>,
-    /// True once the clients' wait has been reported.
+    /// Whether the clients' wait time has already been reported.
     is_wait_reported: bool,
     notes: Vec<String>,
     disconnect_error: Option<StoreError>,
-    /// Offset of this node's server up to which the successor is known to have everything, although it counts differently.
+    /// The old master's offset up to which the successor is known to be in sync, for use when their offsets aren't directly
+    /// comparable.
     synced_until: Option<u64>,
 }
 
@@ -211,8 +212,9 @@ impl Pair for StorePair<'_> {
         Ok(self.wait_until_synced(&point).await?)
     }
 
-    /// The commands are a pipeline and not a transaction. For a transaction, older servers write a `MULTI` to their replication
-    /// stream. It would count in the final offset, but reach no replica, because they are disconnected by then.
+    /// Parks the old master. The commands are sent as a pipeline rather than a transaction, because older servers write a `MULTI`
+    /// to their replication stream. That would advance the final offset without reaching any replica, since they are all
+    /// disconnected by then.
     async fn demote(&mut self) -> Result<(), StepError> {
         self.disconnect_blocked(false).await;
         let Some(pause) = self.pause.as_mut().filter(|pause| pause.is_long_enough()) else {
@@ -337,7 +339,8 @@ impl Pair for StorePair<'_> {
 }
 
 impl StorePair<'_> {
-    /// Does everything for the clients that is possible before writes are paused.
+    /// Prepares the clients for the switchover before writes are paused: checks the successor's limits, prepares the links and
+    /// copies settings.
     async fn prepare_clients(&mut self, successor_run: &str) -> Result<(), StepError> {
         self.check_room().await?;
         let applications = clients::count_applications(&mut self.own.connection).await.unwrap_or_default();
@@ -349,7 +352,8 @@ impl StorePair<'_> {
         self.align_settings().await
     }
 
-    /// Reports how long clients have waited, unless another sidecar may have ended that earlier.
+    /// Reports how long clients had to wait. This is skipped if the lease has been lost, because another sidecar may then have
+    /// ended the wait earlier.
     async fn report_wait(&mut self, ended: Instant, disconnected: usize) {
         let Some(started) = self.links.held_since().or(self.pause.as_ref().map(WritePause::started)) else {
             return;

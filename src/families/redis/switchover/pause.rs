@@ -1,11 +1,10 @@
-//! Pauses the writes of a master until its replica has received all of them.
+//! Pauses writes on a master until its replica has received all of them.
 //!
-//! From Redis 6.2 on, a server can pause writes only, and resumes them on request. An older server is made to refuse them
-//! ([`write_block`](super::write_block)). Where that is impossible, it pauses all clients, the sidecar too, for a time that is
-//! fixed in advance. Afterwards it serves its connections in the order of their
-//! age, and a waiting write could be executed before the sidecar's next command. So the transaction that starts such a
-//! pause also disconnects all other clients: the commands that they have sent are dropped without an answer, and the
-//! sidecar's command is the first.
+//! From Redis 6.2 on, a server can pause only writes, and resume them on request. An older server is configured to reject writes
+//! instead ([`write_block`](super::write_block)). If that is impossible, it pauses all clients, including the sidecar, for a
+//! fixed duration. When that pause expires, the server handles its connections oldest first, so a waiting write could run before
+//! the sidecar's next command. To prevent that, the transaction that starts the pause also disconnects all other clients. Their
+//! pending commands are dropped without a reply, and the sidecar's command runs first.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering::Relaxed},
@@ -29,45 +28,45 @@ use super::{
     write_block::WriteBlock,
 };
 
-/// Duration of the first attempt's pause on a server older than 6.2. Its clients always wait for all of it.
+/// Duration of the first attempt's full pause on a server older than 6.2. Such a pause can't be lifted early.
 const FULL_PAUSE_TIME: Duration = Duration::from_millis(100);
-/// Limit to which [`PauseBackoff`] extends that duration.
+/// The upper limit to which [`PauseBackoff`] extends a full pause.
 const FULL_PAUSE_TIME_MAX: Duration = Duration::from_millis(400);
-/// Duration of such a pause if the replication IDs differ. Then only the replica's acknowledgements tell how far it
-/// is, and it sends one each second.
+/// Duration of a full pause if the replication IDs differ. The replica's progress is then only visible through its ACKs, which it
+/// sends once a second.
 const FULL_PAUSE_TIME_TO_ACKNOWLEDGE: Duration = Duration::from_millis(1500);
-/// Time between two acknowledgements of a replica.
+/// Interval at which a replica sends `REPLCONF ACK`.
 const ACKNOWLEDGEMENT_PERIOD: Duration = Duration::from_secs(1);
-/// Time before an acknowledgement at which writes are paused, so that it covers all of them.
+/// How long before an expected ACK writes are paused, so that the ACK covers all of them.
 const ACKNOWLEDGEMENT_LEAD: Duration = Duration::from_millis(40);
-/// Time limit for looking up the name of a node's host.
+/// Timeout for resolving a node's host name.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
-/// Part of a pause that has to be left for the demotion to arrive before writes resume.
+/// Minimum time that must remain in a pause for the demotion to reach the server before writes resume.
 const PAUSE_LEFT_MIN: Duration = Duration::from_millis(50);
 
-/// A pause of the writes of this node's server.
+/// An active write pause on this node's server.
 pub struct WritePause {
     started: Instant,
     until: Instant,
-    /// True once the demotion was sent, after which writes no longer resume by themselves.
+    /// Whether the demotion has been sent, after which writes no longer resume on their own.
     is_demoted: bool,
-    /// False if the server answers no client during the pause.
+    /// Whether only writes are paused. If false, the server responds to no client at all during the pause.
     writes_only: bool,
-    /// Present on a server that refuses writes in place of pausing them.
+    /// Set if the server rejects writes instead of pausing them, as servers older than 6.2 do.
     block: Option<WriteBlock>,
-    /// True if the replica has the same replication ID, so that their offsets can be compared.
+    /// Whether the replica has the same replication ID as the master, which makes their offsets comparable.
     same_replication_id: bool,
 }
 
 impl WritePause {
-    /// Notes that the demotion is sent, and returns by how much its answer may be late: a server older than 6.2 may answer only
-    /// when the pause has ended.
+    /// Records that the demotion is being sent, and returns how much extra time to allow for the reply. A server older than 6.2
+    /// may not reply until the pause expires.
     pub fn begin_demotion(&mut self) -> Duration {
         self.is_demoted = true;
         if self.writes_only { Duration::ZERO } else { self.time_left() }
     }
 
-    /// Returns for how long clients have waited, or will have when a pause that can't be lifted ends.
+    /// Returns how long clients have been blocked. For a pause that can't be lifted early, this is at least its full duration.
     pub fn time(&self) -> Duration {
         let elapsed = self.started.elapsed();
         let whole = self.until - self.started;
@@ -79,7 +78,7 @@ impl WritePause {
         self.started
     }
 
-    /// Returns whether the server answers the sidecar during the pause.
+    /// Returns whether the server still responds to the sidecar during the pause.
     pub const fn is_answering(&self) -> bool {
         self.writes_only
     }
@@ -101,19 +100,19 @@ pub struct PauseBackoff {
 }
 
 impl PauseBackoff {
-    /// Returns the duration of the next pause. Its attempt counts as failed until [`PauseBackoff::reset`] is called.
+    /// Returns the duration of the next pause. The attempt counts as failed until [`PauseBackoff::reset`] is called.
     fn next_pause(&self) -> Duration {
         let factor = 2_u32.saturating_pow(self.failures.fetch_add(1, Relaxed));
         FULL_PAUSE_TIME.saturating_mul(factor).min(FULL_PAUSE_TIME_MAX)
     }
 
-    /// Notes that an attempt has succeeded.
+    /// Resets the backoff after a successful attempt.
     pub fn reset(&self) {
         self.failures.store(0, Relaxed);
     }
 }
 
-/// The position of a master in its replication stream, and those that its replicas have acknowledged.
+/// A master's replication offset, together with the offsets that its replicas have acknowledged.
 pub struct ReplicationPoint {
     replication_id: Option<String>,
     offset: Option<u64>,
@@ -125,21 +124,21 @@ impl ReplicationPoint {
         Self::between(master, master)
     }
 
-    /// Combines the replicas from before a demotion with the final offset from after it, when the server lists no
-    /// replicas any more. A replica that had acknowledged the final offset before has everything.
+    /// Combines the replica list from before a demotion with the final offset from after it, when the server no longer lists any
+    /// replicas. A replica that had already acknowledged that offset is fully caught up.
     pub fn between(before: &Info, after: &Info) -> Self {
         let replication_id = after.replication_id().map(str::to_owned);
         Self { replication_id, offset: after.offset(), replicas: before.replicas() }
     }
 }
 
-/// Addresses under which a master may list the replica among its replicas.
+/// The addresses under which the successor may appear in its master's replica list.
 pub struct ReplicaAddresses {
     ips: Vec<String>,
-    /// Hosts of the other nodes, by name and by address.
+    /// The host names and IP addresses of the other nodes.
     others: Vec<String>,
     port: u16,
-    /// The address that the replica announces, or else the one at which the sidecar reaches it.
+    /// The address that the replica announces, or else the one that the sidecar uses to reach it.
     announced: StoreAddress,
 }
 
@@ -165,7 +164,7 @@ impl ReplicaAddresses {
         Self { ips, others, port, announced }
     }
 
-    /// Returns the address by which those who ask the master know the replica.
+    /// Returns the successor's address as seen by anyone who reads the master's replica list, such as Sentinel.
     pub fn known_as(&self, replicas: &[ReplicaLine]) -> StoreAddress {
         let listed = match &*self.candidates(replicas) {
             // Without an announced address, the master lists a replica that comes through this host's sidecar by an address of
@@ -179,23 +178,23 @@ impl ReplicaAddresses {
             .unwrap_or_else(|| self.announced.clone())
     }
 
-    /// Returns the offset that the replica has acknowledged.
+    /// Returns the offset that the successor has acknowledged, or the lowest one if several entries could be the successor.
     fn acknowledged(&self, replicas: &[ReplicaLine]) -> Option<u64> {
         self.candidates(replicas).iter().map(|replica| replica.offset).min()
     }
 
-    /// Returns true if the replica is online and has acknowledged `offset`. If several replicas may be the replica, all of
-    /// them must have.
+    /// Returns whether the successor is online and has acknowledged `offset`. If several entries could be the successor, this
+    /// must hold for all of them.
     pub fn has_acknowledged(&self, replicas: &[ReplicaLine], offset: u64) -> bool {
         let candidates = self.candidates(replicas);
         !candidates.is_empty() && candidates.iter().all(|replica| replica.online && replica.offset >= offset)
     }
 
-    /// Returns the replicas that may be the replica.
+    /// Returns the entries in the master's replica list that could be the successor.
     ///
-    /// A replica with the right port and IP address is it. Without one, the master may see another IP address, such as that
-    /// of a sidecar. The address of another node is never the replica's: while the replica is cut off, the master
-    /// lists only the others.
+    /// Entries that match both its port and IP address take precedence. Otherwise any entry with its port qualifies, because the
+    /// master may see a different IP address, such as a sidecar's. Other nodes' addresses are always excluded, since they are all
+    /// that the master lists while the successor is disconnected.
     fn candidates<'r>(&self, replicas: &'r [ReplicaLine]) -> Vec<&'r ReplicaLine> {
         let with_port = || replicas.iter().filter(|replica| replica.port == self.port);
         let own: Vec<_> = with_port().filter(|replica| self.ips.contains(&replica.ip)).collect();
@@ -206,7 +205,7 @@ impl ReplicaAddresses {
         }
     }
 
-    /// Returns true if the master lists the replica by an address of its own.
+    /// Returns whether the master lists the successor under one of the successor's own addresses.
     fn is_listed(&self, replicas: &[ReplicaLine]) -> bool {
         replicas.iter().any(|replica| replica.port == self.port && self.ips.contains(&replica.ip))
     }
@@ -216,7 +215,7 @@ fn is_own_address(ip: &str) -> bool {
     ip.parse().is_ok_and(is_own_ip)
 }
 
-/// Returns the hosts of these servers, by name and by address.
+/// Returns the host names of `stores`, along with the IP addresses that they resolve to.
 async fn hosts_and_ips<'a>(stores: impl IntoIterator<Item = &'a StoreAddress>) -> Vec<String> {
     let mut all = Vec::new();
     for store in stores {
@@ -231,8 +230,8 @@ async fn hosts_and_ips<'a>(stores: impl IntoIterator<Item = &'a StoreAddress>) -
 }
 
 impl StorePair<'_> {
-    /// Pauses the writes of this node's server for `pause_time_max`, and returns its position then. A server older than 6.2 refuses
-    /// them instead, or pauses all clients for a shorter time.
+    /// Pauses writes on this node's server for `pause_time_max`, and returns its replication position at that point. A server
+    /// older than 6.2 rejects writes instead, or pauses all clients for a shorter time.
     pub(super) async fn pause_writes(
         &mut self,
         own: &Info,
@@ -270,7 +269,7 @@ impl StorePair<'_> {
         Ok(ReplicationPoint::of(&answer.map_err(not_yet(&self.own.options))?.0.into()))
     }
 
-    /// Makes this node's server refuse writes. Returns `None` if that is impossible.
+    /// Makes this node's server reject writes. Returns `None` if that isn't possible.
     async fn block_writes(&mut self) -> Option<WriteBlock> {
         let Self { shared, own, switchover, notes, .. } = self;
         let block =
@@ -285,7 +284,7 @@ impl StorePair<'_> {
         })
     }
 
-    /// Waits until the replica has everything up to `point`, at which writes were paused. Fails shortly before the pause ends.
+    /// Waits until the successor has caught up to `point`, where writes were paused. Fails shortly before the pause expires.
     pub(super) async fn wait_until_synced(&mut self, point: &ReplicationPoint) -> Result<(), DriverError> {
         while let Some(pause) = self.pause.as_ref().filter(|pause| pause.is_long_enough()) {
             let has_everything = if pause.same_replication_id {
@@ -310,8 +309,8 @@ impl StorePair<'_> {
         ))
     }
 
-    /// Waits until the replica's stream flows. If only acknowledgements tell how far it is, returns some time before the next is
-    /// due: they come once a second, and writes are paused until then.
+    /// Waits until the master is streaming to the successor. If the successor's progress is only visible through its ACKs, which
+    /// arrive once a second, this returns shortly before the next one is due, to keep the write pause short.
     pub(super) async fn await_acknowledgement(&mut self) -> Result<(), DriverError> {
         // Without writes, nothing new is acknowledged.
         let until = Instant::now() + ACKNOWLEDGEMENT_PERIOD + ACKNOWLEDGEMENT_LEAD * 4;
@@ -335,7 +334,7 @@ impl StorePair<'_> {
         Ok(())
     }
 
-    /// Returns true if the replica has everything up to the offset of `master`.
+    /// Returns whether the successor has caught up to the offset in `master`.
     pub(super) async fn has_everything(&mut self, master: &ReplicationPoint) -> Result<bool, DriverError> {
         let secondary = self.secondary.info().await?;
         let addresses = &self.addresses;
@@ -360,7 +359,8 @@ impl StorePair<'_> {
         Ok(!is_cut_off && addresses.has_acknowledged(&master.replicas, offset))
     }
 
-    /// Lifts the pause, also that of an earlier call. A server older than 6.2 may have one that only ends by itself.
+    /// Lifts the write pause, including one left by an earlier attempt. A full pause on a server older than 6.2 can't be lifted,
+    /// and has to expire.
     pub(super) async fn resume_writes(&mut self) -> Result<(), DriverError> {
         if let Some(postponement) = self.postponement.take() {
             postponement.finish(&mut self.own).await.map_err(not_yet(&self.own.options))?;

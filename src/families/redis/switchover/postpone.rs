@@ -1,7 +1,8 @@
-//! Makes the writes that reach a demoted master wait, until their clients are disconnected.
+//! Makes writes to a demoted master block instead of failing, until its clients are disconnected.
 //!
-//! A replica answers `READONLY` before it looks at a pause. So the old master is made writable for that time, behind a pause that
-//! doesn't expire. It must be read-only again before anybody lifts that pause. If this sidecar can't do both, a guard process does.
+//! A replica replies with `READONLY` before it checks for a pause. The old master is therefore made writable for that period,
+//! behind a pause that effectively never expires. It must be made read-only again before the pause is lifted. If this sidecar
+//! fails to do both, a guard process does.
 
 use std::time::Duration;
 
@@ -18,16 +19,18 @@ use crate::{
 
 const READ_ONLY: &str = "replica-read-only";
 const GUARD_COMMANDS: &str = "CONFIG SET replica-read-only yes\r\nCLIENT UNPAUSE\r\n";
-/// Time after the longest pause at which the guard acts.
+/// How long after `pause_time_max` the guard process intervenes.
 const GUARD_DELAY: Duration = Duration::from_secs(2);
 
-/// The permission to postpone writes. If this value is dropped, the guard ends that.
+/// A handle for making writes to the demoted master block instead of failing. If it is dropped, a guard process restores the
+/// server.
 pub struct Postponement {
     guard: Child,
 }
 
 impl Postponement {
-    /// Returns `None`, and logs why, if the server's release, its settings or the sidecar's rights rule it out.
+    /// Starts the guard process. Returns `None` and logs the reason if the server's release, its settings or the sidecar's
+    /// permissions don't allow postponing writes.
     pub async fn prepare(own: &mut RedisSession<'_>, info: &Info, pause_time_max: Duration) -> Option<Self> {
         let log = |why: &String| {
             tracing::info!(why, "direct clients may get READONLY for a moment instead of waiting")
@@ -56,18 +59,18 @@ impl Postponement {
         Ok(Self { guard: guard.map_err(|error| format!("the guard can't be started: {error}"))? })
     }
 
-    /// Adds the commands that begin it. They have to follow the demotion in the same write.
+    /// Appends the commands that start postponing writes. They must follow the demotion in the same socket write.
     pub fn begin(commands: &mut Pipeline) {
         commands.cmd("CLIENT").arg("PAUSE").arg(HOLD_MS).arg("WRITE").ignore();
         commands.add_command(settings::set(READ_ONLY, "no")).ignore();
     }
 
-    /// Adds the commands that end it.
+    /// Appends the commands that make the server read-only again and lift the pause.
     pub fn end(commands: &mut Pipeline) {
         commands.add_command(read_only()).cmd("CLIENT").arg("UNPAUSE");
     }
 
-    /// Ends it unless that has happened, and dismisses the guard.
+    /// Stops postponing writes, if that hasn't happened yet, and kills the guard process.
     pub async fn finish(mut self, own: &mut RedisSession<'_>) -> Result<(), StoreError> {
         if end_if_writable(&mut own.connection).await.is_err() {
             // A `CLIENT KILL` may have closed the guard's connection too. With this name, any later session closes the new one.
@@ -79,7 +82,8 @@ impl Postponement {
     }
 }
 
-/// Ends a postponement that another process has left on a parked server. Every change of its role or pause begins with this.
+/// Cleans up a write postponement that another process left on a parked server. This must run before any change to the server's
+/// role or pause.
 pub async fn end_left_over(server: &mut RedisSession<'_>) -> Result<(), StoreError> {
     let info = Info::from(server.connection.ask::<String>(redis::cmd("INFO").arg("replication")).await?);
     // A server that can't be held was writable by the operator's choice.

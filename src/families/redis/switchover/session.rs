@@ -1,8 +1,9 @@
-//! Connections for commands that change roles. A new one first closes all earlier ones, whichever sidecar opened them.
+//! Fenced connections for commands that change a server's role. Opening one closes all earlier ones, no matter which sidecar
+//! opened them.
 //!
-//! A server executes a command that it has received even if its client no longer waits for the answer, and a frozen sidecar may
-//! send one at any later time. So all these connections have the same client name, and a new one kills the others before it is
-//! used.
+//! A server executes any command that it has received, even if the client has stopped waiting for the reply, and a frozen sidecar
+//! may send one at any later time. All of these connections therefore share one client name, and a new one kills the others
+//! before it is used.
 
 use async_trait::async_trait;
 use redis::{Cmd, FromRedisValue, Value};
@@ -30,15 +31,17 @@ pub struct RedisSession<'a> {
     pub(super) options: ConnectOptions,
     pub(super) connection: Connection,
     is_own: bool,
-    /// True if the server is known not to be parked, which saves round trips while writes are paused.
+    /// Whether the server is the successor and so can't be parked. This skips a check, saving round trips while writes are
+    /// paused.
     pub(super) is_successor: bool,
 }
 
 impl<'a> RedisSession<'a> {
-    /// Opens a session on a server, or on this node's.
+    /// Opens a fenced session on `server`, or on this node's server if that is `None`.
     ///
-    /// Before 6.2, a replica with `replica-serve-stale-data no` may refuse `CLIENT` while it has no master. On this node's server,
-    /// that setting is changed until [`Self::restore_settings`]. Another one can't be fenced then.
+    /// Before 6.2, a replica with `replica-serve-stale-data no` may reject `CLIENT` while it has no master. On this node's
+    /// server, that setting is overridden until [`Self::restore_settings`] is called. Any other server in that state can't be
+    /// fenced.
     pub async fn open(shared: Shared<'a>, server: Option<&StoreAddress>) -> Result<Self, DriverError> {
         let options = match server {
             Some(server) => shared.directory.connect_options(server).await,
@@ -67,7 +70,7 @@ impl<'a> RedisSession<'a> {
         self.connection.info().await.map_err(not_yet(&self.options))
     }
 
-    /// Restores what this sidecar has changed on its own server.
+    /// Restores the settings that this sidecar temporarily changed on its own server. Does nothing for other servers.
     pub async fn restore_settings(&mut self) -> Result<(), DriverError> {
         if !self.is_own {
             return Ok(());
@@ -174,7 +177,7 @@ pub(super) fn replicaof(master: &StoreAddress) -> Cmd {
     redis::cmd("REPLICAOF").arg(master.host()).arg(master.port()).take()
 }
 
-/// Kills all other connections with the name [`NAME`]. This one gets the name first, so that a later session is sure to find it.
+/// Kills all other connections named [`NAME`]. This connection takes the name first, so that a later session is sure to find it.
 async fn fence(connection: &mut Connection) -> Result<(), StoreError> {
     connection.ask::<()>(redis::cmd("CLIENT").arg("SETNAME").arg(NAME)).await?;
     let own_id: u64 = connection.ask(redis::cmd("CLIENT").arg("ID")).await?;
@@ -186,7 +189,7 @@ async fn fence(connection: &mut Connection) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Returns the IDs of the clients with the name [`NAME`] in a `CLIENT LIST`.
+/// Returns the IDs of the clients named [`NAME`] in `CLIENT LIST` output.
 fn fenced_ids(clients: &str) -> impl Iterator<Item = u64> {
     clients
         .lines()
@@ -207,7 +210,7 @@ async fn count_writes(store: &mut Connection, command_stats: &Info) -> Result<u6
     Ok(counted.map(|(_, (_, calls))| calls).sum())
 }
 
-/// Returns true if `COMMAND INFO` describes a write command. Its third field holds the flags; the description of an
+/// Returns whether a `COMMAND INFO` entry describes a write command. The flags are in its third field, and the entry for an
 /// unknown command is nil.
 fn is_write(command: &Value) -> bool {
     let Value::Array(fields) = command else { return false };

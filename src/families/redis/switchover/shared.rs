@@ -1,4 +1,4 @@
-//! The driver's state that a switchover uses, which outlives any one attempt.
+//! Driver state that is shared across switchover attempts.
 
 use segue_store::directory::NodeDirectory;
 

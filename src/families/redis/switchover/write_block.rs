@@ -1,8 +1,8 @@
-//! Blocks the writes of a server older than 6.2, which can only pause all its clients.
+//! Blocks writes on a server older than 6.2, whose `CLIENT PAUSE` can only pause all commands.
 //!
-//! Such a server refuses writes while it has fewer replicas than `min-replicas-to-write`, and still answers the sidecar.
-//! Nothing ends that by itself, so another process watches over it: if the sidecar ends or takes too long, it sends the
-//! commands that restore the settings, also in the server's config file, through a connection that was logged in before.
+//! Raising `min-replicas-to-write` makes such a server reject writes while it still responds to the sidecar. That setting never
+//! expires, so a guard process watches over it. If the sidecar exits or takes too long, the guard restores the settings and
+//! rewrites the server's config file, using a connection that was authenticated in advance.
 
 use std::{
     io,
@@ -23,25 +23,25 @@ use super::super::{
     settings::{LAG, REPLICAS, SettingsError, TemporarySettings, set_temporarily},
 };
 
-/// Answer to a login.
+/// The reply to a successful `AUTH`.
 const OK: &[u8] = b"+OK\r\n";
-/// Largest part of another answer that an error repeats.
+/// Maximum number of bytes of an unexpected reply to include in an error.
 const ANSWER_BYTES_MAX: usize = 512;
 
-/// What a block needs besides the server.
+/// What the sidecar needs in order to block writes: storage for the original settings, and the guard's binary.
 pub struct Tools {
     pub settings: TemporarySettings,
-    /// The `segue` program, which runs the guard. Without it, no write is blocked.
+    /// The path of the `segue` binary, which runs the guard process. Without it, writes are never blocked this way.
     pub program: Option<PathBuf>,
 }
 
-/// A server that refuses writes. If this value is dropped, the guard ends that.
+/// A handle to a server that has been configured to reject writes. If it is dropped, a guard process restores the settings.
 pub struct WriteBlock {
     guard: Child,
 }
 
 impl WriteBlock {
-    /// Makes a server refuse writes, for at most `time_max`. Returns `None` if that is impossible here.
+    /// Makes a server reject writes for at most `time_max`. Returns `None` if there is no binary to run the guard process.
     pub async fn begin(
         tools: &Tools,
         store: &mut Connection,
@@ -67,15 +67,15 @@ impl WriteBlock {
         begun
     }
 
-    /// Restores the settings, and ends the guard without letting it act.
+    /// Restores the server's settings, and kills the guard process before it can act.
     pub async fn end(mut self, tools: &Tools, store: &mut Connection) -> Result<(), SettingsError> {
         tools.settings.restore(store).await?;
         self.guard.kill().await.map_err(Into::into)
     }
 }
 
-/// Starts the guard. Its standard output is a connection to the server; it sends `restore` there once its standard input
-/// ends. With TLS, the guard has to begin that itself, and passes the login on.
+/// Starts the guard process with a connection to the server as its stdout. The guard sends `restore` on that connection when its
+/// stdin closes or `time_max` expires. With TLS, it performs the handshake itself and relays the login.
 pub(super) async fn start_guard(
     program: &Path,
     options: &ConnectOptions,
@@ -114,7 +114,8 @@ pub(super) async fn start_guard(
     Ok(guard)
 }
 
-/// Logs in by a connection that another process will use. Without credentials, any answer shows that the connection works.
+/// Authenticates a connection that the guard process will use. Without credentials, it sends `PING` to verify that the connection
+/// works.
 async fn log_in(
     options: &ConnectOptions,
     requests: &mut (impl AsyncWrite + Unpin),

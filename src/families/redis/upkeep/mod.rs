@@ -1,4 +1,5 @@
-//! What the sidecar itself does for a server around its restart, whether hooks or `[upgrade.host]` restart it.
+//! Maintenance that the sidecar performs on its server before and after a restart, regardless of whether hooks or
+//! `[upgrade.host]` do the restart.
 
 mod outside_replicas;
 mod readiness;
@@ -33,23 +34,23 @@ pub use outside_replicas::FullSyncs;
 
 const FILE: &str = "upkeep.json";
 const BACKLOG: &str = "repl-backlog-size";
-/// Time for a server's answer while it loads. It answers only after every 2 MB.
+/// Reply timeout for a server that is loading data, during which it only responds after every 2 MB.
 const BUSY_ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The costs of saving and loading once, as `bench/` measures them on a slow host.
+/// The fixed cost of one save and reload. This and the two rates below were measured with `bench/` on a slow host.
 const RESTART_TIME_MIN: Duration = Duration::from_secs(1);
 const RESTART_KEYS_PER_S: u64 = 800_000;
 const RESTART_BYTES_PER_S: u64 = 150 << 20;
-/// The backlog covers this many restarts, and this time for an installation.
+/// The replication backlog is sized to cover this many restarts, plus `BACKLOG_TIME_MIN` for the installation.
 const BACKLOG_RESTARTS: u32 = 4;
 const BACKLOG_TIME_MIN: Duration = Duration::from_secs(60);
 
-/// The changes to the running server that its files don't have.
+/// Changes that the sidecar has made to the running server but not to its config files.
 #[derive(Default, Serialize, Deserialize)]
 struct Unsaved {
-    /// The size of the backlog before it was enlarged.
+    /// The original `repl-backlog-size`, if the backlog has been enlarged.
     backlog_bytes: Option<u64>,
-    /// True if the login to the master was copied from another node.
+    /// Whether `masteruser` and `masterauth` were copied from another node.
     has_login: bool,
 }
 
@@ -70,7 +71,7 @@ impl RedisDriver {
         written.map_err(|error| DriverError::NotYet(format!("cannot write {FILE}: {error}")))
     }
 
-    /// Runs queries on this node's server.
+    /// Opens a connection to this node's server and runs `queries` on it.
     async fn on_own<T>(
         &self,
         queries: impl AsyncFnOnce(Connection) -> Result<T, StoreError>,
@@ -238,8 +239,8 @@ impl Upkeep for RedisDriver {
     }
 }
 
-/// Gives config files the role of the running server and the size of its backlog, which a Sentinel may have saved while it was
-/// enlarged. With `has_login`, they also get its login to a master.
+/// Updates config files to match the running server's role and original backlog size, since Sentinel may have persisted the
+/// enlarged one. With `has_login`, `masteruser` and `masterauth` are written too.
 pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has_login: bool) {
     let master = info.follows().filter(|_| !info.is_master());
     if !info.is_of_cluster() && master != Some(parking_address()) {
@@ -275,7 +276,7 @@ fn bytes_of(size: &[u8]) -> Option<u64> {
     UNITS.iter().find_map(|(unit, factor)| size.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor))
 }
 
-/// Returns the progress of a background save, in bytes of memory.
+/// Estimates the progress of a background save in bytes, from the fraction of keys written so far.
 fn saved_share(info: &Info, work: Work) -> Option<Activity> {
     let total = info.dataset_bytes();
     let keys = info.number("current_save_keys_total");
@@ -294,9 +295,9 @@ fn restart_time(info: &Info) -> Duration {
         .saturating_add(ms(info.number("used_memory"), RESTART_BYTES_PER_S))
 }
 
-/// Returns the size of a backlog that covers a replica's absence, as far as the memory allows.
+/// Returns a backlog size that covers the writes made while a replica restarts, limited by the available memory.
 fn backlog_bytes(info: &Info, bytes_per_s: u64, available_bytes: u64) -> u64 {
-    /// Default limit of a replica's output buffer, through which releases before 7.0 send the backlog.
+    /// The default limit of a replica's output buffer. Releases before 7.0 send the backlog through that buffer.
     const BUFFER_BYTES: u64 = 256 << 20;
     let absence = restart_time(info).saturating_mul(BACKLOG_RESTARTS).saturating_add(BACKLOG_TIME_MIN);
     let present = info.number("repl_backlog_size");

@@ -1,4 +1,4 @@
-//! Finds the replicas of a server that are on hosts without a node.
+//! Finds a server's replicas that run on hosts outside the Segue cluster.
 
 use std::net::SocketAddr;
 
@@ -9,12 +9,13 @@ use segue_base::net::is_own_ip;
 
 use crate::{RedisDriver, connection::Connection, info::Info, pool, replicas};
 
-/// The numbers of full syncs that this node's server had served at the last three queries, oldest first.
+/// The server's `sync_full` counter at the last three polls, oldest first.
 #[derive(Default)]
 pub struct FullSyncs(Mutex<[Option<u64>; 3]>);
 
 impl FullSyncs {
-    /// Returns whether the server has served several full syncs lately. A replica that succeeds needs only one.
+    /// Records the current `sync_full` count, and returns whether there have been several full syncs recently. A healthy replica
+    /// needs only one.
     fn are_repeated(&self, info: &Info) -> bool {
         let (count, mut counts) = (info.number("sync_full"), self.0.lock());
         let [oldest, older, last] = *counts;

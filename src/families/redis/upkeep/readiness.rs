@@ -21,7 +21,7 @@ use crate::{
 /// The `masteruser` and `masterauth` of a server.
 type Login = [String; 2];
 
-/// A server's answers.
+/// A server's `INFO` output and effective configuration.
 struct Described {
     info: Info,
     effective: Effective,
@@ -68,7 +68,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Readiness,
     Ok(found)
 }
 
-/// Finds what would stop a switchover to or from this node's server, or make it lose writes.
+/// Checks for problems that would block a switchover to or from this node's server, or cause it to lose writes.
 async fn check_switchover(
     options: &ConnectOptions,
     own: &Described,
@@ -97,7 +97,8 @@ async fn check_switchover(
     Ok(())
 }
 
-/// Logs in to every peer as this node's server would. If its login fails, one that works is copied from another node.
+/// Tests this server's replication credentials against every peer. If they fail, looks for working ones on another node, and
+/// applies them if `may_fix` is set.
 async fn check_logins(
     driver: &RedisDriver,
     roles: &Roles<'_>,
@@ -158,7 +159,7 @@ async fn check_logins(
     Ok(())
 }
 
-/// Sends what a replica begins with, by the route that it takes.
+/// Tests replication credentials against `peer`, connecting and authenticating the way that a replica would.
 async fn try_login(driver: &RedisDriver, peer: &Source, [user, password]: &Login) -> Result<(), StoreError> {
     let options = driver.directory.connect_options(&peer.store).await;
     let username = Some(user.clone()).filter(|user| !user.is_empty());
@@ -189,7 +190,7 @@ async fn try_login(driver: &RedisDriver, peer: &Source, [user, password]: &Login
     }
 }
 
-/// Finds what clients would miss if this node's server replaced its master.
+/// Compares this node's server with its master, and reports differences that would affect clients if it were promoted.
 fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], found: &mut Readiness) {
     let (here, there) = (&own.effective, &master.effective);
     let mut refuse = |setting: &str, problem: String, remedy: String| {
@@ -270,7 +271,7 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
     );
 }
 
-/// Finds the defaults of 7.0 that lock clients out although no setting changes.
+/// Checks for behavior changes in Redis 7.0 that would lock clients out even with an unchanged config.
 fn check_protection(own: &Effective, roles: &Roles<'_>, found: &mut Readiness) {
     let default_user = own.users.as_ref().and_then(|users| users.get("default"));
     let is_open = default_user

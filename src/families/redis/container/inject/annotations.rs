@@ -1,10 +1,10 @@
-//! Finds typing errors in a pod's annotations. The policy can't report them, and treats most as absent.
+//! Detects typos in a pod's Segue annotations. The admission policy can't report them, and ignores most invalid annotations.
 
 use serde_json::Value;
 
 use crate::survey::admission::quantity;
 
-/// Returns a sentence for each annotation of Segue's that has an unknown name or an invalid value.
+/// Returns a warning for each `segue/` annotation that has an unknown name or an invalid value.
 pub(super) fn mistakes(pod: &Value) -> Vec<String> {
     let all = pod["metadata"]["annotations"].as_object().into_iter().flatten();
     let describe = |(key, value): (&String, &Value)| {
@@ -14,7 +14,7 @@ pub(super) fn mistakes(pod: &Value) -> Vec<String> {
     all.filter_map(describe).collect()
 }
 
-/// Returns what an annotation should be, unless it is valid.
+/// Validates an annotation. Returns a description of the expected value if it is invalid, and `None` otherwise.
 fn expectation(name: &str, value: &str) -> Option<&'static str> {
     let (is_valid, expected) = match name {
         "inject" | "hand-over" => (["true", "false"].contains(&value), r#""true" or "false""#),

@@ -12,15 +12,15 @@ use super::{
 #[derive(Debug, Default)]
 pub struct Filtered {
     pub manifests: String,
-    /// Number of pods and pod templates that have got Segue.
+    /// Number of pods and pod templates that Segue was injected into.
     pub count: usize,
     pub warnings: Vec<String>,
 }
 
-/// Returns the manifests with Segue in each pod of a server. An earlier injection is replaced.
+/// Injects Segue into every pod in `manifests` that runs a server, replacing any earlier injection.
 ///
 /// # Errors
-/// A document is not YAML.
+/// Fails if a document is not valid YAML.
 pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, Error> {
     let patch = patch(image);
     let mut filtered = Filtered::default();
@@ -43,7 +43,7 @@ pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, 
     Ok(filtered)
 }
 
-/// Returns a pod as the policy would change it.
+/// Returns `pod` with the changes that the admission policy would apply.
 pub(crate) fn with_segue(mut pod: Value, is_front: bool) -> Value {
     inject(&mut pod, &patch(NAME), is_front, &mut Vec::new());
     pod
@@ -53,7 +53,7 @@ pub(super) fn to_yaml(value: &Value) -> Result<String, Error> {
     serde_saphyr::to_string(value).map_err(Error::failed)
 }
 
-/// Splits a stream before each `---`, and returns each document with the number of its first line.
+/// Splits a YAML stream at each `---`, and returns each document with its starting line number.
 fn documents(stream: &str) -> Vec<(usize, &str)> {
     let mut starts = vec![(1, 0)];
     let mut offset = 0;

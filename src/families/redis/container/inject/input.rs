@@ -1,14 +1,14 @@
-//! What the patch needs to know of a pod. Each input has a form in CEL and one in Rust, which must agree.
+//! The pod properties that the patch depends on. Each is implemented in both CEL and Rust, and the two must agree.
 
 use serde_json::{Value, json};
 
 use super::{recognize, resources};
 
 const METRICS_PORT_DEFAULT: u16 = segue_config::METRICS_DEFAULT.port();
-/// Replaces the default beside other applications, because OpenTelemetry has the same one.
+/// The metrics port used if the pod also runs other applications, because OpenTelemetry uses the same default port as Segue.
 const METRICS_PORT_RARE: u16 = 29464;
 
-/// Labels that operators put on their pods, apart from `managed-by`.
+/// Labels, other than `managed-by`, that Kubernetes operators put on the pods that they manage.
 const OPERATOR_LABELS: [&str; 2] = ["redis_setup_type", "redisfailovers.databases.spotahome.com/name"];
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
@@ -17,7 +17,7 @@ pub(super) enum Input {
     Volumes,
     InitContainers,
     InitCount,
-    /// Position of the server's container. The inputs from here to [`Self::Lifecycle`] are fields of that container.
+    /// The index of the server's container. The following variants, up to [`Self::Lifecycle`], are fields of that container.
     Index,
     Image,
     PullPolicy,
@@ -29,7 +29,7 @@ pub(super) enum Input {
     Resources,
     Command,
     Lifecycle,
-    /// The container's own hook, as a command.
+    /// The container's existing `preStop` hook, as a command line.
     PreStop,
     Port,
     SidecarResources,
@@ -42,7 +42,7 @@ pub(super) enum Input {
     HandsOver,
 }
 
-/// A pod that has a server.
+/// A pod that runs a server and is eligible for injection.
 pub(super) struct Pod<'a> {
     pod: &'a Value,
     index: usize,
@@ -61,7 +61,8 @@ pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Returns the condition under which a pod is changed. Rules in the network namespace of a host would affect the whole host.
+/// Returns the CEL condition that selects pods for injection. Pods with `hostNetwork` are excluded, because their nftables rules
+/// would affect the whole host.
 pub(super) fn cel_is_wanted() -> String {
     format!(
         "{} != 'false' && !object.spec.?hostNetwork.orValue(false) && {}",
@@ -70,7 +71,7 @@ pub(super) fn cel_is_wanted() -> String {
     )
 }
 
-/// Returns the variables that the inputs use, in the order of their dependencies.
+/// Returns the CEL variables that the inputs refer to, in dependency order.
 pub(super) fn cel_variables(is_front: bool) -> [(&'static str, String); 4] {
     let mounts = Input::Mounts.cel();
     let is_claim = "object.spec.volumes.exists(v, v.name == m.name && has(v.persistentVolumeClaim))";
@@ -141,7 +142,7 @@ impl Input {
 }
 
 impl<'a> Pod<'a> {
-    /// Returns `None` for a pod that is not to be changed.
+    /// Wraps a pod manifest, or returns `None` if the pod has no server or is exempt from injection.
     pub fn of(pod: &'a Value, is_front: bool) -> Option<Self> {
         let index = recognize::index(pod)?;
         let is_front = annotation(pod, "mode").map_or(is_front, |mode| mode == "front");
@@ -152,7 +153,7 @@ impl<'a> Pod<'a> {
         })
     }
 
-    /// Returns an input. A field that the pod lacks is null, unless the patch extends it.
+    /// Evaluates `input` for this pod. A missing field yields null, or an empty list or object if the patch appends to it.
     pub fn value(&self, input: Input) -> Value {
         let Self { pod, index, .. } = self;
         let spec = &self.pod["spec"];

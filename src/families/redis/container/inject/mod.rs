@@ -1,7 +1,7 @@
-//! `segue inject`: adds Segue to the pods of servers.
+//! `segue inject`: adds Segue to pods that run a server.
 //!
-//! The change is described once, as a JSON patch with [`Input`]s from the pod. [`policy`] renders that in CEL for the API
-//! server, and [`filter`] applies it to manifests.
+//! The change is defined once, as a JSON patch that is parameterized by [`Input`]s from the pod. [`policy`] renders the patch as
+//! CEL for the API server, and [`filter`] applies it directly to manifests.
 
 mod annotations;
 mod filter;
@@ -20,16 +20,17 @@ use input::Input;
 pub(crate) use input::items;
 pub(crate) use summary::Summary;
 
-/// Names of the added containers and volumes. The sidecar and the binary's volume share the first.
+/// The name of both the sidecar container and the volume that holds the binary. The other injected containers and volumes use it
+/// as a prefix.
 pub(crate) const NAME: &str = "segue";
 const INIT: &str = "segue-init";
 const PREPARE: &str = "segue-prepare";
 const STATE_VOLUME: &str = "segue-state";
-/// Directory in the pod with the binary and the sidecar's state.
+/// The directory in the pod that holds the `segue` binary and the sidecar's state.
 const HOME: &str = "/segue";
 pub(crate) const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
-/// The sidecar's config, in every container that has its volume.
+/// The path of the sidecar's config in every container that mounts the state volume.
 pub const CONFIG: &str = "/segue/state/segue.toml";
 
 /// A JSON value that may depend on the pod.
@@ -39,9 +40,9 @@ enum Term {
     Input(Input),
     List(Vec<Term>),
     Object(Vec<(&'static str, Term)>),
-    /// Lists or strings, concatenated.
+    /// The concatenation of several lists or strings.
     Join(Vec<Term>),
-    /// The first term if the input is true, and otherwise the second.
+    /// Evaluates to the first term if the input is true, and to the second otherwise.
     If(Input, Box<[Term; 2]>),
 }
 
@@ -77,15 +78,15 @@ fn choose(input: Input, then: impl Into<Term>, otherwise: impl Into<Term>) -> Te
     Term::If(input, Box::new([then.into(), otherwise.into()]))
 }
 
-/// An `add` operation of a JSON patch, with a path below the pod's `spec`.
+/// A JSON Patch `add` operation, with a path relative to the pod's `spec`.
 struct Add {
     condition: Option<Input>,
     path: Term,
     value: Term,
 }
 
-/// Returns the changes to a pod. Segue's containers follow the pod's own init containers, which may write the server's config.
-/// All but the first run the server's image, and have its user, volumes and environment.
+/// Builds the JSON patch for a pod. Segue's containers are placed after the pod's own init containers, which may generate the
+/// server's config. Except for `segue-init`, they run the server's image with the server's user, volumes and environment.
 fn patch(image: &str) -> Vec<Add> {
     use Input::*;
     let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": STATE_VOLUME, "mountPath": STATE }]);

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::{Add, NAME, Term, filter::to_yaml, input, patch};
 
-/// Returns the policy and its binding to the namespaces with the label `segue=enabled`.
+/// Returns the YAML of the policy, and of its binding to namespaces labeled `segue=enabled`.
 ///
 /// # Errors
-/// They can't be written as YAML.
+/// Fails if YAML serialization fails.
 pub fn policy(image: &str, is_front: bool, api_version: &str) -> Result<String, Error> {
     let operations: Vec<_> = patch(image).iter().map(Add::cel).collect();
     let variables = input::cel_variables(is_front)
@@ -73,7 +73,7 @@ fn literal(value: &Value) -> String {
     }
 }
 
-/// Writes a list. The API server accepts only literals whose elements have one type, so each is made dynamic.
+/// Renders a CEL list literal. Each element is wrapped in `dyn()`, because the API server only accepts homogeneous literals.
 fn list(items: impl Iterator<Item = String>) -> String {
     format!("[{}]", items.map(|item| format!("dyn({item})")).collect::<Vec<_>>().join(", "))
 }

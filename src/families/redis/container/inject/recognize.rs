@@ -1,6 +1,7 @@
-//! Finds the server's container and its port. Each rule has a form in CEL and one in Rust, which must agree.
+//! Detects which container runs the server, and on which port. Each rule is implemented in both CEL and Rust, and the two must
+//! agree.
 //!
-//! A wrong guess costs a sidecar that has nothing to do, so the rules are generous.
+//! The rules are deliberately permissive, since a false positive only adds an idle sidecar.
 
 use serde_json::Value;
 
@@ -9,10 +10,11 @@ use super::input::{annotation, cel_annotation, items};
 const PORT_DEFAULT: u64 = 6379;
 const SENTINEL_PORT: u64 = 26379;
 const PRODUCTS: [&str; 3] = ["redis", "valkey", "redict"];
-/// What may follow the product in the name of an image that has nothing but a server.
+/// Suffixes that may follow the product name in the name of a server-only image.
 const VARIANTS: [&str; 5] = ["", "-stack", "-stack-server", "-bundle", "-cluster"];
 
-/// Returns the position of the server's container: the annotated one, one that declares the port, or one that runs a server's image.
+/// Returns the index of the server's container. In order of preference, that is the annotated container, one that declares the
+/// server's port, or one that runs a server image.
 pub(super) fn index(pod: &Value) -> Option<usize> {
     let containers = items(&pod["spec"]["containers"]);
     if let Some(name) = annotation(pod, "container").filter(|name| !name.is_empty()) {
@@ -35,7 +37,7 @@ pub(super) fn cel_index() -> String {
     format!("object.spec.containers.exists(c, {preferred}) ? {} : {}", index(&preferred), index(&other))
 }
 
-/// Returns the two conditions of [`index`] for a container `c`.
+/// Returns the CEL versions of the preferred and fallback conditions in [`index`], for a container named `c`.
 fn cel_conditions() -> [String; 2] {
     let name = cel_annotation("container", "''");
     let port = cel_annotation("port", &format!("'{PORT_DEFAULT}'"));
@@ -70,15 +72,15 @@ fn runs_server(container: &Value) -> bool {
     is_plain && !is_sentinel && (ports(container).next().is_some() || is_for_server)
 }
 
-/// Returns the names of the containers that run a server too, beside the one at `index`.
+/// Returns the names of any other containers that run a server, besides the one at `index`.
 pub(super) fn other_servers(pod: &Value, index: usize) -> Vec<String> {
     let others = items(&pod["spec"]["containers"]).iter().enumerate().filter(|(at, _)| *at != index);
     let servers = others.map(|(_, container)| container).filter(|container| runs_server(container));
     servers.filter_map(|container| container["name"].as_str()).map(str::to_owned).collect()
 }
 
-/// Returns the annotated port, the default one if the container declares that, or else its first. If it declares none, its command may
-/// have one.
+/// Returns the server's port. The annotation takes precedence, then 6379 if the container declares it, then its first declared
+/// port. If it declares none, the `--port` in its command is used, or else 6379.
 pub(super) fn port(pod: &Value, server: &Value) -> String {
     let is_default = annotation(pod, "container").is_some() || ports(server).any(|port| port == PORT_DEFAULT);
     let own = match ports(server).next() {
@@ -114,7 +116,7 @@ fn cel_command_line(container: &str) -> String {
     format!("({container}.?command.orValue([]) + {container}.?args.orValue([])).join(' ')")
 }
 
-/// Returns whether every container belongs to the server, as its exporter and its Sentinel do.
+/// Returns whether every container in the pod has a Redis-related image, such as the server, its exporter or Sentinel.
 pub(super) fn has_only_products(pod: &Value) -> bool {
     items(&pod["spec"]["containers"]).iter().all(is_of_product)
 }

@@ -1,14 +1,14 @@
-//! Chooses the sidecar's resources, in CEL and in Rust.
+//! Computes the sidecar's resource requests and limits, in both CEL and Rust.
 //!
-//! The sidecar has a request or a limit wherever the server has one. That keeps the pod's QoS class, and satisfies a quota that requires
-//! them. A pod with resources of its own needs neither, and may have no room for them.
+//! The sidecar gets a request or limit wherever the server has one. This preserves the pod's QoS class and satisfies quotas that
+//! require them. If the pod has pod-level resources, the sidecar gets neither: they aren't needed, and might not fit.
 
 use serde_json::{Map, Value, json};
 
 use super::input::{annotation, cel_annotation};
 
 struct Resource {
-    /// Also the name of the annotation that sets both its request and its limit.
+    /// The resource's name, which is also the name of the annotation that overrides both its request and its limit.
     name: &'static str,
     request: &'static str,
     limit: &'static str,

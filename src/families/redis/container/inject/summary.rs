@@ -1,4 +1,4 @@
-//! What the injection sees in a pod, for a command that explains it.
+//! Summarizes how injection applies to a pod, for `segue pods`.
 
 use serde_json::Value;
 
@@ -8,17 +8,17 @@ use super::{
     recognize, resources,
 };
 
-/// A pod that has a server.
+/// The injection-related properties of a pod that runs a server.
 pub(crate) struct Summary {
     pub container: String,
     pub port: String,
     pub has_segue: bool,
-    /// The reason why the injection leaves the pod alone.
+    /// The reason that the pod is exempt from injection, if it is.
     pub exemption: Option<&'static str>,
     pub sidecar_resources: Value,
-    /// True if the server's data is on a PersistentVolumeClaim that the pod specifies.
+    /// Whether the server's data directory is on one of the pod's PersistentVolumeClaims.
     pub has_claim: bool,
-    /// Containers with further servers, which Segue leaves alone.
+    /// Names of other containers that also run a server. Segue ignores them.
     pub other_servers: Vec<String>,
     pub mistakes: Vec<String>,
 }

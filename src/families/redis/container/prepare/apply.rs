@@ -1,4 +1,4 @@
-//! Writes the new files of a plan to the staging directory.
+//! Carries out a conversion plan, writing the new files to the staging directory.
 
 use std::{
     fs::{self, File},
@@ -21,19 +21,20 @@ use super::{
     swap::Swap,
 };
 
-/// Size that is set aside for converted files, in percent of the originals. Older encodings are less compact.
+/// Disk space required for converted files, as a percentage of the original size. It exceeds 100 because older encodings are less
+/// compact.
 const GROWTH_PERCENT: u64 = 125;
 const UNCHANGED: &str = "nothing was changed";
 
-/// New content for a text file that a newer server may have rewritten.
+/// Replacement content for a config, ACL or `nodes.conf` file that a newer server may have rewritten.
 pub(super) struct TextEdit {
-    /// Relative to the data directory.
+    /// The file's path, relative to the data directory.
     name: PathBuf,
     content: Vec<u8>,
     warnings: Vec<String>,
 }
 
-/// Returns the edits that `nodes.conf` and the config files inside the directory need.
+/// Returns the edits that make `nodes.conf` and any config files in the data directory readable by the target release.
 pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
     let mut edits = Vec::new();
     let nodes = target.files().nodes;
@@ -65,10 +66,10 @@ pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
     edits
 }
 
-/// Stages all new files, and returns the warnings that hold once they are in place.
+/// Stages all new files, and returns the warnings to show once they are in place.
 ///
 /// # Errors
-/// A required conversion has failed, or would lose content.
+/// Fails if a required conversion fails or would lose content.
 pub(super) async fn stage(
     options: &Options,
     target: &Target,
@@ -173,7 +174,8 @@ impl Stager<'_> {
         })
     }
 
-    /// Returns a warning that lists the losses, or an error unless they are accepted.
+    /// Applies the loss policy to a conversion's data losses. Returns a warning that lists them under `degrade`, and an error
+    /// under `refuse`.
     fn accept_losses(&self, conversion: &Conversion, report: &Report) -> Result<Option<String>, Error> {
         let Target { dir, release, .. } = self.target;
         let name = conversion.source.display();
@@ -214,7 +216,8 @@ impl Stager<'_> {
     }
 }
 
-/// Gives converted files the time of their original, which the next start compares with that of other files.
+/// Copies the original's modification time to the converted files, because the next start compares these times to find the newest
+/// data.
 fn keep_time(original: &Path, converted: &Path) -> io::Result<()> {
     let Some(time) = observe::written_at(original) else { return Ok(()) };
     for part in observe::parts(converted) {

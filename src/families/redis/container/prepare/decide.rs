@@ -1,4 +1,4 @@
-//! Decides which files to convert, from what was observed. Nothing here reads a file or a clock.
+//! Decides which files to convert, based on the observed state. This module is pure: it reads no files and no clock.
 
 use std::{path::PathBuf, time::SystemTime};
 
@@ -6,22 +6,22 @@ use segue_core::LossPolicy;
 use segue_redis::aof::Layout;
 
 pub(super) struct Server {
-    /// The form of the append-only files that it loads.
+    /// The AOF layout that the server loads: a single file or a directory.
     pub layout: Layout,
     pub knowledge: Knowledge,
     /// The value of `appendonly`, if it is known.
     pub appends: Option<bool>,
-    /// True if it keeps its data on disk, and has no master to get it from.
+    /// Whether the server depends on its files, because it has persistence enabled and no master to sync from.
     pub relies_on_files: bool,
 }
 
-/// How much of the server's command line was seen.
+/// How much of the server's final command line is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Knowledge {
     Exact,
-    /// A script may add to it.
+    /// The server's invocation is visible, but a script may add options.
     Partial,
-    /// A script supplies it.
+    /// A script builds the command line, so none of it is visible.
     Hidden,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Volume {
     pub log_directory: Option<DataFile>,
     /// Snapshots and append-only files under names that the server doesn't use.
     pub others: Vec<DataFile>,
-    /// The name of a single append-only file, which every release loads unless it has a directory.
+    /// The file name for a single-file AOF. Every release loads this file unless it finds an AOF directory.
     pub log_name: PathBuf,
 }
 
@@ -40,26 +40,26 @@ pub(super) struct Volume {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DataFile {
     pub name: PathBuf,
-    /// A copy of the volume may have changed this.
+    /// The file's modification time, which is unreliable if the volume was copied.
     pub written_at: SystemTime,
-    /// The time in the file's own bytes, if a server has saved all of it at once.
+    /// The save time recorded in the RDB header, in Unix seconds, if the whole file was written at once.
     pub saved_at_s: Option<u32>,
     pub has_data: bool,
 }
 
-/// What the bytes of a file say about whether the server can load it.
+/// Whether the server can load a file, judged by the file's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fit {
     Loadable,
-    /// The release tables know that it can't.
+    /// According to the release tables, the server can't load the file.
     TooNew {
         lacking_types: Vec<String>,
     },
-    /// The server seems to lack a module, or is newer than the tables.
+    /// The file may not load: the server appears to lack a module, or is newer than the release tables.
     Doubtful {
         lacking_types: Vec<String>,
     },
-    /// Segue can't read the file, for this reason.
+    /// Segue can't parse the file. Holds the reason.
     Unreadable(String),
 }
 
@@ -73,20 +73,22 @@ pub(super) struct Plan {
 pub(super) struct Conversion {
     pub source: PathBuf,
     pub target: PathBuf,
-    /// An AOF directory that the target replaces.
+    /// An AOF directory to set aside, because the converted file replaces it.
     pub obsolete: Option<PathBuf>,
-    /// True if the server would fail or lose its data without it. Only then does a failure block the start.
+    /// Whether the server would fail to start or lose data without this conversion. Only then does a failed conversion block
+    /// startup.
     pub is_required: bool,
-    /// Module types whose content is omitted.
+    /// Module types that the server lacks, whose values are dropped.
     pub lacking_types: Vec<String>,
 }
 
-/// The server would start empty although the volume has data. The text says which file it would ignore.
+/// The error for a server that would start empty even though the volume has data. The message identifies the file that would be
+/// ignored.
 #[derive(Debug)]
 pub(super) struct Ignored(pub String);
 
-/// Returns the conversions that let the server start with its data. `judge` reads a whole file, so it is called only for those that
-/// the server may load.
+/// Plans the conversions that the server needs in order to start with its data. `judge` reads an entire file, so it is only
+/// called for files that the server might load.
 pub(super) fn decide(
     server: &Server,
     volume: &Volume,
@@ -114,7 +116,8 @@ pub(super) fn decide(
     Ok(plan)
 }
 
-/// Returns a snapshot that was saved after the one with the expected name, so that a script may have renamed it.
+/// Returns the newest snapshot that was saved after the one with the expected name. Its presence suggests that a script
+/// configures a different file name.
 fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
     let expected = volume.snapshot.as_ref()?;
     let is_later =
@@ -122,11 +125,11 @@ fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
     volume.others.iter().filter(is_later).max_by_key(|other| other.written_at)
 }
 
-/// A file that the server may get its data from.
+/// A file that the server might load its data from.
 #[derive(Clone, Copy)]
 struct Source<'a> {
     file: &'a DataFile,
-    /// True if the server finds it only as its single append-only file.
+    /// Whether the server would only load this data after it is converted to a single-file AOF.
     is_misplaced: bool,
 }
 
@@ -136,8 +139,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Returns the file from which a server that appends should start. It ignores the snapshot and the other layout, which therefore take
-/// the place of a log that is missing, or empty and older.
+/// Chooses the file that a server with AOF enabled should start from. Such a server ignores the snapshot and the other AOF
+/// layout, so one of those is substituted if its own AOF is missing, or is both empty and older.
 fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     let file = volume.log_file.as_ref();
     let directory = volume.log_directory.as_ref();
@@ -156,8 +159,8 @@ fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     }
 }
 
-/// Returns whether `other` is known to have the only data there is. An empty file that was saved later shows that the data was deleted
-/// on purpose.
+/// Returns whether `other` definitely holds the only data. It doesn't if `loaded` is an empty file that was saved later, which
+/// means that the data was deleted on purpose.
 fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
     let emptied_at_s = loaded.and_then(|loaded| loaded.saved_at_s);
     seems_only_data(other, loaded) && (emptied_at_s.is_none() || other.saved_at_s > emptied_at_s)
@@ -172,7 +175,7 @@ fn is_newer(file: Option<&DataFile>, than: Option<&DataFile>) -> bool {
     file.is_some_and(|file| file.has_data && than.is_none_or(|than| file.written_at > than.written_at))
 }
 
-/// Looks for data that the server would ignore. Returns a warning, or an error if it would certainly start empty.
+/// Checks for data that the server would ignore. Returns a warning, or an error if the server would definitely start empty.
 fn check_ignored(
     server: &Server,
     volume: &Volume,
@@ -243,8 +246,8 @@ mod tests {
 
     use super::*;
 
-    /// Decides a case. `files` are listed from the oldest to the newest, each with its state after a colon. The result lists the
-    /// conversions, with `?` if a failure doesn't block the start, and `!` for each warning.
+    /// Runs `decide` on a test case. `files` are listed from oldest to newest, as `name:state`. The result lists the conversions,
+    /// with `?` marking optional ones, and a `!` for each warning.
     fn outcome(server: &str, files: &str) -> String {
         let has = |word: &str| server.split(' ').any(|own| own == word);
         let knowledge = match () {

@@ -1,7 +1,7 @@
-//! Keeps a conversion and a running server apart.
+//! Prevents a conversion from running while a server is using the data directory.
 //!
-//! A server holds a shared `flock` on its directory, and a conversion needs the exclusive one. The kernel releases both when their
-//! process exits, and no file is added to the volume.
+//! A server holds a shared `flock` on its directory, and a conversion requires an exclusive one. The kernel releases either lock
+//! when its process exits, and no lock file is added to the volume.
 
 use std::{
     fs::{self, File},
@@ -18,12 +18,12 @@ use segue_hosts::account::Account;
 use segue_ops::{Event, Progress};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
-/// Time between two explanations of one wait.
+/// Interval at which the "waiting" message is repeated.
 const EXPLAIN_PERIOD: Duration = Duration::from_secs(60);
-/// Time for which files must stay unchanged after a write by an unknown process.
+/// How long the files must stay unchanged after an unknown process has written to them.
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(10);
 
-/// The lock of a directory. Where it can't be taken, as on NFS, every attempt succeeds.
+/// An `flock` on a directory. Where locking is unsupported, as on NFS, every attempt succeeds.
 pub struct Lock(Option<File>);
 
 impl Lock {
@@ -32,7 +32,7 @@ impl Lock {
         Self(File::open(dir).ok())
     }
 
-    /// Takes the shared lock, after any conversion that is running.
+    /// Takes the shared lock, waiting for any running conversion to finish.
     pub async fn share(&self, progress: &Progress) {
         let mut has_explained = false;
         while !self.try_shared() {
@@ -43,13 +43,13 @@ impl Lock {
         }
     }
 
-    /// Takes the shared lock, unless a conversion is running.
+    /// Tries to take the shared lock. Returns false if a conversion is running.
     #[must_use]
     pub fn try_shared(&self) -> bool {
         self.attempt(FlockOperation::NonBlockingLockShared)
     }
 
-    /// Leaves the lock with this process for the rest of its life, also after `exec`.
+    /// Keeps the lock held until this process exits, including across `exec`.
     pub fn keep(self) {
         if let Some(dir) = self.0 {
             let _lasts_until_exec = fcntl_setfd(&dir, FdFlags::empty());
@@ -57,7 +57,8 @@ impl Lock {
         }
     }
 
-    /// A failed attempt also releases the shared lock, so two waiting conversions can't block each other.
+    /// Tries to take the exclusive lock. A failed attempt also releases the shared lock, so two waiting conversions can't
+    /// deadlock.
     pub(super) fn try_exclusive(&self) -> bool {
         self.attempt(FlockOperation::NonBlockingLockExclusive)
     }
@@ -81,7 +82,7 @@ pub(super) fn has_writer(path: &Path) -> bool {
     })
 }
 
-/// A wait for another server to stop.
+/// Reports progress while waiting for another server to stop using the directory.
 pub(super) struct Waiting<'a> {
     dir: &'a Path,
     progress: &'a Progress,

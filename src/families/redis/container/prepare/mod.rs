@@ -1,18 +1,18 @@
-//! `segue prepare`: makes the files of a data directory fit the server that is about to start.
+//! `segue prepare`: converts the files in a data directory so that the server about to start can load them.
 //!
-//! It observes, decides and applies. A start is blocked only if the server would fail or lose its data anyway; in doubt, the server
-//! starts as it would without Segue.
+//! The work has three phases: observe, decide and apply. Startup is blocked only if the server would fail or lose its data
+//! anyway. When in doubt, the server starts as it would without Segue.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | here | the order of the steps |
-//! | [`stand_in`] | gets the final command line from a start script |
-//! | `observe` | the server, and the files in its directory |
-//! | `modules` | the types that the server's modules provide |
-//! | `decide` | what to convert, as a pure function |
+//! | this file | runs the phases in order |
+//! | [`stand_in`] | captures the final command line from a start script |
+//! | `observe` | inspects the server and the files in its directory |
+//! | `modules` | detects the data types that the server's modules provide |
+//! | `decide` | chooses what to convert, as a pure function |
 //! | `apply` | stages the new files |
-//! | `swap` | puts them in place, however often it is killed |
-//! | `lock` | keeps a conversion and a running server apart |
+//! | `swap` | moves them into place in a crash-safe way |
+//! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
 mod decide;
@@ -40,10 +40,10 @@ use lock::Waiting;
 use observe::Target;
 use swap::Swap;
 
-/// File in which Segue 0.3.0 recorded the last release. It would mislead that version once it is out of date.
+/// The file in which Segue 0.3.0 records the last release. It is deleted, because a stale copy would mislead that version.
 const RELEASE_NOTE: &str = ".segue-release";
 
-/// Options of `segue prepare`; its help describes them.
+/// Options for `segue prepare`. See the command's help for details.
 pub struct Options {
     pub dir: PathBuf,
     pub program: Option<PathBuf>,
@@ -52,26 +52,26 @@ pub struct Options {
     pub start: Start,
     pub loss: LossPolicy,
     pub modules: Option<Vec<String>>,
-    /// Sentence that explains how to accept a loss where this process runs.
+    /// A hint for error messages that explains how to accept data loss in the current environment.
     pub how_to_accept: String,
 }
 
-/// What follows the preparation.
+/// How the server is started after the directory has been prepared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// The command is the server's own, with its final arguments, user and working directory.
+    /// The command runs the server directly, with its final arguments, user and working directory.
     Direct,
-    /// A script or another container starts the server, and may add to the command.
+    /// A script or another container starts the server, and may add arguments.
     Indirect,
-    /// Nothing: a person has asked for the conversion.
+    /// No server is started. The conversion was requested manually.
     None,
 }
 
-/// Converts whatever the server could not load, and returns the lock that the server is to hold. Dropping the future leaves the
-/// directory unchanged.
+/// Converts any files that the server couldn't load, and returns the lock that the server should hold. Cancelling the future
+/// leaves the directory unchanged.
 ///
 /// # Errors
-/// The server could not start with its data, and a conversion is impossible or would lose content.
+/// Fails if the server couldn't start with its data, and a conversion is impossible or would lose content.
 pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> {
     let lock = Lock::open(&options.dir);
     lock.share(progress).await;
@@ -89,7 +89,8 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
     Ok(lock)
 }
 
-/// Returns `None` if the server is to start as it would without Segue.
+/// Inspects the server and its directory. Returns `None` if preparation should be skipped, so that the server starts as it would
+/// without Segue.
 fn observe(options: &Options, progress: &Progress) -> Result<Option<Target>, Error> {
     match Target::observe(options, progress) {
         Err(error) if options.start != Start::None => {
@@ -110,7 +111,7 @@ struct Preparation<'a> {
 #[derive(PartialEq, Eq)]
 enum Attempt {
     Done,
-    /// The files may have changed, so the observation is out of date.
+    /// The files may have changed during the attempt, so it must be repeated with a fresh observation.
     Disturbed,
 }
 
@@ -153,7 +154,7 @@ impl Preparation<'_> {
         Ok(Attempt::Done)
     }
 
-    /// Reads the files on a thread of its own, so that a signal can interrupt that.
+    /// Reads the files and plans the conversions. This runs on a separate thread so that a signal can interrupt the wait.
     async fn plan(&self) -> Result<Plan, Error> {
         let target = self.target.clone();
         let loss = self.options.loss;
@@ -186,7 +187,7 @@ impl Preparation<'_> {
         }
     }
 
-    /// Waits for a writer that shows only in its changes, as on a network file system.
+    /// Waits until the files stop changing. This handles writers that locks can't detect, as on a network file system.
     async fn await_quiet(&self, waiting: &mut Waiting<'_>) {
         self.lock.release();
         loop {

@@ -1,4 +1,4 @@
-//! Finds out which module types a server lacks. A module contains the names of the types that it registers.
+//! Detects which module data types a server lacks, by searching its module binaries for the type names.
 
 use std::{
     fs::{self, File},
@@ -7,10 +7,10 @@ use std::{
 };
 
 const CHUNK_BYTES: u64 = 1 << 20;
-/// Every type's name has this length.
+/// The fixed length of a module type name.
 const TYPE_NAME_BYTES: usize = 9;
 
-/// The directories in which the images of Redis, Redis Stack, Valkey and Bitnami have their modules.
+/// The module directories of the Redis, Redis Stack, Valkey and Bitnami images.
 const IMAGE_DIRS: [&str; 6] = [
     "/usr/local/lib/redis/modules",
     "/usr/lib/redis/modules",
@@ -28,7 +28,7 @@ pub(super) fn of_image() -> impl Iterator<Item = PathBuf> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "so"))
 }
 
-/// Returns those of the `types` that none of the `modules` contains. A module that can't be read might contain any.
+/// Returns the `types` whose names appear in none of the `modules`. An unreadable module is assumed to provide all of them.
 pub(super) fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {
     for module in modules {
         if remove_contained(&mut types, module).is_err() {

@@ -1,4 +1,4 @@
-//! Observes the server that is about to start, and the files in its directory.
+//! Inspects the server that is about to start, and the files in its data directory.
 
 use std::{
     fs,
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{ServerCommand, command::PROGRAMS};
 
-/// Options with which a server loads no data.
+/// Command-line options that make the server run without loading any data.
 const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
 
 const BASE: &str = ".base.rdb";
@@ -39,29 +39,32 @@ pub(super) struct Target {
     pub release: Release,
     pub level: StoreVersion,
     pub server: Server,
-    /// The directory that it keeps its files in.
+    /// The server's data directory.
     pub dir: PathBuf,
-    /// Pairs of a command and its new name.
+    /// The `rename-command` pairs: each command and its new name.
     pub renamed: Vec<(String, String)>,
     command: ServerCommand,
     modules: Modules,
-    /// True if keys of a missing module would be dropped. Otherwise they stop the server, with or without Segue.
+    /// Whether keys that belong to a missing module get dropped. If not, they prevent the server from starting, with or without
+    /// Segue.
     drops_module_keys: bool,
 }
 
 enum Modules {
-    /// The files that the command or the image has. A script may load others, so they count only if a file needs a conversion anyway.
+    /// Module files found in the command or the image. A script may load others, so this list is only used if a file needs
+    /// converting anyway.
     Guessed(Vec<PathBuf>),
-    /// The operator has listed them with `--modules`.
+    /// The operator listed the modules with `--modules`.
     Listed,
     Files(Vec<PathBuf>),
 }
 
-/// The inode, size and time of the last write of each data file.
+/// The inode, size and modification time of each data file.
 pub(super) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
 
 impl Target {
-    /// Returns `None` if the command makes the server do something other than serve data.
+    /// Inspects the server described by `options`. Returns `None` if the command doesn't start a data server, as with `--version`
+    /// or `--sentinel`.
     pub fn observe(options: &Options, progress: &Progress) -> Result<Option<Self>, Error> {
         let command = ServerCommand::parse_with_script(&options.command, &options.working_dir);
         if WITHOUT_DATA.iter().any(|option| command.settings.contains_key(*option)) {
@@ -105,12 +108,13 @@ impl Target {
         self.command.config.as_ref()
     }
 
-    /// Returns whether the server might load a module that Segue doesn't see.
+    /// Returns whether the module list is only a guess, so that the server might load modules that Segue hasn't found.
     pub fn has_guessed_modules(&self) -> bool {
         matches!(self.modules, Modules::Guessed(_))
     }
 
-    /// Returns the names of the server's files. Unless all of its options are known, the directory supplies those that they lack.
+    /// Returns the names of the server's data files. If its command line isn't fully known, unspecified names are inferred from
+    /// the directory's contents.
     pub fn files(&self) -> DataFiles {
         match self.server.knowledge {
             Knowledge::Exact => DataFiles::of(&self.command.settings),
@@ -118,7 +122,7 @@ impl Target {
         }
     }
 
-    /// Returns the files that a running server would write.
+    /// Returns the paths of the data files that a running server writes to.
     pub fn paths(&self) -> Vec<PathBuf> {
         let files = self.files();
         let mut names = files.append_only(&self.dir);
@@ -163,7 +167,7 @@ impl Target {
         Some(DataFile { name: name.to_owned(), written_at: written_at(&path)?, saved_at_s, has_data })
     }
 
-    /// Reads a file until it is clear whether the server can load it.
+    /// Determines whether the server can load `file`, reading only as much of it as necessary.
     pub fn judge(&self, file: &DataFile) -> Fit {
         let Inspection { content, error } = self.inspect(&file.name, |content| content.is_changed);
         let is_known = releases::is_known(&self.release);
@@ -188,7 +192,8 @@ impl Target {
         }
     }
 
-    /// Returns the module types that a conversion omits. Those of widespread modules may come later in a file than it was read.
+    /// Returns the module types that a conversion must drop. Common module types are always checked, because they may appear past
+    /// the part of the file that was inspected.
     fn lacking_types(&self, content: &Content) -> Vec<String> {
         let (Modules::Files(files) | Modules::Guessed(files)) = &self.modules else { return Vec::new() };
         let widespread = segue_redis::widespread_types().map(str::to_owned);
@@ -213,14 +218,14 @@ impl Target {
         inspector.inspect(&self.dir.join(name))
     }
 
-    /// Returns whether the server knows every type of the release that has saved a snapshot. The header is checked separately,
-    /// because a conversion changes it, but not the writer.
+    /// Returns whether the server supports every data type of the release that saved this snapshot. The RDB version in the header
+    /// is checked separately, because a conversion changes that version but not the recorded writer.
     fn reads_writer_of(&self, path: &Path) -> bool {
         writer(path).is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
     }
 
-    /// Returns the release as which a file is read. A snapshot identifies its writer, but any later release may have appended
-    /// commands to it.
+    /// Returns the release to assume when parsing a file. A snapshot records the release that wrote it, but any later release may
+    /// have appended commands to an AOF, so the newest one is assumed there.
     pub fn source_release(&self, name: &Path) -> Release {
         match writer(&self.dir.join(name)) {
             Some(writer) if name == self.files().snapshot => writer,
@@ -229,7 +234,7 @@ impl Target {
     }
 }
 
-/// Returns the directory that the server will use, as far as its command shows that.
+/// Returns the data directory that the server will use, as far as this can be determined from its command line.
 fn data_dir(
     options: &Options,
     command: &ServerCommand,
@@ -246,7 +251,7 @@ fn data_dir(
     Ok(dir)
 }
 
-/// Runs the server's binary for its version: the specified one, or else the first in `PATH`.
+/// Runs the server binary to get its version. Without a `specified` binary, the first one found in `PATH` is used.
 fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
     let identify = |program: &Path| Build::identify(program, None, &Account::own());
     match specified {
@@ -269,7 +274,7 @@ fn renamed_commands(command: &ServerCommand) -> Vec<(String, String)> {
     pairs.collect()
 }
 
-/// Returns the paths in a directory. A file has none.
+/// Lists the entries of a directory. Yields nothing if `dir` isn't a readable directory.
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
@@ -278,7 +283,7 @@ fn has_extension(path: &Path, extension: &str) -> bool {
     path.extension().is_some_and(|own| own == extension)
 }
 
-/// Returns whether a path is a snapshot or an AOF, and not one that a server has left unfinished.
+/// Returns whether `path` is a snapshot or an AOF, excluding a server's temporary files.
 fn looks_like_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if name.starts_with("temp-") || name.starts_with('.') {
@@ -290,7 +295,8 @@ fn looks_like_data(path: &Path) -> bool {
     path.is_file() && (has_extension(path, "aof") || header::is_snapshot(path))
 }
 
-/// Returns a file, or the files of an AOF directory that have data. A server rewrites the manifest without adding any.
+/// Returns `path` itself if it is a file, or the data files in it if it is an AOF directory. The manifest is excluded, because a
+/// server can rewrite it without adding data.
 pub(super) fn parts(path: &Path) -> Vec<PathBuf> {
     if !path.is_dir() {
         return vec![path.to_owned()];
@@ -302,12 +308,12 @@ pub(super) fn written_at(path: &Path) -> Option<SystemTime> {
     parts(path).iter().filter_map(|part| fs::metadata(part).ok()?.modified().ok()).max()
 }
 
-/// Returns the release that first wrote the snapshot with which a file or an AOF directory begins.
+/// Returns the release that originally wrote the RDB data at the start of a file or AOF directory.
 fn writer(path: &Path) -> Option<Release> {
     parts(path).iter().find_map(|part| header::writer(part))
 }
 
-/// Returns the newest known release of the same product, or the release itself if it is newer still.
+/// Returns the newest known release of the same product, or `release` itself if that is newer.
 fn newest_like(release: &Release) -> Release {
     let known = releases::RELEASES.iter().filter(|known| known.store() == release.store());
     known.chain([release]).max_by_key(|known| (known.major(), known.minor())).unwrap_or(release).short()

@@ -1,8 +1,9 @@
-//! Gets the server's final command line from a start script.
+//! Captures the server's final command line from a start script.
 //!
-//! A script may add options, load modules and change the user. So a link to this binary, named like the server, goes first in `PATH`,
-//! and the files are prepared when the script runs it. That requires a script that runs the server by its bare name and doesn't care
-//! where it is. The entrypoint of Redis 8, for example, drops its privileges only for the binary at its usual path.
+//! A script may add options, load modules or switch users. To see the result, a symlink to this binary with the server's name (a
+//! *stand-in*) is put first in `PATH`, and the files are prepared when the script invokes it. This only works if the script runs
+//! the server by its bare name and doesn't depend on its location. The Redis 8 entrypoint, for example, only drops privileges if
+//! the binary is at its usual path.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,10 +20,10 @@ use serde::{Deserialize, Serialize};
 use crate::command::PROGRAMS;
 
 const RECORD: &str = "segue-stand-in.json";
-/// Limits of the scripts that are read. Beyond them, no stand-in is used.
+/// Limits on the size and number of scripts to analyze. If either is exceeded, no stand-in is used.
 const SCRIPT_BYTES_MAX: u64 = 64 << 10;
 const SCRIPTS_MAX: usize = 16;
-/// Words that suggest that a script changes `PATH`, or looks at where the server is.
+/// Shell words suggesting that a script changes `PATH` or inspects the server binary's location.
 const DOUBTS: [&str; 14] = [
     "PATH",
     "source",
@@ -40,30 +41,32 @@ const DOUBTS: [&str; 14] = [
     "command",
 ];
 
-/// What a stand-in needs to know. It is a file beside the links, because a script may clear the environment.
+/// The data that a stand-in needs when it is invoked. It is stored in a file next to the symlinks, because a script may clear the
+/// environment.
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// The arguments of `segue prepare`, without the command.
+    /// The arguments for `segue prepare`, excluding the server's command line.
     arguments: Vec<String>,
-    /// The real binary behind each name.
+    /// The path of the real binary for each stand-in name.
     programs: BTreeMap<String, PathBuf>,
 }
 
-/// A script's call of a stand-in.
+/// A start script's invocation of a stand-in, the symlink that replaces the server binary.
 pub struct Call {
     pub arguments: Vec<String>,
     pub program: PathBuf,
-    /// `PATH` without the stand-ins.
+    /// `PATH` with the stand-in directory removed.
     pub search_path: OsString,
 }
 
-/// Returns whether a word is the server's binary.
+/// Returns whether a command-line word is the name or path of a server binary.
 #[must_use]
 pub fn is_server(word: &OsStr) -> bool {
     PROGRAMS.iter().any(|name| Path::new(word).ends_with(name))
 }
 
-/// Returns whether a command runs a client or another tool of the image, as after `docker compose run`.
+/// Returns whether a command runs a client tool such as `redis-cli` instead of the server, as is common with `docker compose
+/// run`.
 #[must_use]
 pub fn is_tool(command: &[OsString]) -> bool {
     let is_tool = |word: &OsString| {
@@ -75,14 +78,14 @@ pub fn is_tool(command: &[OsString]) -> bool {
     command.iter().take(2).any(is_tool)
 }
 
-/// Returns whether a command is just a script that runs its arguments, and has none.
+/// Returns whether a command consists only of a wrapper script that does `exec "$@"`, leaving it nothing to run.
 #[must_use]
 pub fn lacks_arguments(command: &[OsString], search_path: &OsStr) -> bool {
     let [only] = command else { return false };
     !is_server(only) && script(only.as_ref(), search_path).is_some_and(|text| text.contains("exec \"$@\""))
 }
 
-/// Returns whether a command, as far as it and its scripts show, finds the server through `PATH`.
+/// Returns whether a stand-in would work for `command`: it and its scripts appear to look up the server through `PATH`.
 #[must_use]
 pub fn fits(command: &[OsString], search_path: &OsStr) -> bool {
     let line = command.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join("\n");
@@ -109,7 +112,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// Returns a command line and all scripts that it leads to, unless they exceed the limits.
+/// Returns the command line and the text of every script that it transitively references, or `None` if they exceed the limits.
 fn with_scripts(line: String, search_path: &OsStr) -> Option<Vec<String>> {
     let mut texts = vec![line];
     let mut seen = BTreeSet::new();
@@ -130,7 +133,7 @@ fn with_scripts(line: String, search_path: &OsStr) -> Option<Vec<String>> {
     Some(texts)
 }
 
-/// Returns the text of a script without its comments.
+/// Reads the script that `word` refers to, with comment lines removed. Returns `None` if it isn't a script.
 fn script(word: &Path, search_path: &OsStr) -> Option<String> {
     let path = find(word, search_path).or_else(|| word.is_file().then(|| word.to_owned()))?;
     let mut bytes = Vec::new();
@@ -152,10 +155,11 @@ fn find(name: &Path, search_path: &OsStr) -> Option<PathBuf> {
     env::split_paths(search_path).map(|dir| dir.join(name)).find(is_executable)
 }
 
-/// Creates links to `segue`, and returns a `PATH` that begins with them. They run `segue prepare` with these arguments.
+/// Creates the stand-in symlinks to `segue`, and returns a `PATH` with their directory first. When invoked, a stand-in runs
+/// `segue prepare` with `arguments`.
 ///
 /// # Errors
-/// No temporary directory can be written, or the server's user might be unable to run this binary.
+/// Fails if no temporary directory is writable, or the server's user might not be able to execute this binary.
 pub fn install(segue: &Path, arguments: Vec<String>, search_path: &OsStr) -> io::Result<OsString> {
     let is_public = |path: &Path| fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o001 != 0);
     let found =
@@ -175,7 +179,7 @@ pub fn install(segue: &Path, arguments: Vec<String>, search_path: &OsStr) -> io:
     env::join_paths([dir.keep()].into_iter().chain(env::split_paths(search_path))).map_err(io::Error::other)
 }
 
-/// Returns the call if this process was started as a stand-in, under the name `called_as`.
+/// Returns the invocation details if this process was started through a stand-in. `called_as` is its `argv[0]`.
 #[must_use]
 pub fn call(called_as: &Path, search_path: &OsStr) -> Option<Call> {
     let name = called_as.file_name()?.to_str().filter(|name| PROGRAMS.contains(name))?;
@@ -197,7 +201,7 @@ mod tests {
     const ENTRYPOINT: &str =
         "#!/bin/sh\n# which user?\nif [ \"$1\" = redis-server ]; then chown -R redis .; fi\nexec \"$@\"\n";
 
-    /// Judges a command, with these scripts in `PATH`.
+    /// Runs `fits` on `command`, with the given scripts installed in `PATH`.
     fn fits_with(command: &[&str], scripts: &[(&str, &str)]) -> bool {
         let dir = tempfile::tempdir().unwrap();
         for (name, text) in [("entry", ENTRYPOINT)].iter().chain(scripts) {

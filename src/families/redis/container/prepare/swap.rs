@@ -1,8 +1,8 @@
-//! Puts new files in place, and keeps the originals.
+//! Moves converted files into place, and keeps the originals.
 //!
-//! Each name is exchanged atomically, so a server finds a complete file under it whenever this process is killed. If a move fails,
-//! the earlier ones are undone. Where the file system can't exchange two names, that takes two renames, and a plan in the staging
-//! directory lets the next run complete them.
+//! Each file is exchanged atomically, so a server always finds a complete file, no matter when this process is killed. If a move
+//! fails, the earlier ones are undone. On file systems without atomic exchange, each swap takes two renames, and a plan in the
+//! staging directory lets the next run finish an interrupted one.
 
 use std::{
     fs::{self, File},
@@ -22,7 +22,7 @@ use super::observe::written_at;
 const STAGING: &str = ".segue-staging";
 const PLAN: &str = "plan.json";
 
-/// A replacement that is being staged. Names are relative to the directory.
+/// A set of file replacements that is being staged. All names are relative to the data directory.
 pub(super) struct Swap<'a> {
     dir: &'a Path,
     renames: Vec<Rename>,
@@ -30,13 +30,13 @@ pub(super) struct Swap<'a> {
 
 #[derive(Serialize, Deserialize)]
 struct Plan {
-    /// Only Segue 0.3.0 reads this.
+    /// The target release. It is written only for compatibility with Segue 0.3.0.
     release: String,
     originals: PathBuf,
     renames: Vec<Rename>,
 }
 
-/// A file or directory that is set aside, and the one that takes its place.
+/// A file or directory to set aside, and its replacement.
 #[derive(Serialize, Deserialize)]
 struct Rename {
     old: Option<PathBuf>,
@@ -52,7 +52,8 @@ impl<'a> Swap<'a> {
         dir.join(STAGING).join(PLAN).exists()
     }
 
-    /// Completes the renames that an interruption has left half done, and discards the others. Returns where the originals are.
+    /// Recovers from an interrupted swap by finishing half-done renames and discarding the rest. Returns the directory that holds
+    /// the originals, if any.
     pub fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
         let staging = dir.join(STAGING);
         let file = dir.join(STAGING).join(PLAN);
@@ -68,36 +69,36 @@ impl<'a> Swap<'a> {
         Ok(originals.exists().then_some(originals))
     }
 
-    /// Begins a replacement, and deletes what an earlier one has staged. The caller needs exclusive use of the directory.
+    /// Starts a new swap, deleting any files left over from an earlier one. The caller must have exclusive use of the directory.
     pub fn new(dir: &'a Path) -> Self {
         let swap = Self { dir, renames: Vec::new() };
         swap.discard();
         swap
     }
 
-    /// Returns the path at which the new content of a name is to be written.
+    /// Returns the staging path to which the new content of `name` should be written.
     pub fn stage(&self, name: &Path) -> Result<PathBuf, Error> {
         let path = staged(self.dir, name);
         make_parent(&path).map_err(Error::cannot("write", self.dir))?;
         Ok(path)
     }
 
-    /// Replaces a file that the server may need with its staged content.
+    /// Schedules an existing file, which the server may need, to be replaced with its staged version.
     pub fn replace(&mut self, name: &Path) {
         self.renames.push(Rename { old: Some(name.to_owned()), new: name.to_owned() });
     }
 
-    /// Adds a staged file. One that already has its name is of no use to the server, and is set aside.
+    /// Schedules a staged file to be added. Any existing file with that name is useless to the server and gets set aside.
     pub fn add(&mut self, name: &Path) {
         self.renames.push(Rename { old: None, new: name.to_owned() });
     }
 
-    /// Sets a name aside once its successor is in place.
+    /// Schedules `name` to be set aside once `successor` is in place.
     pub fn set_aside(&mut self, name: &Path, successor: &Path) {
         self.renames.push(Rename { old: Some(name.to_owned()), new: successor.to_owned() });
     }
 
-    /// Replaces the files. Returns where the originals are, if there are any.
+    /// Performs the scheduled replacements. Returns the directory that holds the originals, if any were kept.
     pub fn commit(mut self, release: &Release) -> Result<Option<PathBuf>, Error> {
         if self.renames.is_empty() {
             return Ok(None);
@@ -193,7 +194,7 @@ impl Rename {
     }
 }
 
-/// The moves that were made, so that they can be undone.
+/// A log of completed moves, so that they can be undone.
 #[derive(Default)]
 struct Moves(Vec<(PathBuf, PathBuf, RenameFlags)>);
 
@@ -284,7 +285,7 @@ mod tests {
         swap
     }
 
-    /// Carries out the first `count` of the four renames that a file system without an exchange needs.
+    /// Simulates a crash after the first `count` of the four renames needed on a file system without atomic exchange.
     fn interrupted(count: usize) -> tempfile::TempDir {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();

@@ -1,11 +1,11 @@
-//! Finds what would stop the next pod of a workload.
+//! Detects problems that would prevent a workload's next pod from starting.
 
 use serde_json::{Value, json};
 
 use super::{Problem, ProblemKind, kubectl::Kubectl, name_of};
 use crate::inject::{Summary, items};
 
-/// The resources of a quota that a sidecar uses, each with its place in a container.
+/// The quota resources that a sidecar counts against, each with its path within a container's `resources`.
 const COUNTED: [(&str, [&str; 2]); 6] = [
     ("limits.cpu", ["limits", "cpu"]),
     ("limits.memory", ["limits", "memory"]),
@@ -14,7 +14,7 @@ const COUNTED: [(&str, [&str; 2]); 6] = [
     ("cpu", ["requests", "cpu"]),
     ("memory", ["requests", "memory"]),
 ];
-/// Covers the rounding of quantities, the smallest of which is a thousandth.
+/// Tolerance for floating-point error when comparing quantities. It is well below the smallest unit, `1m`.
 const TOLERANCE: f64 = 1e-6;
 
 /// Returns the pod that a StatefulSet or a Deployment would create next.
@@ -31,15 +31,15 @@ pub(super) fn next_pod(workload: &Value) -> Value {
     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec })
 }
 
-/// The API server's answer to a pod.
+/// The result of submitting a pod to the API server as a dry run.
 pub(super) enum Admission {
-    /// The pod with its defaults, and with whatever a policy has added.
+    /// The pod was admitted. Holds the pod after defaulting and policy mutations.
     Admitted(Value),
     Rejected {
         error: String,
         remedy: &'static str,
     },
-    /// A quota counts the pod that this one would replace too, or the operator may not create pods.
+    /// The dry run was inconclusive: a quota also counted the pod being replaced, or the user isn't allowed to create pods.
     Unknown,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn check_strategy(workload: &Value, pod: &Summary) -> Option<Problem>
     })
 }
 
-/// Reports each resource of a quota that has no room for the sidecars that are still to be added.
+/// Reports each resource in a quota that has too little headroom for the sidecars yet to be added.
 pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
     // Which pods a scope covers is the API server's business.
     if !quota["spec"]["scopes"].is_null() || !quota["spec"]["scopeSelector"].is_null() {
@@ -100,12 +100,12 @@ pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
     COUNTED.into_iter().filter_map(check).collect()
 }
 
-/// Returns the name by which `kubectl` addresses an object.
+/// Returns an object's `kind/name`, as used by `kubectl`.
 pub(super) fn label(object: &Value) -> String {
     format!("{}/{}", object["kind"].as_str().unwrap_or_default().to_lowercase(), name_of(object))
 }
 
-/// Reads a quantity such as `250m`, `1.5Gi` or `1e3`.
+/// Parses a Kubernetes quantity such as `250m`, `1.5Gi` or `1e3`.
 pub(crate) fn quantity(text: &str) -> Option<f64> {
     for (exponent, prefix) in (1..).zip(["K", "M", "G", "T", "P", "E"]) {
         if let Some(number) = text.strip_suffix('i').and_then(|rest| rest.strip_suffix(prefix)) {

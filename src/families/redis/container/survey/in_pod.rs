@@ -1,4 +1,4 @@
-//! What a sidecar reports about its server.
+//! The report that `segue pods` collects from each sidecar about its server.
 
 use std::path::Path;
 
@@ -25,9 +25,9 @@ pub enum Role {
 pub struct State {
     pub role: Role,
     pub release: String,
-    /// Always true for a master.
+    /// Whether the server is in sync with its master. Always true for a master.
     pub in_sync: bool,
-    /// Servers with the same ID have the same data.
+    /// The replication ID. Servers that share one hold the same data set.
     pub replication_id: String,
 }
 
@@ -44,17 +44,18 @@ impl State {
     }
 }
 
-/// Each loss is a line with its kind and its keys.
+/// A server's state, and what its data would lose in the target release. Each loss is one line that lists its kind and the
+/// affected keys.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub state: Option<State>,
     pub losses_in_memory: Vec<String>,
     pub losses_in_log: Vec<String>,
-    /// Of a snapshot that the server will load, but never replaces by itself.
+    /// Losses in an existing snapshot that the server will load at startup but never overwrites, because automatic saving is off.
     pub losses_in_snapshot: Vec<String>,
 }
 
-/// The data to check for a release.
+/// Specifies which of the server's data to check, and against which release.
 pub struct Question<'a> {
     pub to: &'a Release,
     pub modules: &'a [String],
@@ -63,8 +64,10 @@ pub struct Question<'a> {
     pub prepared_dir: Option<&'a Path>,
 }
 
+/// Reports the server's state and, if `question` is given, what its data would lose in the target release.
+///
 /// # Errors
-/// The server can't be queried, or its data can't be read.
+/// Fails if the server can't be queried or its data can't be read.
 pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Result<Report, Error> {
     let unanswered =
         |error| Error::failed(format_args!("Segue can't query the server at {}: {error}", own.address));
@@ -103,7 +106,7 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     Ok(report)
 }
 
-/// Returns the settings that select the server's files, as far as it reveals them.
+/// Reads the settings that determine the server's data files, skipping any that are unavailable.
 async fn file_settings(server: &mut Connection) -> Settings {
     let mut settings = Settings::new();
     for name in ["dir", "dbfilename", "appendfilename", "appenddirname", "save"] {

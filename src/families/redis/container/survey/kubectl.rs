@@ -1,4 +1,4 @@
-//! Runs the operator's own `kubectl`, so that its configuration and its logins apply.
+//! Runs the user's own `kubectl`, so that their kubeconfig and credentials apply.
 
 use std::{
     io::{self, Write},
@@ -8,7 +8,7 @@ use std::{
 use segue_ops::Error;
 use serde_json::Value;
 
-/// The namespace and the context, where the operator has specified them.
+/// Runs `kubectl` with an optional namespace and context.
 #[derive(Default)]
 pub struct Kubectl {
     pub namespace: Option<String>,
@@ -16,7 +16,7 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
-    /// Returns the standard output. If the command fails, the error is what it has printed.
+    /// Runs `kubectl` and returns its stdout. If it fails, the error holds the end of its stderr.
     pub(super) fn run(&self, arguments: &[&str], input: &str) -> Result<String, Error> {
         let mut command = Command::new("kubectl");
         command.args(self.namespace.iter().map(|name| format!("--namespace={name}")));

@@ -1,12 +1,12 @@
-//! `segue pods`: describes the servers of a namespace, and finds what would stop a rollout. It changes nothing.
+//! `segue pods`: a read-only survey that lists the servers in a namespace and finds anything that would block a rollout.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | here | the servers, and their data |
-//! | `kubectl` | the way to the cluster |
-//! | [`in_pod`] | the part that runs in a sidecar |
-//! | `status` | why a server is not running |
-//! | `admission` | the next pod of each workload |
+//! | this file | checks the servers and their data |
+//! | `kubectl` | runs `kubectl` |
+//! | [`in_pod`] | the part that runs inside each sidecar |
+//! | `status` | explains why a server isn't running |
+//! | `admission` | checks that each workload's next pod would be admitted |
 
 pub(crate) mod admission;
 pub mod in_pod;
@@ -26,7 +26,8 @@ use admission::Admission;
 use in_pod::{Report, Role, State};
 pub use kubectl::Kubectl;
 
-/// Prints `INFO` in a container without Segue, with the password of the common charts. Its argument is the port.
+/// A shell script that prints `INFO` in a container without Segue, using the password variables of the common Helm charts. It
+/// takes the port as its argument.
 const INFO_SCRIPT: &str = r#"file=${REDIS_PASSWORD_FILE:-$VALKEY_PASSWORD_FILE}
 password=${REDIS_PASSWORD:-${VALKEY_PASSWORD:-${file:+$(cat "$file")}}}
 [ -z "$password" ] || export REDISCLI_AUTH="$password"
@@ -38,10 +39,10 @@ const HOW_TO_QUERY: &str = "correct the cause; SEGUE_PASSWORD in the server's co
                             annotation segue/port a port";
 const ENFORCED_LEVEL: &str = "pod-security.kubernetes.io/enforce";
 
-/// The release that the data is checked for.
+/// The target release that the servers' data is checked against.
 pub struct Target {
     pub release: Release,
-    /// The modules that it will load.
+    /// The modules that the target release will load.
     pub modules: Vec<String>,
 }
 
@@ -49,14 +50,14 @@ pub struct Target {
 pub struct Survey {
     pub servers: Vec<Server>,
     pub problems: Vec<Problem>,
-    /// What could not be checked, and doesn't fail the survey.
+    /// Informational notes, such as checks that had to be skipped. They don't fail the survey.
     pub notes: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
 pub struct Server {
     pub pod: String,
-    /// Absent if the server can't be queried.
+    /// The server's state, or `None` if it can't be queried.
     pub state: Option<State>,
     pub why_without_state: Option<String>,
     pub has_segue: bool,
@@ -66,7 +67,7 @@ pub struct Server {
 #[derive(Debug, Serialize)]
 pub struct Problem {
     pub kind: ProblemKind,
-    /// Such as `pod/redis-0`.
+    /// The affected Kubernetes object, such as `pod/redis-0`.
     pub object: String,
     pub text: String,
     pub remedy: String,
@@ -78,9 +79,9 @@ pub enum ProblemKind {
     NotRunning,
     OutOfSync,
     Loss,
-    /// Some data could not be checked for the release.
+    /// Some data couldn't be checked against the target release.
     Unchecked,
-    /// The next pod would not get Segue.
+    /// Segue would not be injected into the workload's next pod.
     NoSegue,
     Rejected,
     Quota,
@@ -93,8 +94,10 @@ impl Problem {
     }
 }
 
+/// Surveys the namespace and, if `target` is given, checks whether that release can hold the data.
+///
 /// # Errors
-/// `kubectl` can't list the pods and workloads, or none has a server.
+/// Fails if `kubectl` can't list the pods and workloads, or none of them runs a server.
 pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> Result<Survey, Error> {
     let all_pods = kubectl.list("pods")?;
     let all_workloads = kubectl.list("statefulsets,deployments")?;
@@ -143,14 +146,15 @@ fn is_active(pod: &Value) -> bool {
 
 struct Surveyor<'a> {
     kubectl: &'a Kubectl,
-    /// Those of the namespace, if the operator may read them.
+    /// The namespace's labels, or `None` if the user isn't allowed to read them.
     labels: Option<Value>,
     target: Option<&'a Target>,
     survey: Survey,
 }
 
 impl Surveyor<'_> {
-    /// Returns whether new pods get Segue. `seems_enabled` counts only where a dry run doesn't show that.
+    /// Checks each workload's next pod, and returns whether Segue is injected into new pods. `seems_enabled` is the fallback if
+    /// no dry run is conclusive.
     fn check_workloads(&mut self, workloads: &[(&Value, Summary)], seems_enabled: bool) -> bool {
         let mut observed = None;
         for (workload, pod) in workloads {
@@ -204,7 +208,7 @@ impl Surveyor<'_> {
         observed.unwrap_or(seems_enabled)
     }
 
-    /// Reports a pod that is admitted only as long as Segue is not enabled.
+    /// Dry-runs `pod` with Segue injected, and reports a problem if the injection would get it rejected.
     fn try_with_segue(&mut self, object: &str, pod: Value) {
         let level = self.labels.as_ref().and_then(|labels| labels[ENFORCED_LEVEL].as_str());
         let injected = inject::with_segue(pod, matches!(level, Some("baseline" | "restricted")));
@@ -263,7 +267,8 @@ impl Surveyor<'_> {
         });
     }
 
-    /// Queries a server through its sidecar, or else with its image's own client. The sidecar's error takes precedence.
+    /// Queries a server's state through its sidecar, falling back to the CLI client in the server's image. If both fail, the
+    /// sidecar's error is returned.
     fn query(&self, name: &str, pod: &Summary) -> Result<State, Error> {
         let with_client = || {
             let info =
@@ -292,7 +297,8 @@ impl Surveyor<'_> {
         }
     }
 
-    /// Checks one snapshot of each dataset, preferably its master's, and the append-only file of every pod.
+    /// Checks the data against the target release: one snapshot per replication group, preferably from the master, and every
+    /// pod's append-only file.
     fn check_data(&mut self, target: &Target, progress: &Progress) {
         let mut servers: Vec<_> = self
             .survey

@@ -1,10 +1,10 @@
-//! Reads from a pod's status why its server is not running.
+//! Determines from a pod's status why its server isn't running.
 
 use serde_json::Value;
 
 use crate::inject::items;
 
-/// Returns the reason, unless the container with this name runs.
+/// Returns the reason that the container named `server` isn't running, or `None` if it is.
 pub(super) fn why_not_running(pod: &Value, server: &str) -> Option<String> {
     let status = &pod["status"];
     let own = items(&status["containerStatuses"]).iter().find(|container| container["name"] == server);

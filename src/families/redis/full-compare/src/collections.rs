@@ -8,7 +8,7 @@ use super::difference::show;
 use super::pair::{Pair, parse};
 
 const STRING_CHUNK_BYTES: usize = 1 << 20;
-/// Number of elements requested at a time. `SSCAN` and `HSCAN` may return more if the value has a small encoding.
+/// Number of elements requested per chunk. `SSCAN` and `HSCAN` may return more for a value with a compact encoding.
 const ELEMENTS_PER_CHUNK: usize = 256;
 
 pub fn strings(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {

@@ -2,16 +2,16 @@
 
 use std::fmt::{self, Write};
 
-/// Number of differences that are kept with their keys. Further ones are only counted.
+/// Maximum number of differences recorded in detail. Any further ones are only counted.
 pub const DIFFERENCES_KEPT_MAX: usize = 100;
-/// Number of bytes of a key or a value that are shown.
+/// Maximum number of bytes of a key or value to display.
 const SHOWN_BYTES_MAX: usize = 60;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// Number of keys in the first server that have not expired. All of them were compared.
+    /// Number of keys compared, which is every unexpired key on the first server.
     pub keys: u64,
-    /// Number of all differences, including those that are not kept.
+    /// Total number of differences, including those not recorded in `differences`.
     pub differences_total: u64,
     /// The first [`DIFFERENCES_KEPT_MAX`] differences.
     pub differences: Vec<Difference>,
@@ -32,16 +32,16 @@ pub enum What {
         first: String,
         second: String,
     },
-    /// Absolute expiry times, as text.
+    /// The key's absolute expiry times differ. Both are formatted as text.
     Expiry {
         first: String,
         second: String,
-        /// Milliseconds by which the key expires later in the second server. Absent if one of the two never expires.
+        /// How much later the key expires on the second server, in milliseconds. `None` if it has no TTL on one of the servers.
         later_ms: Option<i64>,
     },
-    /// Description of the first difference inside the value.
+    /// The values differ. Holds a description of the first difference.
     Value(String),
-    /// A type that the comparison has no commands for, so that the value is unknown.
+    /// The values couldn't be compared, because their type isn't supported.
     NotReadable {
         kind: String,
     },
@@ -94,7 +94,7 @@ impl fmt::Display for What {
     }
 }
 
-/// Formats bytes for people: escaped, and shortened if there are many.
+/// Formats bytes for display, escaping them and truncating long values.
 #[must_use]
 pub fn show(bytes: &[u8]) -> String {
     let shown = bytes.get(..SHOWN_BYTES_MAX).unwrap_or(bytes);

@@ -1,7 +1,7 @@
-//! Absolute expiry times of keys.
+//! Determines the absolute expiry times of keys.
 //!
-//! Redis 7.0 and later report the time itself (`PEXPIRETIME`). Older releases report only the time that is left
-//! (`PTTL`). Their own clock, read before and after, then gives bounds for the absolute time, usually one millisecond
+//! Redis 7.0 and later report the absolute time through `PEXPIRETIME`. Older releases only report the remaining time through
+//! `PTTL`. Reading the server's clock before and after that command gives bounds on the absolute time, usually one millisecond
 //! apart.
 
 use std::fmt;
@@ -14,10 +14,10 @@ use super::pair::{Side, parse};
 
 /// Tolerance on both sides of the bounds, because a server may use a cached clock for a command.
 const TOLERANCE_MS: i64 = 1;
-/// Width of the bounds above which they are measured again, up to [`TRIES_MAX`] times. The narrowest ones are used.
+/// If an expiry's bounds are wider than this, it is measured again, up to [`TRIES_MAX`] times. The narrowest result is used.
 const BOUNDS_WIDTH_MAX_MS: i64 = 1;
 const TRIES_MAX: u32 = 10;
-/// Number of keys between two readings of the server's clock.
+/// Number of `PTTL` commands sent between consecutive `TIME` commands.
 const KEYS_PER_CLOCK: usize = 16;
 
 /// Expiry time of a key, in milliseconds since the epoch.
@@ -33,7 +33,7 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    /// Tells whether both can be the same time.
+    /// Returns whether the two expiries could be the same time, given their bounds.
     pub fn agrees(self, other: Self) -> bool {
         match (self, other) {
             (Self::Never, Self::Never) => true,
@@ -47,8 +47,8 @@ impl Expiry {
         }
     }
 
-    /// Returns the milliseconds by which this time is later than the other, as far as the bounds tell. The number is
-    /// negative if this time is earlier, and 0 if both may be equal. Returns `None` if one of them is `Never`.
+    /// Returns how many milliseconds later this expiry is than `other`, measured between the nearest bounds. The result is
+    /// negative if it is earlier, 0 if they could be equal, and `None` if either is `Never`.
     pub fn later_ms(self, other: Self) -> Option<i64> {
         if matches!(self, Self::Never) || matches!(other, Self::Never) {
             return None;
@@ -62,12 +62,13 @@ impl Expiry {
         })
     }
 
-    /// Tells whether the time has passed, by the clock of this machine, on which the servers run too.
+    /// Returns whether the expiry time has passed. It uses the local clock, on the assumption that the servers run on this
+    /// machine.
     pub fn is_past(self) -> bool {
         self.is_past_in(0)
     }
 
-    /// Tells whether the time will have passed in so many milliseconds.
+    /// Returns whether the expiry time will have passed `ms` milliseconds from now.
     pub fn is_past_in(self, ms: i64) -> bool {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
@@ -107,7 +108,7 @@ impl fmt::Display for Expiry {
 }
 
 impl Side {
-    /// Returns an expiry for each key, which is `Never` if the key is absent.
+    /// Returns the expiry of each key. A missing key yields `Never`.
     pub fn expiries(&mut self, keys: &[Vec<u8>]) -> Result<Vec<Expiry>> {
         if self.knows_expiretime {
             let commands: Vec<_> = keys.iter().map(|key| cmd("PEXPIRETIME").arg(key).take()).collect();
@@ -169,12 +170,12 @@ impl Side {
     }
 }
 
-/// Converts an answer of `PEXPIRETIME`, which is -1 for a key without expiry and -2 for an absent key.
+/// Converts a `PEXPIRETIME` reply, which is -1 for a key without a TTL and -2 for a missing key.
 fn from_pexpiretime(at: i64) -> Expiry {
     if at < 0 { Expiry::Never } else { Expiry::Exact(at) }
 }
 
-/// Converts an answer of `TIME`, which is in seconds and microseconds.
+/// Converts a `TIME` reply (seconds and microseconds) to milliseconds.
 fn clock_ms(answer: Value) -> Result<i64> {
     let (seconds, microseconds): (i64, i64) = parse(answer)?;
     Ok(seconds.saturating_mul(1000).saturating_add(microseconds / 1000))

@@ -1,14 +1,14 @@
-//! Compares all data of two servers, using only client commands.
+//! Compares the complete data sets of two servers, using only client commands.
 //!
-//! The comparison shares no code with the translators, and uses no command whose answer differs between releases by
-//! design (`DUMP`, `DEBUG DIGEST`). Nobody may write to the servers while a page is compared. Each key of the first server is
-//! looked up in the second one, and then the keys of the second server in the first one. In memory are at most one page
-//! of keys with their small values, and one chunk of a large value from each server.
+//! The comparison shares no code with the translators, and avoids commands whose replies differ between releases by design
+//! (`DUMP`, `DEBUG DIGEST`). The servers must not receive writes while a page of keys is being compared. Each key of the first
+//! server is looked up on the second, and then vice versa. Memory use is limited to one page of keys with their small values,
+//! plus one chunk of a large value from each server.
 //!
-//! Compared are database, key, type, absolute expiry and the whole value; for streams also the last ID, the groups,
-//! their consumers, and the pending entries with their delivery counts. Not compared are stream counters
-//! (`entries-added`, `entries-read`, `max-deleted-entry-id`) and delivery times, because older releases don't keep
-//! them. A key whose expiry has passed counts as absent, although a replica keeps it until its master sends a `DEL`.
+//! The comparison covers each key's database, name, type, absolute expiry and full value. For streams, it also covers the last
+//! ID, consumer groups, consumers, and pending entries with their delivery counts. It skips stream counters (`entries-added`,
+//! `entries-read`, `max-deleted-entry-id`) and delivery times, because older releases don't keep them. An expired key is treated
+//! as absent, even though a replica keeps it until its master sends a `DEL`.
 
 mod collections;
 mod difference;
@@ -27,19 +27,19 @@ pub use difference::{Comparison, DIFFERENCES_KEPT_MAX, Difference, What, show};
 use expiry::Expiry;
 use pair::{Pair, Side, parse};
 
-/// Number of keys requested at a time.
+/// Number of keys requested per `SCAN` call.
 const KEYS_PER_PAGE: usize = 1000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Compares the expiries of hash fields too. A server without them counts as one whose fields never expire.
+    /// Whether to compare the TTLs of hash fields too. On a server without that feature, fields are treated as never expiring.
     pub field_ttls: bool,
 }
 
 /// Compares two servers over existing connections. The servers may run on any host.
 ///
 /// # Errors
-/// A server does not answer, or its answer is not understood. A difference is not an error.
+/// Fails if a server doesn't respond or sends an unexpected reply. Differences are not errors.
 pub fn compare_connected(first: Connection, second: Connection, options: Options) -> Result<Comparison> {
     let mut comparer = Comparer::open(first, second, options)?;
     let mut comparison = Comparison::default();
@@ -61,22 +61,24 @@ pub enum Which {
     Second,
 }
 
-/// Compares two servers page by page, for callers that do something between the pages.
+/// Compares two servers one page of keys at a time, for callers that need to do other work between pages.
 pub struct Comparer {
     pair: Pair,
     options: Options,
 }
 
 impl Comparer {
+    /// Creates a comparer over two existing connections.
+    ///
     /// # Errors
-    /// A server does not answer.
+    /// Fails if a server doesn't respond.
     pub fn open(first: Connection, second: Connection, options: Options) -> Result<Self> {
         let pair = Pair { first: Side::open(first)?, second: Side::open(second)?, later_ms_max: 0 };
         Ok(Self { pair, options })
     }
 
-    /// Accepts that keys expire later in the second server, by up to `delay`, if it replicates from a first server before Redis 7.0. Such a
-    /// server sends the time that is left, and a replica counts it from the moment when it receives the command.
+    /// Allows keys to expire up to `delay` later on the second server, if it replicates from a first server older than Redis 7.0.
+    /// Those releases replicate relative TTLs, which the replica counts from when it receives the command.
     pub fn accept_later_expiry(&mut self, delay: Duration) {
         // The same release brought absolute times to both, to the stream and to clients.
         if !self.pair.first.knows_expiretime {
@@ -84,19 +86,19 @@ impl Comparer {
         }
     }
 
-    /// Returns the databases in which one of the servers has keys.
+    /// Returns the databases that contain keys on either server.
     ///
     /// # Errors
-    /// A server does not answer.
+    /// Fails if a server doesn't respond.
     pub fn databases(&mut self) -> Result<BTreeSet<u64>> {
         Ok(self.pair.first.databases()?.into_iter().chain(self.pair.second.databases()?).collect())
     }
 
-    /// Returns the next keys, which may be none, or `None` at the end. Clients may write between two calls: every key that
-    /// exists all the time is returned.
+    /// Returns the next page of keys, which may be empty, or `None` when the scan is complete. Clients may write between calls:
+    /// every key that exists throughout the scan is returned.
     ///
     /// # Errors
-    /// The server does not answer, or lacks the database.
+    /// Fails if the server doesn't respond or doesn't have the database.
     pub fn list(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Vec<u8>>>> {
         let side = match cursor.store {
             Which::First => &mut self.pair.first,
@@ -105,11 +107,11 @@ impl Comparer {
         cursor.next(side)
     }
 
-    /// Compares keys that [`Self::list`] has returned. Of those of the second server, it only looks for keys that the first one
-    /// lacks, because all others are compared as keys of the first one.
+    /// Compares a page of keys returned by [`Self::list`]. For a page from the second server, it only looks for keys that are
+    /// missing on the first, since all others are covered by the first server's pages.
     ///
     /// # Errors
-    /// A server does not answer, or its answer is not understood.
+    /// Fails if a server doesn't respond or sends an unexpected reply.
     pub fn compare_page(
         &mut self,
         cursor: &Cursor,
@@ -123,7 +125,7 @@ impl Comparer {
         }
     }
 
-    /// Compares these keys of a database, whichever server has them.
+    /// Compares the given keys in database `db`, including keys that exist on only one of the servers.
     ///
     /// # Errors
     /// Same as [`Self::compare_page`].
@@ -249,7 +251,7 @@ enum Kind {
     Stream,
     VectorSet,
     Array,
-    /// A type that the comparison has no commands for. It is reported, never skipped.
+    /// A type that can't be compared. It is always reported as a difference, never skipped.
     Other(String),
 }
 
@@ -296,8 +298,8 @@ fn key_infos(side: &mut Side, keys: &[Vec<u8>]) -> Result<Vec<KeyInfo>> {
         .collect()
 }
 
-/// Position in the keys of one server's database. `SCAN` may return a key twice while the server resizes its table. Such a
-/// key is compared and counted twice.
+/// A `SCAN` cursor into one database of one server. `SCAN` may return a key twice while the server is rehashing, in which case
+/// the key is compared and counted twice.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     pub db: u64,

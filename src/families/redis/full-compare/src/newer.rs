@@ -11,11 +11,11 @@ use super::pair::{Pair, parse};
 
 /// Number of elements requested at a time.
 const ELEMENTS_PER_CHUNK: usize = 256;
-/// Largest difference between equal components, relative to values above 1: releases compute them differently.
+/// Tolerance when comparing vector components, which releases compute slightly differently. It is absolute up to a magnitude of
+/// 1, and relative above that.
 const COMPONENT_TOLERANCE: f64 = 1e-4;
 
-/// Compares two vector sets. The names of all elements are read at once, because there is no cursor over a vector
-/// set.
+/// Compares two vector sets. All element names are fetched at once, because vector sets can't be scanned with a cursor.
 pub fn vector_sets(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
     let (first, second): (usize, usize) = pair.both_one(cmd("VCARD").arg(key))?;
     let (first_width, second_width): (usize, usize) = pair.both_one(cmd("VDIM").arg(key))?;

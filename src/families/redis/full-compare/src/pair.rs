@@ -1,4 +1,4 @@
-//! The two servers of a comparison.
+//! Connections to the two servers being compared.
 
 use anyhow::{Context, Result, bail};
 use redis::{Cmd, Connection, ConnectionLike, FromRedisValue, Value};
@@ -6,21 +6,21 @@ use redis::{Cmd, Connection, ConnectionLike, FromRedisValue, Value};
 pub struct Pair {
     pub first: Side,
     pub second: Side,
-    /// Number of milliseconds by which a key may expire later in the second server.
+    /// How much later a key may expire on the second server, in milliseconds.
     pub later_ms_max: i64,
 }
 
-/// A connection to one server, and which optional commands its release has.
+/// A connection to one of the two servers, with flags for the optional commands that it supports.
 pub struct Side {
     connection: Connection,
-    /// True for Redis from 7.0 on, and for all its forks.
+    /// Whether the server supports `PEXPIRETIME`, as Redis 7.0 and later and all its forks do.
     pub knows_expiretime: bool,
-    /// True for Redis from 7.4 on and Valkey from 9.0 on.
+    /// Whether the server supports `HPEXPIRETIME`, which was added in Redis 7.4 and Valkey 9.0.
     pub knows_field_expiretime: bool,
 }
 
 impl Pair {
-    /// Sends the same commands to both servers, and returns the answers of the first and of the second.
+    /// Sends the same commands to both servers, and returns the first and second server's replies.
     pub fn both(&mut self, commands: &[Cmd]) -> Result<(Vec<Value>, Vec<Value>)> {
         Ok((self.first.ask(commands)?, self.second.ask(commands)?))
     }
@@ -49,10 +49,10 @@ impl Side {
         Ok(info.lines().filter_map(database).collect())
     }
 
-    /// Sends commands, and returns their answers in the same order.
+    /// Sends the commands as a pipeline, and returns their replies in order.
     ///
     /// # Errors
-    /// The server does not answer, or answers one of the commands with an error.
+    /// Fails if the server doesn't respond or any reply is an error.
     pub fn ask(&mut self, commands: &[Cmd]) -> Result<Vec<Value>> {
         let answers = self.ask_each(commands)?;
         for (answer, command) in answers.iter().zip(commands) {
@@ -64,10 +64,10 @@ impl Side {
         Ok(answers)
     }
 
-    /// Sends commands, and returns their answers in the same order, which may be errors.
+    /// Sends the commands as a pipeline, and returns their replies in order, including error replies.
     ///
     /// # Errors
-    /// The server does not answer.
+    /// Fails if the server doesn't respond.
     pub fn ask_each(&mut self, commands: &[Cmd]) -> Result<Vec<Value>> {
         if commands.is_empty() {
             return Ok(Vec::new());
@@ -85,7 +85,7 @@ impl Side {
     }
 }
 
-/// Converts an answer to the type that the command documents.
+/// Converts a reply to the type `T`.
 pub fn parse<T: FromRedisValue>(answer: Value) -> Result<T> {
     Ok(redis::from_redis_value(answer)?)
 }

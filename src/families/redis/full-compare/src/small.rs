@@ -1,5 +1,5 @@
-//! Compares small values of many keys at a time. What is not surely equal is left to the comparison of single keys, which describes
-//! the difference.
+//! A fast path that compares the small values of many keys in one batch. Any key that isn't proven equal falls back to the
+//! per-key comparison, which describes the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +12,12 @@ use super::{
     streams,
 };
 
-/// Largest value that is compared like this, by the memory that it takes.
+/// Maximum `MEMORY USAGE` of a value that is compared in a batch.
 const VALUE_BYTES_MAX: u64 = 16 << 10;
 
 type Fields = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Returns the places of keys whose values are equal.
+/// Returns the indices of the keys whose values are small and equal on both servers.
 pub fn equal(
     pair: &mut Pair,
     keys: &[Vec<u8>],
@@ -66,7 +66,7 @@ pub fn equal(
     Ok(equal)
 }
 
-/// Returns the commands that read a whole value, or none if their answers can't be compared between releases.
+/// Returns the commands that read a value in full, or an empty list if this type's replies can't be compared across releases.
 fn questions(kind: &Kind, key: &[u8]) -> Vec<Cmd> {
     let command = |name: &str| cmd(name).arg(key).take();
     match kind {
@@ -104,13 +104,13 @@ fn is_equal(kind: &Kind, first: &[Value], second: &[Value]) -> bool {
     }
 }
 
-/// Returns whether both answers have this form and are equal. An error is equal to nothing.
+/// Returns whether both replies parse as `T` and are equal. Error replies never compare equal.
 fn same<T: FromRedisValue + PartialEq>(first: &Value, second: &Value) -> bool {
     parse::<T>(first.clone())
         .is_ok_and(|first| parse::<T>(second.clone()).is_ok_and(|second| first == second))
 }
 
-/// Returns the expiries of hash fields, or nothing for a hash without any.
+/// Returns the field expiry times of each hash, with an empty list for a hash that has no field TTLs.
 fn expiries(side: &mut Side, questions: &[Cmd]) -> Result<Vec<Vec<i64>>> {
     if !side.knows_field_expiretime {
         return Ok(vec![Vec::new(); questions.len()]);

@@ -45,7 +45,7 @@ fn state(side: &mut Side, key: &[u8]) -> Result<String> {
     describe(side.ask_one(cmd("XINFO").arg("STREAM").arg(key).take())?)
 }
 
-/// Describes the part of an answer to `XINFO STREAM` that every release reports.
+/// Summarizes the fields of an `XINFO STREAM` reply that every release reports: the length and last ID.
 pub fn describe(answer: Value) -> Result<String> {
     let info = Fields::parse(answer)?;
     let length = info.number("length")?;
@@ -82,7 +82,7 @@ fn entries(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
     }
 }
 
-/// Descriptions of groups or consumers by their names. Equal ones have equal descriptions.
+/// Maps the names of groups or consumers to a summary of their state. Two of them are equal if their summaries match.
 type Named = BTreeMap<Vec<u8>, String>;
 
 fn groups(side: &mut Side, key: &[u8]) -> Result<Named> {
@@ -144,7 +144,7 @@ fn pending(pair: &mut Pair, key: &[u8], group: &[u8]) -> Result<Option<String>> 
     }
 }
 
-/// An ID such as `1526985054069-0`: milliseconds and a sequence number.
+/// A stream entry ID such as `1526985054069-0`: a millisecond timestamp and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Id {
     ms: u64,
@@ -154,7 +154,7 @@ struct Id {
 impl Id {
     const START: Self = Self { ms: 0, seq: 0 };
 
-    /// Returns the next higher ID, because Redis 5.0 has no exclusive ranges.
+    /// Returns the next higher ID. This emulates exclusive ranges, which Redis 5.0 lacks.
     const fn next(self) -> Self {
         match self.seq.checked_add(1) {
             Some(seq) => Self { ms: self.ms, seq },
@@ -178,7 +178,7 @@ impl FromStr for Id {
     }
 }
 
-/// The list of names and values that `XINFO` returns.
+/// The field-value pairs in an `XINFO` reply.
 struct Fields {
     fields: BTreeMap<String, Value>,
 }

@@ -1,4 +1,4 @@
-//! Leads the sidecars' links through one attempt at a switchover.
+//! The coordinator's side of the notice protocol, which steps the sidecars' client links through one switchover attempt.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,17 +19,18 @@ use crate::{
     role_notice::{count_listeners, publish_counted},
 };
 
-/// Number of attempts that are called off for connections that are not ready. The next one closes them.
+/// Maximum number of attempts that are aborted because connections aren't ready. The next attempt closes those connections
+/// instead.
 const CALL_OFFS_MAX: u32 = 4;
-/// Time after which earlier call-offs belong to another switchover.
+/// Aborted attempts older than this are attributed to an earlier switchover and no longer counted.
 const CALL_OFF_AGE_MAX: Duration = Duration::from_secs(60);
-/// Time in which a sidecar that is alive sends at least a sign of it.
+/// A sidecar that sends neither a reply nor a heartbeat for this long is considered unresponsive.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(1);
-/// Time in which a sidecar listens again after a call-off.
+/// How long to wait for the sidecars to resubscribe after an aborted attempt.
 const RETURN_TIME_MAX: Duration = Duration::from_secs(2);
 const RETURN_POLL_PERIOD: Duration = Duration::from_millis(10);
 
-/// The attempts of the current switchover that were called off.
+/// Tracks how many attempts of the current switchover have been aborted.
 #[derive(Default)]
 pub struct CallOffs(Mutex<Option<CallOff>>);
 
@@ -37,7 +38,7 @@ pub struct CallOffs(Mutex<Option<CallOff>>);
 struct CallOff {
     count: u32,
     at: Instant,
-    /// Number of sidecars that were listening.
+    /// Number of sidecars that were subscribed during the aborted attempt.
     listeners: usize,
 }
 
@@ -60,20 +61,20 @@ impl CallOffs {
 struct Audience {
     attempt: Attempt,
     replies: Messages,
-    /// Number of those that have received the first notice.
+    /// Number of sidecars that received the first notice.
     listeners: usize,
-    /// The number of connections of each [`Reply::sender`] that has answered every notice.
+    /// The connection count of each sidecar that has replied to every notice so far, keyed by [`Reply::sender`].
     members: BTreeMap<u64, usize>,
 }
 
 pub struct Announcer<'a> {
     call_offs: &'a CallOffs,
-    /// Absent if no sidecar listens, and once they know the outcome.
+    /// The participating sidecars. `None` if there are none, or once they have been notified of the outcome.
     audience: Option<Audience>,
-    /// True while sidecars of earlier releases wait for the outcome.
+    /// Whether sidecars of older Segue versions are holding their clients until they learn the outcome.
     holds_earlier: bool,
     held_since: Option<Instant>,
-    /// Connections that the last attempt has left behind, for the operator.
+    /// Notes for the operator about connections that couldn't be carried over in the final attempt.
     pub notes: Vec<String>,
 }
 
@@ -82,20 +83,20 @@ impl<'a> Announcer<'a> {
         Self { call_offs, audience: None, holds_earlier: false, held_since: None, notes: Vec::new() }
     }
 
-    /// Returns the number of carried connections, or `None` if no sidecar carries any.
+    /// Returns the number of client connections that the sidecars' links carry, or `None` if no sidecar is participating.
     pub fn connections(&self) -> Option<usize> {
         Some(self.audience.as_ref()?.members.values().sum())
     }
 
-    /// Returns since when links have been holding commands, if any have.
+    /// Returns when the links started holding client commands, if they have.
     pub const fn held_since(&self) -> Option<Instant> {
         self.held_since
     }
 
-    /// Lets the links do everything that is possible while their clients are served.
+    /// Sends the `Prepare` notice, so that the links do as much work as possible while clients are still being served.
     ///
     /// # Errors
-    /// A connection is not ready, and the attempt is called off.
+    /// Fails if a connection isn't ready, which aborts the attempt.
     pub async fn prepare(
         &mut self,
         master: &mut Connection,
@@ -126,7 +127,7 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Publishes the first notice, unless nobody listens.
+    /// Publishes the first notice and returns its audience, or `None` if no sidecar is subscribed.
     async fn open(
         &self,
         master: &mut Connection,
@@ -149,10 +150,10 @@ impl<'a> Announcer<'a> {
         Ok(Some(audience))
     }
 
-    /// Makes the links hold new commands and wait for the outstanding replies.
+    /// Instructs the links to hold new commands and wait for outstanding replies.
     ///
     /// # Errors
-    /// As for [`Self::prepare`].
+    /// Same as [`Self::prepare`].
     pub async fn hold(
         &mut self,
         [master, successor]: [&mut Connection; 2],
@@ -171,10 +172,11 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Puts the subscribers in place on the successor, within what is left of the pause.
+    /// Instructs the links to re-create their clients' subscriptions on the successor within `time_max`, the remainder of the
+    /// pause.
     ///
     /// # Errors
-    /// As for [`Self::prepare`].
+    /// Same as [`Self::prepare`].
     pub async fn subscribe(
         &mut self,
         successor: &mut Connection,
@@ -187,7 +189,7 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Lets the links continue on the successor, which accepts writes.
+    /// Instructs the links to resume their clients on the successor, which now accepts writes.
     pub async fn resume(&mut self, successor: &mut Connection) {
         let mut audience = self.audience.take();
         if let Some(audience) = &mut audience {
@@ -201,7 +203,8 @@ impl<'a> Announcer<'a> {
         }
     }
 
-    /// Lets the links continue on the old master if that serves, unless they know an outcome already.
+    /// Instructs the links to resume their clients on the old master, if it is still the master. Does nothing if they have
+    /// already been notified of an outcome.
     pub async fn stay(&mut self, master: &mut Connection) {
         if std::mem::take(&mut self.holds_earlier) {
             earlier::resume(master).await;
@@ -214,7 +217,7 @@ impl<'a> Announcer<'a> {
         }
     }
 
-    /// Calls the attempt off for an objection, unless it is the last one.
+    /// Aborts the attempt if there is an objection. On the final attempt, the objection is only noted.
     fn decide(&mut self, objection: Option<String>) -> Result<(), StepError> {
         let (Some(why), Some(audience)) = (objection, &self.audience) else { return Ok(()) };
         if !audience.attempt.is_last {
@@ -247,7 +250,7 @@ impl Audience {
         publish(NOTICES, &Notice { attempt: self.attempt.clone(), step })
     }
 
-    /// Publishes a notice, and returns the first objection to it.
+    /// Publishes the notice for `step` and collects the replies. Returns the first objection from a sidecar, if any.
     async fn direct(&mut self, successor: &mut Connection, step: Step) -> Option<String> {
         if let Err(error) = successor.ask::<()>(&self.notice(step)).await {
             return Some(format!("the links to the master can't be notified: {error}"));
@@ -255,7 +258,7 @@ impl Audience {
         self.collect(step).await
     }
 
-    /// Waits for the replies to a notice, for as long as any sidecar is working on it. Returns the first objection.
+    /// Collects the replies to a notice, waiting as long as any sidecar keeps sending heartbeats. Returns the first objection.
     async fn collect(&mut self, step: Step) -> Option<String> {
         let expected = if step == Step::Prepare { self.listeners } else { self.members.len() };
         let mut answered = BTreeSet::new();

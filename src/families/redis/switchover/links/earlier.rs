@@ -1,10 +1,11 @@
-//! The notices that earlier releases send and follow. A sidecar acknowledges one by unsubscribing.
+//! The legacy notice protocol, used by older Segue versions. A sidecar acknowledges a notice by unsubscribing.
 //!
-//! 1. [`HOLD`], on the old master, identifies the successor. The links stop sending commands and wait for the replies.
-//! 2. [`MASTER`], on the server that is master in the end, identifies that server. The links move their subscribers and blocked
-//!    clients. Once every sidecar has acknowledged this, all clients continue.
+//! 1. [`HOLD`] is published on the old master and identifies the successor. The links stop sending commands and wait for
+//!    outstanding replies.
+//! 2. [`MASTER`] is published on whichever server ends up as master, and identifies that server. The links move their subscribers
+//!    and blocked clients. Once every sidecar has acknowledged it, all clients resume.
 //!
-//! Nothing is prepared, and the switchover goes on after a fixed time whether or not the links are ready.
+//! There is no preparation phase, and the switchover proceeds after a fixed timeout whether or not the links are ready.
 
 use std::{future::pending, time::Duration};
 
@@ -27,16 +28,16 @@ use crate::{
 pub const HOLD: &str = "__segue__:hold";
 const MASTER: &str = "__segue__:master";
 const STALL_TIME_MAX: Duration = Duration::from_millis(400);
-/// Time for which a switchover waits for an acknowledgement, and a sidecar for those of the others.
+/// How long the switchover waits for acknowledgements, and how long each sidecar waits for those of the other sidecars.
 const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_millis(600);
 
-/// Asks the links to hold their commands. Returns whether any sidecar listens.
+/// Sends the legacy notice that makes links hold their commands. Returns whether any sidecar was subscribed.
 pub async fn hold(master: &mut Connection, successor_run: &str, pause_time_max: Duration) -> bool {
     let notice = format!("{successor_run} {}", pause_time_max.as_millis());
     notify(master, HOLD, &notice, ACKNOWLEDGE_TIME_MAX).await.unwrap_or(false)
 }
 
-/// Lets the links continue on this server, if it is master.
+/// Sends the legacy notice that resumes the links on `server`, if it is the master.
 pub async fn resume(server: &mut Connection) {
     let resumed = async {
         let info = server.info().await?;
@@ -50,7 +51,7 @@ pub async fn resume(server: &mut Connection) {
     }
 }
 
-/// Takes the clients through the switchover that has sent this notice on `holds`.
+/// Carries `clients` through a legacy switchover, starting from the `notice` that was received on `holds`.
 pub async fn follow(
     directory: &NodeDirectory,
     old: &Server,

@@ -1,4 +1,4 @@
-//! Takes a sidecar's carried clients through the steps that a switchover announces.
+//! The sidecar's side of the notice protocol, which moves its client connections through the steps that a switchover announces.
 
 use std::{
     future::pending,
@@ -28,16 +28,16 @@ use crate::{
     pool,
 };
 
-/// Time between two signs that a sidecar is still working on a step.
+/// Interval between heartbeats while a sidecar is working on a step.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(200);
-/// Time for which standbys are kept without a further notice. Other sidecars may need long to prepare.
+/// How long standby connections are kept open without a further notice. It is long because other sidecars may be slow to prepare.
 const PREPARED_TIME_MAX: Duration = Duration::from_secs(120);
-/// Time for which links wait for the outcome, beyond the switchover's own limit for its pause.
+/// How long the links wait for the outcome after the switchover's own pause limit has passed.
 pub(super) const OUTCOME_TIME_MAX: Duration = Duration::from_secs(3);
-/// Time for which the first attempt holds all clients while none of the busy ones finishes. It doubles with each call-off.
+/// How long the first attempt holds all clients while no busy connection makes progress. It doubles with each aborted attempt.
 const FIRST_STALL_TIME_MAX: Duration = Duration::from_millis(50);
 const STALL_DOUBLINGS_MAX: u32 = 4;
-/// Time for which a sidecar waits for its [`Barrier`]. Without it, all subscribers move during the pause.
+/// Timeout for a sidecar's [`Barrier`] to reach the successor. If it expires, all subscribers are moved during the pause instead.
 const BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub struct Notices;
@@ -96,7 +96,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Returns the server with this run ID.
+    /// Finds the node whose server has the run ID `run`.
     pub async fn find(directory: &NodeDirectory, run: &str) -> Result<Self, DriverError> {
         let query = |node: PeerName| async move {
             let options = options_of(directory, &node).await?;
@@ -128,7 +128,8 @@ async fn options_of(directory: &NodeDirectory, node: &PeerName) -> Option<Connec
     Some(directory.connect_options(&directory.store_of(node)?).await)
 }
 
-/// Checks a notice's claim that a server is master, because anybody who may publish can send one.
+/// Returns whether `server` is currently a master. Notices are verified this way because any client that can publish can forge
+/// one.
 pub(super) async fn is_master(server: &mut Connection) -> bool {
     let info = server.ask::<String>(redis::cmd("INFO").arg("replication")).await;
     info.is_ok_and(|info| Info::from(info).is_master())
@@ -142,7 +143,7 @@ struct Successor {
     scripts: Connection,
 }
 
-/// One attempt, as a sidecar sees it.
+/// One sidecar's state during a single switchover attempt.
 struct Follower<'a> {
     directory: &'a NodeDirectory,
     old: &'a Server,
@@ -152,7 +153,7 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    /// Follows the attempt to its end. Returns the next one if that has begun instead.
+    /// Handles the attempt's notices until it finishes. If a new attempt supersedes it, returns that attempt.
     async fn run(&self, on_old: &mut Messages) -> Result<Option<Attempt>, DriverError> {
         let mut old = Connection::open(&self.old.options).await.map_err(not_yet(&self.old.options))?;
         let mut successor = match self.report_during(&mut old, Step::Prepare, self.reach_successor()).await {
@@ -232,7 +233,8 @@ impl Follower<'_> {
         settled.and(connected)
     }
 
-    /// Returns whether the successor has replicated everything that was published before this call.
+    /// Sends a barrier message through replication. Returns true once it arrives, which proves that the successor has received
+    /// everything published earlier.
     async fn pass_barrier(&self, old: &mut Connection, on_new: &mut Messages) -> bool {
         let own = Barrier { barrier_of: self.sender };
         if old.ask::<()>(&publish(NOTICES, &own)).await.is_err() {
@@ -256,7 +258,7 @@ impl Follower<'_> {
         held
     }
 
-    /// Lets the clients continue on the old master.
+    /// Resumes the clients on the old master after an aborted attempt.
     async fn stay(&self, old: &mut Connection) -> Result<(), DriverError> {
         if !is_master(old).await {
             return Err(DriverError::NotYet(
@@ -299,7 +301,7 @@ impl Follower<'_> {
         timeout(time_max, next).await.map_err(silent)
     }
 
-    /// Shows the switchover that this sidecar is alive, until some work is done.
+    /// Runs `work` while sending heartbeats, so that the switchover knows that this sidecar is still alive.
     async fn report_during<T>(
         &self,
         server: &mut Connection,

@@ -1,7 +1,8 @@
-//! The notices of a switchover, and the sidecars' replies. Their form must not change, because other releases read them as well.
+//! The notices of a switchover, and the sidecars' replies. Their format must not change, because other Segue versions read them
+//! too.
 //!
-//! The first notice is published on the master. The others, and the replies, are published on the successor, because the master
-//! doesn't publish while its writes are paused. Replication can deliver a message twice.
+//! The first notice is published on the master. Later notices and all replies are published on the successor, because `PUBLISH`
+//! blocks on the master while its writes are paused. Replication may deliver a message twice.
 
 use redis::Cmd;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -11,30 +12,30 @@ use crate::connection::Messages;
 pub const NOTICES: &str = "__segue__:switchover";
 pub const REPLIES: &str = "__segue__:reply";
 
-/// The steps of an attempt, in their order. `Stay` can follow any of the first three.
+/// The steps of a switchover attempt, in order. `Stay` can follow any of the first three.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// Do everything that is possible while clients are served.
+    /// Do as much work as possible while clients are still being served.
     Prepare,
     Hold,
-    /// The old master is parked, and the successor is not promoted yet.
+    /// Move the remaining subscriptions. The old master is parked, and the successor hasn't been promoted yet.
     Subscribe,
-    /// The successor accepts writes.
+    /// Reissue blocking commands on the successor, which now accepts writes.
     MoveBlocked,
     Resume,
-    /// The attempt is called off, and the old master serves.
+    /// The attempt was aborted, so clients stay on the old master.
     Stay,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     pub id: String,
-    /// The run ID of the successor, by which every sidecar finds it at its own address for it.
+    /// The successor's run ID. Sidecars use it to identify the successor, since each may reach it at a different address.
     pub successor_run: String,
-    /// Number of earlier attempts that were called off.
+    /// Number of earlier attempts that were aborted.
     pub call_offs: u32,
-    /// True if the switchover goes on even if connections are not ready.
+    /// Whether this is the final attempt, which proceeds even if some connections aren't ready.
     pub is_last: bool,
     pub pause_ms_max: u32,
 }
@@ -50,7 +51,8 @@ pub struct Reply {
     pub attempt: String,
     pub step: Step,
     pub node: String,
-    /// A random number. Two processes have the same node during an update, and copies of a config in containers the same PID too.
+    /// A random ID for the sending process. The node name isn't unique, since two processes share it while Segue is updated, and
+    /// containers with the same config may share a PID too.
     pub sender: u64,
     pub connections: usize,
     pub answer: Answer,
@@ -62,14 +64,15 @@ pub enum Answer {
     Working,
     Ready,
     NotReady(String),
-    /// The sidecar can't carry any connection, and takes no further part.
+    /// The sidecar can't carry any connections over, and drops out of the attempt.
     Unable(String),
 }
 
-/// A message that a sidecar publishes on the master and awaits on the successor, which then has all earlier ones.
+/// A marker that a sidecar publishes on the master and waits for on the successor. Its arrival shows that all earlier messages
+/// have been replicated.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Barrier {
-    /// See [`Reply::sender`].
+    /// The [`Reply::sender`] of the sidecar that published the barrier.
     pub barrier_of: u64,
 }
 
@@ -77,7 +80,7 @@ pub fn publish(channel: &str, message: &impl Serialize) -> Cmd {
     redis::cmd("PUBLISH").arg(channel).arg(serde_json::to_string(message).unwrap_or_default()).take()
 }
 
-/// Returns the next message that is well-formed, or `None` once the connection has ended.
+/// Returns the next well-formed message, or `None` once the connection has closed.
 pub async fn receive<T: DeserializeOwned>(messages: &mut Messages) -> Option<T> {
     loop {
         if let Some(message) = messages.next().await?.and_then(|text| serde_json::from_str(&text).ok()) {

@@ -1,14 +1,15 @@
-//! Notices from a switchover to the sidecars whose links carry clients to the master.
+//! The notices that a switchover sends to sidecars whose links carry client connections to the master.
 //!
-//! They are published on the servers, so they need no mesh. `docs/switchover.md` shows where they fit into the switchover.
+//! They are sent over the servers' pub/sub, so they don't need a mesh. `docs/switchover.md` shows where they fit into the
+//! switchover.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `messages` | the notices, and the replies to them |
-//! | `announce` | the side of the switchover |
-//! | `follow` | the side of a sidecar |
+//! | `messages` | the notices and their replies |
+//! | `announce` | the sending side, in the sidecar that runs the switchover |
+//! | `follow` | the receiving side, in each sidecar that carries clients |
 //! | `scripts` | loads the clients' scripts on the successor |
-//! | `earlier` | both sides of the two notices that earlier releases use |
+//! | `earlier` | both sides of the two-notice protocol of older Segue versions |
 
 mod announce;
 mod earlier;
@@ -24,7 +25,7 @@ use crate::{connection::Connection, role_notice::count_listeners};
 /// The channels to which a sidecar is subscribed on the master.
 pub const CHANNELS: [&str; 2] = [messages::NOTICES, earlier::HOLD];
 
-/// Returns whether any sidecar carries clients to this master.
+/// Returns whether any sidecar is subscribed to switchover notices on `master`, which means that it proxies clients to it.
 pub async fn are_listening(master: &mut Connection) -> bool {
     count_listeners(master, earlier::HOLD).await.is_ok_and(|listeners| listeners > 0)
 }

@@ -1,4 +1,4 @@
-//! Loads the scripts of carried clients on the successor. From 7.0 on, servers don't replicate them.
+//! Loads the Lua scripts of proxied clients on the successor, because servers don't replicate scripts from 7.0 on.
 
 use bytes::Bytes;
 use redis::{FromRedisValue, RedisResult};
@@ -6,7 +6,8 @@ use segue_store::carried::Scripts;
 
 use crate::connection::Connection;
 
-/// Loads the known bodies, and those of the other scripts that the old master can show, which Valkey does from 8.0 on.
+/// Loads the clients' scripts on the successor. Scripts known only by their SHA are fetched from the old master with `SCRIPT
+/// SHOW`, which requires Valkey 8.0 or later.
 pub async fn copy(scripts: &Scripts, [old, successor]: [&mut Connection; 2]) {
     load(&scripts.bodies, successor).await;
     let missing = select(&scripts.digests, successor, false).await;
@@ -30,7 +31,7 @@ pub async fn load(bodies: &[Bytes], successor: &mut Connection) {
     }
 }
 
-/// Returns the digests of the scripts that a server has, or of those that it lacks.
+/// Filters `digests` to the scripts that `server` has, or to those that it lacks if `exists` is false.
 async fn select(digests: &[Bytes], server: &mut Connection, exists: bool) -> Vec<Bytes> {
     let answers = each::<(bool,)>(server, "EXISTS", digests).await;
     let selected =
@@ -38,7 +39,7 @@ async fn select(digests: &[Bytes], server: &mut Connection, exists: bool) -> Vec
     selected.map(|(digest, _)| digest.clone()).collect()
 }
 
-/// Runs a subcommand of `SCRIPT` for each argument. Returns no answers if the connection fails.
+/// Runs `SCRIPT <subcommand>` once for each argument. Returns an empty list if the connection fails.
 async fn each<T: FromRedisValue>(
     server: &mut Connection,
     subcommand: &str,
