@@ -1,4 +1,4 @@
-//! The error of a command, and its exit code.
+//! The error type of CLI commands, and their exit codes.
 
 use std::{
     fmt,
@@ -11,11 +11,11 @@ use segue_ops::{Error, init::Instance};
 
 use crate::wrapping;
 
-/// Error of a command: its message and exit code.
+/// A CLI command's error, consisting of a message and an exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub exit: Exit,
-    /// Complete text for stderr, which includes the program's name or a file and line.
+    /// The complete text to print to stderr, prefixed with the program name or with a file and line.
     pub message: String,
 }
 
@@ -23,13 +23,13 @@ pub struct Failure {
 pub enum Exit {
     /// Exit code 1: the command failed or was refused.
     Failed,
-    /// Exit code 2: the command line or the config file is wrong.
+    /// Exit code 2: the command line or the config file is invalid.
     Usage,
-    /// Exit code 3: the upgrade that was waited for is paused.
+    /// Exit code 3: the upgrade being waited for has paused.
     Paused,
-    /// Exit code 4: the upgrade that was waited for has ended without its goal.
+    /// Exit code 4: the upgrade being waited for finished without reaching its goal.
     Missed,
-    /// Exit code 5: the time for waiting is over.
+    /// Exit code 5: the wait timed out.
     TimedOut,
 }
 

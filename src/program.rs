@@ -50,14 +50,14 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs the `segue` command with one more protocol, which a config selects by its name.
+/// Runs the `segue` command with an additional protocol, which a config can select by name.
 #[must_use]
 pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
     registry::add(Arc::new(protocol));
     main()
 }
 
-/// Runs a command against a deployed cluster, or else on this host.
+/// Dispatches a command either to a cluster deployed from this machine or to the local host.
 fn route(given: &ArgMatches) -> Result<(), Failure> {
     if let Some(added) = <Added>::parse(given).unwrap_or_else(|error| error.exit()) {
         return wait(added.run(given, &operator()));
@@ -154,7 +154,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     }
 }
 
-/// Returns an environment variable, unless it is empty.
+/// Returns the value of an environment variable, or `None` if it is unset or empty.
 fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -214,7 +214,7 @@ fn own_program() -> Result<PathBuf, Failure> {
         .map_err(|error| Failure::failed(format_args!("cannot determine the path of this binary: {error}")))
 }
 
-/// Runs a subcommand that needs no worker threads.
+/// Runs an async subcommand to completion on a single-threaded runtime.
 fn wait<T>(command: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime

@@ -1,4 +1,4 @@
-//! Decides who may change something through the admin API, or see users' data. Everyone who reaches it may read the status.
+//! Authorization for admin API requests that make changes or expose user data. Reading the status needs no authorization.
 
 use std::{fmt, net::SocketAddr};
 
@@ -9,15 +9,16 @@ use subtle::ConstantTimeEq;
 
 use super::{backend::AdminBackend, http::ApiError};
 
-/// The client of a connection.
+/// The identity of a client that is connected to the admin API.
 pub(super) enum Client {
-    /// A process that may use the Unix socket, with the name of its user.
+    /// A local process that connected through the Unix socket. Holds its user name.
     Local(String),
     Remote {
         address: SocketAddr,
-        /// True if it has sent a certificate that the CA of `[admin]` has signed.
+        /// Whether the client presented a certificate signed by the CA configured in `[admin]`.
         has_certificate: bool,
-        /// The challenge of the listener that it has reached, unless the kernel supplied no random bytes.
+        /// The authentication challenge of the listener that accepted the connection. `None` if the kernel could not supply
+        /// random bytes.
         challenge: Option<Challenge>,
     },
 }
@@ -31,7 +32,7 @@ impl Client {
     }
 }
 
-/// Formats as the author of a change that names none.
+/// Formats the client as a user name or address, which is recorded as the author of a change if the request specifies none.
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -41,12 +42,12 @@ impl fmt::Display for Client {
     }
 }
 
-/// Checks that a client may change something.
+/// Checks that the client is authorized to make changes.
 pub(super) fn check_change(client: &Client, headers: &HeaderMap, admin: &Admin) -> Result<(), ApiError> {
     check_right("a change", client, headers, admin)
 }
 
-/// Checks that a client has the right to change something, which `what` needs too.
+/// Checks that the client has write access. `what` describes the requested operation for the error message.
 pub(super) fn check_right(
     what: &str,
     client: &Client,
@@ -70,7 +71,7 @@ pub(super) fn check_right(
     Err(ApiError(StatusCode::UNAUTHORIZED, message))
 }
 
-/// Returns whether a client may see the names of keys.
+/// Returns whether the client is allowed to see key names.
 pub(super) fn may_see_keys(client: &Client, headers: &HeaderMap, sidecar: &dyn AdminBackend) -> bool {
     !sidecar.hides_keys() || is_trusted(client, headers, &sidecar.admin_config())
 }
@@ -82,7 +83,7 @@ fn is_trusted(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
     }
 }
 
-/// Returns whether a request has the token itself, or the answer to the listener's challenge.
+/// Returns whether the `Authorization` header holds either the bearer token or a valid response to the listener's challenge.
 fn knows_token(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
     let (Some(sent), Some(token)) = (headers.get(AUTHORIZATION), &admin.token) else { return false };
     // The time of the comparison must not tell how much of a guess is right.
@@ -91,7 +92,7 @@ fn knows_token(client: &Client, headers: &HeaderMap, admin: &Admin) -> bool {
         || client.challenge().is_some_and(|challenge| is_sent(challenge.answer(token)))
 }
 
-/// Returns the author to record for a request: the given name, or else the client.
+/// Returns the author to record for a request: `name` if it is non-empty, otherwise the client's user name or address.
 pub(super) fn author(name: Option<String>, client: &Client) -> String {
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| client.to_string())
 }

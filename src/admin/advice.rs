@@ -1,18 +1,20 @@
-//! Remedies for an operator, by the labels that a sidecar reports. `docs/troubleshooting.md` is generated from them.
+//! Troubleshooting advice for operators, keyed by the labels that a sidecar reports. `docs/troubleshooting.md` is generated from
+//! these tables.
 
-/// Returns the remedy for a refused link, by its reason and the detail that the sidecar reports.
+/// Looks up the remedy for a refused link, given the reason and detail that the sidecar reported.
 pub(crate) fn for_refused_link(reason: &str, detail: &str) -> Option<&'static str> {
     let kind = loss_kind(detail).filter(|_| reason == "loss");
     kind.and_then(for_refused_loss).or_else(|| for_refusal(reason))
 }
 
-/// Returns the kind of a refused loss. The released API has no field for it, so the form of the detail is frozen:
-/// `redis-6.0 cannot represent vector-set: …`.
+/// Extracts the loss kind from the detail of a refusal. The released API has no separate field for the kind, so the detail's
+/// format must not change: `redis-6.0 cannot represent vector-set: …`.
 fn loss_kind(detail: &str) -> Option<&str> {
     detail.split_once(" cannot represent ")?.1.split(':').next()
 }
 
-/// Returns the remedy for a link that was refused because of a loss, if deleting a key is not the best one.
+/// Returns the remedy for a link that was refused because of this kind of loss, or `None` if the generic advice (delete the key)
+/// applies.
 pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
     Some(match kind {
         "database" => {
@@ -40,12 +42,12 @@ pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns the remedy for a refused link, by its reason.
+/// Looks up the remedy for a link that was refused for `reason`.
 pub(crate) fn for_refusal(reason: &str) -> Option<&'static str> {
     remedy(REFUSALS, reason)
 }
 
-/// Returns the remedy for omitted content, by its kind.
+/// Looks up the remedy for content that was dropped during translation, given the kind of loss.
 pub(crate) fn for_loss(kind: &str) -> Option<&'static str> {
     remedy(LOSSES, kind)
 }
@@ -68,7 +70,7 @@ const fn advice(labels: &'static [&'static str], meaning: &'static str, remedy: 
     Advice { labels, meaning, remedy }
 }
 
-/// By the `reason` of `segue_refusals_total`.
+/// Advice for refused links, keyed by the `reason` label of `segue_refusals_total`.
 #[rustfmt::skip]
 pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["unknown-release"], "One end announced no release and didn't answer the sidecar's query.",
@@ -140,7 +142,7 @@ pub(crate) const REFUSALS: &[Advice] = &[
         "nothing: the link was opened while a reload removed [tls]"),
 ];
 
-/// By the `kind` of `segue_losses_total`.
+/// Advice for dropped content, keyed by the `kind` label of `segue_losses_total`.
 #[rustfmt::skip]
 pub(crate) const LOSSES: &[Advice] = &[
     advice(&["array", "bitmap", "path-hash", "vector-set", "module-type"], "The key is missing on the replica.",
@@ -183,7 +185,7 @@ pub(crate) const LOSSES: &[Advice] = &[
         "read the log, because there were too many kinds and peers to count each of them"),
 ];
 
-/// By the `kind` of `segue_faults_total`.
+/// Advice for stream faults, keyed by the `kind` label of `segue_faults_total`.
 #[cfg(test)]
 #[rustfmt::skip]
 pub(crate) const FAULTS: &[Advice] = &[
@@ -197,7 +199,7 @@ pub(crate) const FAULTS: &[Advice] = &[
         "check the sender's memory and disk"),
 ];
 
-/// By the `reason` of `segue_mesh_refusals_total`.
+/// Advice for refused mesh connections, keyed by the `reason` label of `segue_mesh_refusals_total`.
 #[cfg(test)]
 #[rustfmt::skip]
 pub(crate) const MESH_REFUSALS: &[Advice] = &[

@@ -1,4 +1,4 @@
-//! Who changed what: the translation of this node, and the upgrade of all.
+//! The audit log, which combines this node's translation changes with the cluster-wide upgrade commands.
 
 use hyper::StatusCode;
 use segue_api::{AUDIT_SHOWN_MAX, AuditEntry, AuditStatus, TranslationAuditEntry};
@@ -9,7 +9,7 @@ use super::{
     http::{Answer, ApiError, json},
 };
 
-/// Stands behind the author of an upgrade that was started by force. The journal has a single text for all of that.
+/// Suffix appended to the author of an upgrade that was started with `--force`. The journal has no separate field for the flag.
 pub(super) const BY_FORCE: &str = ", by force,";
 
 /// Handles `GET /v1/audit`.

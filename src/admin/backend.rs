@@ -1,4 +1,4 @@
-//! The running sidecar, as the admin API uses it.
+//! The interface between the admin API and the running sidecar.
 
 use std::{io, sync::Arc};
 
@@ -10,7 +10,7 @@ use segue_api::{
 use segue_config::Admin;
 use segue_relay::{Tap, TapFilter};
 
-/// Access to the running sidecar. Its functions must not block, except for [`Self::reload_config`] and
+/// The admin API's access to the running sidecar. Methods must not block, except for [`Self::reload_config`],
 /// [`Self::translation_changes`] and [`Self::rehearsal`], which read files.
 pub trait AdminBackend: Send + Sync + 'static {
     fn status(&self) -> Status;
@@ -19,34 +19,34 @@ pub trait AdminBackend: Send + Sync + 'static {
 
     fn translation(&self) -> TranslationStatus;
 
-    /// Lets a client watch what is translated on live links.
+    /// Opens a tap, which streams the translations made on live links to a client.
     ///
     /// # Errors
-    /// The filter names something that does not exist, or too many watch already.
+    /// The filter refers to something that does not exist, or too many taps are already open.
     fn tap(&self, filter: TapFilter, shows_values: bool) -> Result<Tap, String>;
 
-    /// Changes the translation, and records its author. `who` is always present in `change`.
+    /// Changes the translation settings and records the author. `change.who` is always set.
     ///
     /// # Errors
-    /// [`ChangeRefused`]; nothing has changed then.
+    /// Returns [`ChangeRefused`] and leaves the settings unchanged.
     fn set_translation(&self, change: TranslationChange) -> Result<TranslationStatus, ChangeRefused>;
 
-    /// Returns the newest recorded changes of the translation, newest first, and whether there are older ones.
+    /// Returns the most recent translation changes, newest first, and whether older ones exist.
     ///
     /// # Errors
-    /// The file of the records can't be read.
+    /// The audit file can't be read.
     fn translation_changes(&self) -> io::Result<(Vec<TranslationAuditEntry>, bool)>;
 
-    /// Reads the config file again, and applies all changes or none.
+    /// Reloads the config file, applying either all changes or none.
     ///
     /// # Errors
-    /// [`ChangeRefused`]; the previous config stays in use then.
+    /// Returns [`ChangeRefused`] and keeps the previous config in effect.
     fn reload_config(&self) -> Result<ConfigStatus, ChangeRefused>;
 
-    /// Returns access to the upgrade of the whole cluster.
+    /// Returns a handle for controlling cluster-wide upgrades.
     ///
     /// # Errors
-    /// This sidecar takes no part in a mesh.
+    /// This sidecar is not a member of a mesh.
     fn upgrade(&self) -> Result<Arc<dyn UpgradeControl>, UpgradeUnavailable>;
 
     /// Returns the result of the last `segue rehearse` on this node.
@@ -54,22 +54,22 @@ pub trait AdminBackend: Send + Sync + 'static {
         None
     }
 
-    /// Returns the table `[admin]` in force.
+    /// Returns the current `[admin]` settings.
     fn admin_config(&self) -> Admin;
 
-    /// Returns whether clients need proof of identity to see the names of keys.
+    /// Returns whether clients must authenticate to see key names.
     #[doc(hidden)]
     fn hides_keys(&self) -> bool {
         false
     }
 
-    /// Returns whether this is a name of the sidecar's host, by which clients may call it.
+    /// Returns whether `name` is one of the host names that clients may use to address this sidecar.
     fn is_own_name(&self, name: &str) -> bool;
 
-    /// Checks whether the sidecar accepts links.
+    /// Checks that the sidecar is ready to accept links.
     ///
     /// # Errors
-    /// The reason why it does not, for an operator.
+    /// A message for the operator that explains why it is not ready.
     fn ready(&self) -> Result<(), String>;
 
     fn gather_metrics(&self) -> Vec<prometheus::proto::MetricFamily>;
@@ -84,12 +84,12 @@ pub enum UpgradeUnavailable {
     NotJoined(String),
 }
 
-/// A rejected change of the translation or the config.
+/// Error returned when a translation change or config reload is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ChangeRefused {
     pub kind: ChangeRefusedKind,
-    /// Reason and remedy, for an operator.
+    /// The reason and the remedy, worded for an operator.
     pub message: String,
 }
 
@@ -97,6 +97,6 @@ pub struct ChangeRefused {
 pub enum ChangeRefusedKind {
     /// The change is invalid: an unknown mode or policy, or a config file with errors. HTTP 400.
     Invalid,
-    /// An open link depends on the present setting, which `force` overrides, or the change needs a restart. HTTP 409.
+    /// The change needs a restart, or an open link depends on the current setting (`force` overrides the latter). HTTP 409.
     WouldBreak,
 }

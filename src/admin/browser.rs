@@ -1,7 +1,8 @@
-//! Refuses requests that a foreign web page may have sent from an operator's browser.
+//! Rejects cross-site requests that a malicious web page could send from an operator's browser.
 //!
-//! A page can send forms to any address that the browser reaches. It can't hide its `Origin`, which old browsers omit. A
-//! page whose own name was made to lead to the sidecar (DNS rebinding) has the right `Origin`, but that name is in `Host`.
+//! A page can submit a form to any address that the browser can reach. It can't suppress the `Origin` header, although old
+//! browsers omit it. With DNS rebinding, the page's own host name resolves to the sidecar, so `Origin` matches, but the foreign
+//! name shows up in `Host`.
 
 use std::net::IpAddr;
 
@@ -12,11 +13,13 @@ use hyper::{
 
 use super::http::ApiError;
 
-/// Types that the forms of a web page can have. The third one is omitted, because `curl -d` names it too. Such a form encodes its
-/// content, so that it is no JSON. Commands that need no body accept one without fields, and only its `Origin` gives it away.
+/// Content types that indicate an HTML form submission. The third form type, `application/x-www-form-urlencoded`, is allowed
+/// because `curl -d` sends it too, and such a form's encoded body is never valid JSON. An empty form of that type can still
+/// invoke a command that needs no body, and is caught only by the `Origin` check.
 const FORM_TYPES: [&str; 2] = ["text/plain", "multipart/form-data"];
 
-/// Checks the headers of a request. `is_own` indicates whether a name is one of this sidecar's.
+/// Rejects a request whose `Host`, `Origin` or `Content-Type` header suggests a cross-site request. `is_own` returns whether a
+/// host name belongs to this sidecar.
 pub(super) fn check(headers: &HeaderMap, is_own: impl Fn(&str) -> bool) -> Result<(), ApiError> {
     let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let host = text(HOST);

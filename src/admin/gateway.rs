@@ -1,7 +1,9 @@
-//! The local end of `segue ui`: serves a sidecar's status page on the operator's machine, where other users reach it too.
+//! The local proxy behind `segue ui`. It serves a sidecar's status page on the operator's machine, where other local users can
+//! also connect to it.
 //!
-//! Everyone may read the status. A browser that opens a link with a one-time token gets a session cookie, and only its requests
-//! carry the sidecar's token. The gateway refuses all other changes itself, because the sidecar may not require a token.
+//! Anyone may read the status. A browser that opens a link with a one-time token gets a session cookie, and only requests with
+//! that cookie are forwarded with the sidecar's token. The gateway itself rejects changes from all other clients, because the
+//! sidecar might not require a token.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
 
@@ -35,18 +37,18 @@ use super::{
 const TOKEN_QUERY: &str = "token=";
 
 pub struct Gateway {
-    /// The sidecar, with the operator's token.
+    /// The sidecar to forward requests to, including the operator's token.
     sidecar: Sidecar,
     address: SocketAddr,
-    /// The author of changes for which the browser specifies none.
+    /// The author to record for a change if the browser doesn't specify one.
     operator: Option<String>,
-    /// The tokens of links that nobody has opened yet.
+    /// One-time tokens of the sign-in links that have not been opened yet.
     unused_tokens: Mutex<Vec<Secret>>,
     session: Secret,
 }
 
 impl Gateway {
-    /// `address` is that of the listener.
+    /// Creates a gateway to `sidecar`. `address` is the local address that the gateway listens on.
     pub fn new(sidecar: Sidecar, address: SocketAddr, operator: Option<String>) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             sidecar,
@@ -110,7 +112,8 @@ impl Gateway {
         }
     }
 
-    /// Adds the operator to a change without an author, which the sidecar would attribute to the tunnel's address.
+    /// Sets the operator as the author of a change that has none. The sidecar would otherwise attribute the change to the
+    /// tunnel's address.
     fn with_author(&self, body: &[u8]) -> Vec<u8> {
         let (Ok(Value::Object(mut change)), Some(operator)) = (serde_json::from_slice(body), &self.operator)
         else {
@@ -120,7 +123,8 @@ impl Gateway {
         Value::Object(change).to_string().into_bytes()
     }
 
-    /// Exchanges a token for the session cookie, and takes the token out of the browser's address bar.
+    /// Exchanges a one-time token for the session cookie, and redirects so that the token disappears from the browser's address
+    /// bar.
     fn sign_in(&self, token: &str, is_signed_in: bool) -> Result<Answer, ApiError> {
         if !self.use_up(token) && !is_signed_in {
             let message = "This link has been used or is out of date. Run segue ui again for a new one.\n";
@@ -136,7 +140,7 @@ impl Gateway {
         Ok(answer)
     }
 
-    /// Returns whether a token was valid, which it is no longer.
+    /// Consumes a one-time token. Returns whether it was valid.
     fn use_up(&self, token: &str) -> bool {
         let mut unused = self.unused_tokens.lock();
         let position = unused.iter().position(|known| is_same(known, token));
@@ -153,7 +157,8 @@ impl Gateway {
         cookies.any(|(sent_name, value)| sent_name.trim() == name && is_same(&self.session, value))
     }
 
-    /// Browsers share cookies between the ports of a host, so gateways that run at once need different names.
+    /// Returns the name of the session cookie. It includes the port because browsers share cookies across all ports of a host,
+    /// and several gateways may run at once.
     fn cookie_name(&self) -> String {
         format!("segue-{}", self.address.port())
     }
@@ -163,12 +168,12 @@ fn plain_text(status: StatusCode, text: &str) -> Answer {
     http::answer(status, HeaderValue::from_static("text/plain"), text.into())
 }
 
-/// Compares in constant time.
+/// Compares a secret with the value that a client sent, in constant time.
 fn is_same(secret: &Secret, sent: &str) -> bool {
     secret.reveal().as_bytes().ct_eq(sent.as_bytes()).into()
 }
 
-/// With 401, the page would prompt for the sidecar's token, which the gateway doesn't accept.
+/// Builds a 403 error. A 401 would make the page prompt for the sidecar's token, which the gateway doesn't accept.
 fn forbidden(message: &str) -> ApiError {
     ApiError(StatusCode::FORBIDDEN, message.to_owned())
 }
@@ -207,7 +212,7 @@ mod tests {
             tests::send(address, &format!("{request} HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n")).await
         }
 
-        /// Returns the request that opens a new link, and the header with the cookie that it has yielded.
+        /// Signs in through a new link. Returns the request line used and a `Cookie` header with the resulting session.
         async fn sign_in(&self) -> (String, String) {
             let link = self.gateway.new_link().unwrap();
             let request = format!("GET /?{}", link.split_once('?').unwrap().1);

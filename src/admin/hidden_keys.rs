@@ -1,7 +1,7 @@
-//! Takes the names of keys out of a response, for `[admin] hide_keys`.
+//! Redacts key names from responses when `[admin] hide_keys` is set.
 //!
-//! Messages with keys are copied into statuses, journals and reports, also by sidecars of other releases. So the filter works on
-//! every text of the finished response, and a new route or field is covered without knowing of it.
+//! Messages that contain keys get copied into statuses, journals and reports, including by sidecars of other releases. The filter
+//! therefore scans every string in the finished response, which also covers new routes and fields automatically.
 
 use http_body_util::BodyExt;
 use serde_json::Value;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use super::http::{self, Answer};
 
 const HIDDEN: &str = "[hidden by hide_keys]";
-/// The one message that lists keys without quotes does so after these words.
+/// The text that precedes the keys in the only message that lists them without quotes.
 const BEFORE_UNQUOTED_KEYS: &str = "the upgrade of the node: ";
 
-/// Filters a complete response in JSON.
+/// Redacts the key names in a complete JSON response.
 pub(super) async fn filter(answer: Answer) -> Answer {
     let (mut head, body) = answer.into_parts();
     let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
@@ -42,13 +42,13 @@ fn hide_in(value: &mut Value) {
     }
 }
 
-/// Returns the position from which a message may contain keys.
+/// Returns the earliest offset in a message at which key names may appear.
 fn start_of_keys(text: &str) -> Option<usize> {
     let list = text.find(BEFORE_UNQUOTED_KEYS).map(|position| position + BEFORE_UNQUOTED_KEYS.len());
     list.into_iter().chain(first_quotation(text)).min()
 }
 
-/// Skips the values of settings, as in `loss = "refuse"`.
+/// Returns the offset of the first quoted string, ignoring config values such as `loss = "refuse"`.
 fn first_quotation(text: &str) -> Option<usize> {
     let mut opening_quotes = text.match_indices('"').step_by(2).map(|(position, _)| position);
     opening_quotes.find(|position| !text[..*position].ends_with(" = "))

@@ -1,4 +1,4 @@
-//! Responses, errors and request bodies.
+//! Helpers for building HTTP responses and errors, and for reading request bodies.
 
 use std::convert::Infallible;
 
@@ -11,10 +11,10 @@ use hyper::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Maximum length of a request's body.
+/// Maximum size of a request body.
 pub const BODY_BYTES_MAX: usize = 8 << 10;
 
-/// A response that is complete, or one that goes on for as long as the client reads it.
+/// An HTTP response whose body is either buffered in full or streamed for as long as the client keeps reading.
 pub(super) type Answer = Response<Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>>;
 
 /// Status and message of a failed request.
@@ -59,7 +59,7 @@ pub(super) async fn read_body(body: &mut Incoming) -> Result<Bytes, ApiError> {
     }
 }
 
-/// Parses a JSON body. `what` names its expected content in the error.
+/// Parses a JSON request body. `what` describes the expected content for the error message.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8], what: &str) -> Result<T, ApiError> {
     serde_json::from_slice(body)
         .map_err(|e| ApiError(StatusCode::BAD_REQUEST, format!("the body is not {what} in JSON: {e}")))

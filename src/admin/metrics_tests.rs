@@ -1,4 +1,4 @@
-//! Metrics of an upgrade while it runs.
+//! Tests of the metrics that are exported during an upgrade.
 
 use segue_agent::{control::UpgradeControl, metrics::UpgradeMetrics};
 

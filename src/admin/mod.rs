@@ -1,34 +1,34 @@
-//! The admin API and the metrics endpoint: HTTP/1 on two separate listeners.
+//! The admin API and the metrics endpoint, served over HTTP/1 on two separate listeners.
 //!
 //! | listener | routes |
 //! |---|---|
-//! | admin | `GET /`, the status page, and its files below `/page/` |
+//! | admin | `GET /`, the status page, and its assets under `/page/` |
 //! | | `GET /v1/status`, `GET /v1/losses`, `GET` and `PUT /v1/translation`, `/livez`, `/readyz` |
-//! | | `GET /v1/tap`, lines of JSON without an end |
+//! | | `GET /v1/tap`, a stream of newline-delimited JSON |
 //! | | `PUT /v1/translation/all`, `PUT /v1/config/reload` |
 //! | | `GET /v1/upgrade`, `GET /v1/upgrade/report`, `POST /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize}` |
 //! | metrics | `GET /metrics`, `/livez`, `/readyz` |
 //!
-//! Responses are JSON, and errors are `{"error": "…"}`. Only the files of the page have types of their own, and `/metrics`
-//! has the Prometheus text format.
+//! Responses are JSON, and errors have the form `{"error": "…"}`. The exceptions are the status page's assets and `/metrics`,
+//! which uses the Prometheus text format.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | `access` | decides who may change something or see users' data |
+//! | `access` | authorization for changes and for access to user data |
 //! | `advice` | remedies for refused links and for losses |
-//! | `backend` | [`AdminBackend`]: the sidecar, as the API uses it |
-//! | `browser` | refuses what a foreign web page sends |
-//! | `gateway` | the local end of `segue ui` |
-//! | `hidden_keys` | takes the names of keys out of responses |
+//! | `backend` | [`AdminBackend`], the API's interface to the sidecar |
+//! | `browser` | protection against cross-site requests |
+//! | `gateway` | the local proxy behind `segue ui` |
+//! | `hidden_keys` | redaction of key names from responses |
 //! | `http` | responses, errors and request bodies |
 //! | `page` | the status page |
-//! | `tap` | shows what is translated on live links |
-//! | `translation` | changes of the translation |
+//! | `tap` | live stream of the translations made on links |
+//! | `translation` | changes to the translation settings |
 //! | `upgrade` | `/v1/upgrade` and `PUT /v1/translation/all` |
-//! | `routes` | finds the handler of a request |
-//! | `server` | accepts connections, and limits their number and time |
+//! | `routes` | request routing |
+//! | `server` | the accept loop, connection limits and timeouts |
 //!
-//! Links never wait for this module: it reads snapshots, and sends commands through [`AdminBackend`].
+//! This module never blocks a link: it reads snapshots and sends commands through [`AdminBackend`].
 
 mod access;
 pub(crate) mod advice;

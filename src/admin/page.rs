@@ -1,7 +1,6 @@
-//! The status page: files in the program, which a browser loads from the admin address.
+//! The status page, whose assets are embedded in the binary and served on the admin address.
 //!
-//! The page reads and changes everything through the same routes as the commands, so it has no rights of its own.
-//! `page/main.js` names its modules.
+//! The page uses the same API routes as the CLI, so it has no special privileges. Its modules are listed in `page/main.js`.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -18,7 +17,7 @@ use super::{
 };
 use crate::registry;
 
-/// Lets the page load its own files and call its own sidecar, and nothing else.
+/// The Content Security Policy. It restricts the page to loading its own assets and calling the sidecar that served it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -27,7 +26,7 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ICON: &str = "image/svg+xml";
 
-/// Path, type and text of each file.
+/// The URL path, content type and contents of each asset.
 const FILES: [(&str, &str, &str); 12] = [
     ("/", HTML, include_str!("page/index.html")),
     ("/page/page.css", CSS, include_str!("page/page.css")),
@@ -44,29 +43,29 @@ const FILES: [(&str, &str, &str); 12] = [
 ];
 const TABLES_PATH: &str = "/page/tables.json";
 
-/// A file of the page.
+/// An asset of the status page.
 #[derive(Clone, Copy)]
 pub(super) enum File {
     Text {
         content_type: &'static str,
         text: &'static str,
     },
-    /// The [`Tables`].
+    /// The lookup [`Tables`], served as JSON.
     Tables,
 }
 
-/// Facts of this Segue that the page shows, and that no answer of the API has.
+/// Static lookup tables that the status page needs and that no API response contains.
 #[derive(Serialize)]
 struct Tables {
     /// Known releases, by protocol.
     releases: BTreeMap<String, Vec<String>>,
-    /// Rules that can be switched off, by protocol.
+    /// Translation rules that can be disabled, keyed by protocol.
     rules: BTreeMap<String, Vec<&'static str>>,
-    /// Remedy for a refused link, by its reason.
+    /// Remedies for refused links, keyed by refusal reason.
     refusals: BTreeMap<&'static str, &'static str>,
-    /// Remedy for a link that was refused because of a loss, by the kind of the loss.
+    /// Remedies for links that were refused because of a loss, keyed by loss kind.
     refused_losses: BTreeMap<&'static str, &'static str>,
-    /// Remedy for content that was omitted, by its kind.
+    /// Remedies for dropped content, keyed by loss kind.
     losses: BTreeMap<&'static str, &'static str>,
 }
 
@@ -140,7 +139,7 @@ mod tests {
         *,
     };
 
-    /// Largest size of all files together. An operator may load the page over a slow connection.
+    /// Budget for the total size of the assets, since an operator may load the page over a slow connection.
     const FILES_BYTES_MAX: usize = 128 << 10;
 
     #[tokio::test]
@@ -176,7 +175,7 @@ mod tests {
         assert_eq!(start(Routes::Metrics, FakeBackend::default()).await.get("/").await.status(), "404");
     }
 
-    /// A browser asks for nothing that the program lacks, and the program has nothing that no browser asks for.
+    /// Every file in the page's directory is embedded in the binary, and every embedded file is referenced by the page.
     #[test]
     fn the_page_consists_of_the_files_in_its_folder() {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/admin/page");

@@ -1,11 +1,12 @@
-//! What the plan and the report say beyond their released types, which can't gain a field.
+//! Extra information for the upgrade plan and report. It is kept separate because adding fields to those released types would be
+//! a breaking change.
 
 use segue_api::remarks::{Remarked, Remarks};
 use segue_core::Release;
 use segue_store::control::ManagerProcess;
 use segue_upgrade::transaction::Transaction;
 
-/// Adds the expected downtime, and the managers that the upgrade doesn't reach.
+/// Annotates a plan with the expected downtime and with the managers (such as Sentinels) that the upgrade won't cover.
 pub fn on_plan<T>(plan: T, transaction: &Transaction, managers: &[ManagerProcess]) -> Remarked<T> {
     let restarted = transaction.strategy.master_restart.and(transaction.topology.master());
     let downtime_ms = restarted.and_then(|master| transaction.options()?.absences_ms.get(master).copied());
@@ -25,7 +26,7 @@ pub fn on_plan<T>(plan: T, transaction: &Transaction, managers: &[ManagerProcess
     }
 }
 
-/// Adds the managers that don't run the release which the upgrade leads to.
+/// Annotates a report with the managers (such as Sentinels) that are not running the target release.
 pub fn on_report<T>(report: T, to: Option<&Release>, managers: &[ManagerProcess]) -> Remarked<T> {
     let is_left = |manager: &&ManagerProcess| to.is_some_and(|to| !runs(manager, to));
     let note = |manager: &ManagerProcess| match &manager.version {

@@ -1,4 +1,4 @@
-//! Finds the handler of a request.
+//! Routes requests to their handlers.
 
 use bytes::Bytes;
 use hyper::{
@@ -29,8 +29,8 @@ pub enum Routes {
     Metrics,
 }
 
-/// Handles a request from this client. A client whose request is not complete counts as silent, so that it can't keep the
-/// place of another one.
+/// Handles one request. The connection counts as idle until the whole request has arrived, so a slow client can be evicted to
+/// make room for another.
 pub(super) async fn handle(
     mut request: Request<Incoming>,
     client: &Client,
@@ -58,7 +58,7 @@ pub(super) async fn handle(
     place.answer(answer).await
 }
 
-/// Finds the page of a request, if this client may send it.
+/// Resolves a request to its route and checks that the client is authorized to send it.
 fn admit(
     request: &Request<Incoming>,
     client: &Client,
@@ -117,7 +117,8 @@ async fn answer(
     answer.unwrap_or_else(Answer::from)
 }
 
-/// Returns whether a request only reads the status or a file of its page. A sidecar of a later release may have more of those files.
+/// Returns whether a request only reads the status or an asset of the status page. Unknown paths under `/page/` count as assets,
+/// because a newer sidecar may have more of them.
 pub(super) fn only_reads_status(method: &Method, path: &str) -> bool {
     match Page::at(path, Routes::Admin) {
         Some(Page::Tap) => false,
@@ -136,7 +137,7 @@ fn refuse_method(method: &Method, page: Page) -> Answer {
 
 #[derive(Clone, Copy)]
 enum Page {
-    /// A file of the status page.
+    /// An asset of the status page.
     File(File),
     Status,
     Losses,
@@ -178,19 +179,20 @@ impl Page {
         }
     }
 
-    /// Returns whether the response needs the filter for keys. A tap is refused instead.
+    /// Returns whether the response may contain key names that need redacting. Taps are excluded because they are refused rather
+    /// than redacted.
     const fn may_show_keys(self) -> bool {
         !matches!(self, Self::File(_) | Self::Challenge | Self::Live | Self::Metrics | Self::Tap)
     }
 
-    /// Returns whether the body of a request with this method matters.
+    /// Returns whether this route expects a request body for `method`.
     fn has_body(self, method: &Method) -> bool {
         matches!(self, Self::Translation | Self::TranslationOfAll | Self::UpgradeAction(_))
             && self.methods().contains(method.as_str())
             && ![Method::GET, Method::HEAD].contains(method)
     }
 
-    /// Returns whether a request with this method is to change something.
+    /// Returns whether a `method` request to this route modifies state.
     fn is_changed_by(self, method: &Method) -> bool {
         let is_question = matches!(self, Self::UpgradeAction(UpgradeAction::Plan));
         !is_question
@@ -198,7 +200,7 @@ impl Page {
             && ![Method::GET, Method::HEAD].contains(method)
     }
 
-    /// Returns the allowed methods, as in the header `Allow`.
+    /// Returns the allowed methods, formatted for the `Allow` header.
     const fn methods(self) -> &'static str {
         match self {
             Self::Translation => "GET, HEAD, PUT",

@@ -1,4 +1,4 @@
-//! Accepts connections, and serves one request on each. Limits their number and time.
+//! The HTTP accept loop. It serves one request per connection and enforces connection limits and timeouts.
 
 use std::{
     convert::Infallible,
@@ -32,20 +32,20 @@ use super::{
     routes::{self, Routes},
 };
 
-/// Maximum number of connections of each listener. A further one takes the place of a silent one.
+/// Maximum number of connections per listener. At the limit, a new connection evicts an idle one.
 pub const CONNECTIONS_MAX: usize = 64;
-/// Time limit for a client to send the head of its request.
+/// Timeout for receiving the request headers.
 pub const HEADER_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time limit for a connection, so that slow clients can't occupy all [`CONNECTIONS_MAX`] forever.
+/// Maximum lifetime of a connection, so that slow clients can't occupy all [`CONNECTIONS_MAX`] slots forever.
 pub const CONNECTION_TIME_MAX: Duration = Duration::from_secs(20);
-/// Time limit for a response that goes on for as long as the client reads it.
+/// Maximum lifetime of a connection with a streaming response.
 const STREAM_TIME_MAX: Duration = Duration::from_secs(3600);
-/// Time limit for requests under way when the server stops.
+/// Grace period for in-flight requests at shutdown.
 const STOP_TIME_MAX: Duration = Duration::from_secs(2);
-/// Maximum length of a request's head.
+/// Maximum size of the request line and headers.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// Returns the settings of a connection. It carries one request, because an idle one would occupy a permit.
+/// Returns the HTTP connection settings. Keep-alive is disabled because an idle connection would occupy a slot.
 pub(super) fn connection_settings() -> http1::Builder {
     let mut settings = http1::Builder::new();
     settings.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX);
@@ -53,10 +53,10 @@ pub(super) fn connection_settings() -> http1::Builder {
     settings
 }
 
-/// A listening socket of the API or the metrics.
+/// A listening socket for the admin API or the metrics endpoint.
 pub enum Listener {
     Tcp(TcpListener),
-    /// For processes of this host that its permissions admit.
+    /// A Unix socket for local processes. Its file permissions control access.
     Unix(UnixListener),
 }
 
@@ -82,7 +82,7 @@ impl accept::Listener for Listener {
     }
 }
 
-/// Serves these routes until `stop`, then completes the requests under way.
+/// Serves `routes` until `stop` is cancelled, then lets in-flight requests finish.
 pub async fn serve(
     listener: impl Into<Listener>,
     routes: Routes,
@@ -114,7 +114,7 @@ pub async fn serve(
     let _in_time = timeout(STOP_TIME_MAX, connections.wait()).await;
 }
 
-/// Waits until a connection has had its time, and returns that.
+/// Sleeps until the connection's time limit expires, and returns that limit. Streaming responses get a longer one.
 async fn time_over(streams: &AtomicBool) -> Duration {
     sleep(CONNECTION_TIME_MAX).await;
     if !streams.load(Relaxed) {
@@ -124,7 +124,7 @@ async fn time_over(streams: &AtomicBool) -> Duration {
     STREAM_TIME_MAX
 }
 
-/// Serves one request. `streams` becomes true if its response has no end of its own.
+/// Serves one request. Sets `streams` if the response is an open-ended stream.
 async fn serve_connection(
     connection: Connection,
     challenge: Option<Challenge>,
@@ -161,7 +161,8 @@ async fn serve_connection(
     }
 }
 
-/// Returns who has connected, and the stream of the requests. The admin API speaks TLS with clients that begin it.
+/// Identifies the client and returns it with the stream to read requests from. On the admin listener, this performs a TLS
+/// handshake if the client starts one.
 async fn identify(
     connection: Connection,
     challenge: Option<Challenge>,

@@ -1,4 +1,4 @@
-//! `GET /v1/tap`: shows what is translated on live links, line by line.
+//! `GET /v1/tap`, which streams the translations made on live links as newline-delimited JSON.
 
 use std::{
     convert::Infallible,
@@ -23,16 +23,16 @@ use super::{
     http::{Answer, ApiError},
 };
 
-/// Time between two empty lines, by which both ends notice that the other one is gone.
+/// Interval between keepalive blank lines, which let either end detect a dead connection.
 const ALIVE_PERIOD: Duration = Duration::from_secs(3);
 
-/// Lines for one client, for as long as it reads them.
+/// A response body that streams tap lines for as long as the client keeps reading.
 struct TapBody {
     tap: Tap,
     alive: Interval,
 }
 
-/// Handles `GET /v1/tap`. Values need the same right as a change, and so do keys that the config hides.
+/// Handles `GET /v1/tap`. The client needs write access if it requests values or if `hide_keys` is set.
 pub(super) fn open(
     request: &Request<Incoming>,
     client: &Client,

@@ -1,4 +1,4 @@
-//! The admin API and the metrics endpoint over HTTP, with a fake sidecar.
+//! HTTP tests of the admin API and the metrics endpoint, using a fake sidecar.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -22,10 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{upgrade_tests::FakeControl, *};
 
-/// The name of a user's key, in the fake sidecar's losses and refusals.
+/// A user key name that appears in the fake sidecar's losses and refusals.
 pub(crate) const KEY: &str = "session:4711";
 
-/// A sidecar with a fixed status, which records the changes that it receives.
+/// A fake sidecar that has a fixed status and records the changes that it receives.
 #[derive(Default)]
 pub(crate) struct FakeBackend {
     changes: Mutex<Vec<TranslationChange>>,
@@ -41,7 +41,7 @@ impl FakeBackend {
         Self { control: Some(control), ..Self::default() }
     }
 
-    /// Returns a sidecar with a generated config.
+    /// Returns a fake sidecar that requires `token` and hides key names, as generated configs do.
     pub fn protected_by(token: &'static str) -> Self {
         Self { token: Some(token), hides_keys: true, ..Self::default() }
     }
@@ -178,7 +178,7 @@ impl AdminBackend for FakeBackend {
     }
 }
 
-/// A server server with its fake sidecar.
+/// A running HTTP server and the fake sidecar behind it.
 pub(crate) struct FakeServer {
     pub address: SocketAddr,
     stop: CancellationToken,
@@ -438,7 +438,7 @@ async fn the_length_of_bodies_is_limited() {
     assert_eq!(answer.error(), "the body is larger than 8192 bytes");
 }
 
-/// Before each answer, the oldest of the idle connections makes room.
+/// At the connection limit, each new connection evicts the oldest idle one.
 #[tokio::test]
 async fn idle_connections_do_not_silence_the_sidecar() {
     let server = start(Routes::Metrics, FakeBackend::default()).await;
@@ -452,7 +452,7 @@ async fn idle_connections_do_not_silence_the_sidecar() {
     assert!(matches!(closed, Ok(Ok(0) | Err(_))), "the oldest connection is still open");
 }
 
-/// A request without the end of its body occupies a connection no more than silence does.
+/// A connection with an incomplete request body counts as idle, and can be evicted.
 #[tokio::test]
 async fn incomplete_requests_do_not_silence_the_sidecar() {
     let server = start(Routes::Admin, FakeBackend::default()).await;
@@ -476,7 +476,7 @@ async fn incomplete_requests_do_not_silence_the_sidecar() {
     assert!(answer.starts_with("HTTP/1.1 409"), "{answer}");
 }
 
-/// Neither uses up the stack or the memory.
+/// Neither deeply nested JSON nor endless headers can exhaust the stack or memory.
 #[tokio::test]
 async fn deep_json_and_endless_headers_cost_one_connection() {
     let server = start(Routes::Admin, FakeBackend::default()).await;

@@ -1,4 +1,4 @@
-//! Changes of the translation.
+//! The handler for changing this node's translation settings.
 
 use hyper::StatusCode;
 use segue_api::TranslationChange;
@@ -16,7 +16,7 @@ pub(super) fn change(body: &[u8], client: &Client, sidecar: &dyn AdminBackend) -
     Ok(json(StatusCode::OK, &sidecar.set_translation(change)?))
 }
 
-/// Reads the change from a request's body. `who` is always present in the result.
+/// Parses and validates a translation change from a request body. `who` is always set in the result.
 pub(super) fn read_change(body: &[u8], client: &Client) -> Result<TranslationChange, ApiError> {
     let change: TranslationChange = parse(body, "a change of the translation")?;
     if change.mode.is_none() && change.loss.is_none() && change.without_rules.is_none() {

@@ -1,4 +1,4 @@
-//! `/v1/upgrade` and `PUT /v1/translation/all`: requests that concern all nodes of the mesh.
+//! Handlers for the mesh-wide routes `/v1/upgrade` and `PUT /v1/translation/all`.
 
 use std::{
     sync::Arc,
@@ -33,11 +33,11 @@ use super::{
 };
 use crate::registry;
 
-/// Time for which a start waits for reports: a server may have come in sync a moment ago.
+/// How long a rejected plan or start request is retried with fresh node reports, in case a server has only just come into sync.
 const REPORTED_TIME_MAX: Duration = Duration::from_secs(4);
 const REPORTED_CHECK_PERIOD: Duration = Duration::from_millis(200);
 
-/// Last part of the path `/v1/upgrade/…`.
+/// The action selected by the last path segment of `/v1/upgrade/…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpgradeAction {
     Plan,
@@ -50,7 +50,7 @@ pub(super) enum UpgradeAction {
     Forget,
 }
 
-/// Body of a command. An empty body has the default values.
+/// The request body of an upgrade command. An empty body selects the defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
 struct CommandBody {
@@ -80,7 +80,7 @@ impl UpgradeAction {
         })
     }
 
-    /// Returns the command, or `None` for actions with a body of their own.
+    /// Converts the action to a command. Returns `None` for plan, start and forget, which have their own request bodies.
     fn command(self, accept_losses: bool) -> Option<Command> {
         Some(match self {
             Self::Plan | Self::Start | Self::Forget => return None,
@@ -223,7 +223,7 @@ pub(super) async fn change_translation(
     propose(&*control, entry).await
 }
 
-/// Refuses to switch off the translation while registered servers can't read what others send.
+/// Refuses to turn translation off while any registered server needs it to read another server's replication stream.
 fn check_readable(state: &State, protocol: &str) -> Result<(), ApiError> {
     let Some(protocol) = registry::protocol(protocol) else { return Ok(()) };
     let releases: Vec<(&PeerName, Release)> = state
@@ -252,7 +252,7 @@ fn control(sidecar: &dyn AdminBackend) -> Result<Arc<dyn UpgradeControl>, ApiErr
     })
 }
 
-/// Refuses an upgrade to a release that the table of the protocol does not list, which may be a typing error.
+/// Rejects a target release that is missing from the protocol's release table, since it may be a typo. `force` skips the check.
 fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError> {
     let Ok(to) = request.to.parse() else { return Ok(()) };
     let unknown = registry::protocol(protocol)
@@ -264,7 +264,7 @@ fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError
     })
 }
 
-/// Refuses an upgrade in which a server would replicate past all sidecars, as `segue check --live` does.
+/// Refuses an upgrade in which a server's replication would bypass the sidecars. `segue check --live` makes the same check.
 fn check_dials(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<(), ApiError> {
     let mut nodes =
         status::status(&control.node(), &control.state(), &control.consensus_status(), control.now()).nodes;

@@ -1,4 +1,4 @@
-//! `/v1/upgrade` over HTTP, with a state that no other sidecar shares.
+//! HTTP tests of `/v1/upgrade`, using a local state instead of a mesh.
 
 use std::sync::{
     Arc,
@@ -27,16 +27,16 @@ use super::{
     tests::{Answer, FakeBackend, FakeServer, start},
 };
 
-/// State of an upgrade of three nodes, without a mesh. Its clock advances by a second each time it is read.
+/// A fake upgrade controller for three nodes, without a mesh. Its clock advances by one second each time it is read.
 #[derive(Default)]
 pub(crate) struct FakeControl {
     state: Mutex<State>,
     no_majority: AtomicBool,
     losses: AtomicU64,
     now: AtomicU64,
-    /// True if content was omitted on the link with n2.
+    /// Whether content was dropped on the link to n2.
     has_left_out: AtomicBool,
-    /// Number of times that the replicas are still reported as out of sync.
+    /// How many more times the replicas will be reported as out of sync.
     late_reports: AtomicU64,
 }
 
@@ -58,12 +58,12 @@ impl FakeControl {
         Arc::new(control)
     }
 
-    /// Completes all pending steps, and those that follow from them.
+    /// Completes all pending steps, and any steps that are scheduled as a result.
     pub fn complete_all(&self) {
         while self.complete_one() {}
     }
 
-    /// Completes this number of steps.
+    /// Completes the next `steps` steps.
     pub fn complete(&self, steps: usize) {
         for _ in 0..steps {
             assert!(self.complete_one(), "nothing is pending");
@@ -85,7 +85,7 @@ impl FakeControl {
         self.apply(request.entry("operator".to_owned(), self.now()));
     }
 
-    /// Lets the pending steps time out.
+    /// Makes the pending steps time out.
     pub fn time_out(&self) {
         let at = self.now().after(self.strategy().gate_time_max);
         self.apply(Entry::Tick { at });
@@ -95,7 +95,7 @@ impl FakeControl {
         assert_eq!(self.state.lock().apply(entry), state::EntryResponse::Done);
     }
 
-    /// Reports this number of losses with the next state of the nodes.
+    /// Applies a new topology that reports the given number of losses.
     pub fn report_losses(&self, losses: u64) {
         self.losses.store(losses, Relaxed);
         self.apply(Entry::Seen { at: self.now(), topology: self.topology().unwrap() });
@@ -245,7 +245,7 @@ async fn an_upgrade_runs_from_start_to_finalize() {
     assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start`");
 }
 
-/// A server that came in sync a moment ago has not reported that yet.
+/// A start waits for fresh reports, because a server that has just come into sync may not have reported that yet.
 #[tokio::test]
 async fn a_start_waits_for_the_reports_of_the_secondaries() {
     let (server, control) = start_with_control().await;

@@ -1,4 +1,4 @@
-//! Applies to the relay what the sidecars agree on.
+//! Applies the mesh's agreed state to the local relay.
 
 use std::sync::Arc;
 
@@ -41,8 +41,8 @@ async fn apply_pin(agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
     }
 }
 
-/// Lets the pin give way here too once it has on another node. Otherwise, a translation to the old release could change
-/// content that this node's replicas have already.
+/// Lifts the local release pin once any node has reported content that the pinned release can't hold. Otherwise, translating to
+/// the old release could alter content that this node's replicas have already received.
 fn yield_with_others(relay: &Arc<RelayContext>, state: &State) {
     let Some(running) = state.running() else { return };
     let mut nodes = running.topology.rollback_only.iter().filter(|(_, losses)| **losses > 0);
@@ -55,7 +55,7 @@ async fn pin_release(relay: &Arc<RelayContext>, release: Option<Release>, who: S
     change_relay(relay, move |relay| relay.pin_release(release, &who)).await;
 }
 
-/// Runs a change of the relay outside of the async runtime, because it may wait for the disk.
+/// Applies a change to the relay on a blocking thread, because the change may do disk I/O.
 pub async fn change_relay(
     relay: &Arc<RelayContext>,
     change: impl FnOnce(&Arc<RelayContext>) + Send + 'static,

@@ -1,8 +1,9 @@
-//! The agent's only source of time, and the time by which an upgrade waits and its steps end.
+//! The agent's only time source, and the shared clock that drives an upgrade's waits and step deadlines.
 //!
-//! The clocks of hosts differ, and jump: after a pause of a virtual machine, or when somebody sets them. So while an upgrade
-//! runs, each sidecar continues the agreed time by its own monotonic clock. What was missed, such as the time in which no
-//! sidecar ran, makes a wait longer and never shorter. The state also has the difference to the time of day, which operators see.
+//! Wall clocks differ between hosts and can jump, for example after a VM is paused or when someone sets them. During an upgrade,
+//! each sidecar therefore extrapolates from the last agreed timestamp using its own monotonic clock. Time that goes uncounted,
+//! such as while no sidecar was running, can only lengthen a wait. The agreed state also stores the offset from wall-clock time,
+//! which is what operators are shown.
 
 use std::{
     sync::atomic::Ordering::Relaxed,
@@ -16,25 +17,25 @@ use segue_upgrade::{added::AddedEntry, state::State, steps::Timestamp, transacti
 
 use super::Agent;
 
-/// Difference between the agreed time of day and the host's from which on it is corrected.
+/// Maximum drift between the agreed wall-clock time and this host's clock before the agreed time is corrected.
 const DRIFT_MS_MAX: u64 = 2000;
 
 #[async_trait]
 pub trait Clock: Send + Sync {
-    /// Returns the monotonic time, which stands still while the host is suspended.
+    /// Returns the monotonic time, which does not advance while the host is suspended.
     fn now(&self) -> Instant;
 
-    /// Returns the time since the host has started, including suspension.
+    /// Returns the time since boot, including time spent suspended.
     fn uptime(&self) -> Duration;
 
-    /// Returns the time of day, which may jump.
+    /// Returns the wall-clock time, which may jump.
     fn time_of_day(&self) -> Timestamp;
 
     async fn sleep(&self, time: Duration);
 }
 
 impl dyn Clock {
-    /// Returns `None` if the task takes longer than `time_max`.
+    /// Runs `task` with a timeout. Returns `None` if it doesn't finish within `time_max`.
     pub async fn timeout<T>(&self, time_max: Duration, task: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -75,7 +76,7 @@ pub struct UpgradeClock {
     base: Mutex<Option<Base>>,
 }
 
-/// A time that all sidecars agree on, and when it was here.
+/// An agreed timestamp paired with the local monotonic instant at which it was seen. Later times are extrapolated from it.
 #[derive(Clone, Copy, Debug)]
 struct Base {
     transaction: u64,
@@ -84,7 +85,7 @@ struct Base {
 }
 
 impl UpgradeClock {
-    /// Returns the time of the running transaction. Without one, that is the time of day.
+    /// Returns the running transaction's current time, or the wall-clock time if no transaction is running.
     pub fn now(&self, state: &State, clock: &dyn Clock) -> Timestamp {
         match state.running() {
             Some(running) => self.time_of(running, clock.now()),
@@ -92,7 +93,7 @@ impl UpgradeClock {
         }
     }
 
-    /// Returns the agreed time of a transaction, which goes on after its end.
+    /// Returns the current time on a transaction's agreed clock. That clock keeps running after the transaction has finished.
     pub fn time_of(&self, transaction: &Transaction, now: Instant) -> Timestamp {
         let asked = transaction.pending.iter().map(|pending| pending.asked_at);
         let agreed = asked.chain([transaction.started_at, transaction.topology.seen_at]);
@@ -112,7 +113,8 @@ impl UpgradeClock {
 }
 
 impl Agent {
-    /// Corrects the agreed time of day. Hosts' clocks differ, so only the leader does that, and any sidecar before its first entry.
+    /// Proposes a correction if the agreed wall-clock time has drifted. Because host clocks differ, only the leader does this
+    /// regularly. Other sidecars do it once, before their first log entry.
     pub(super) async fn report_clock(&self) {
         let state = self.state();
         let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };

@@ -1,4 +1,4 @@
-//! The upgrade as the admin API uses it: what this node knows of it, and the way to change it.
+//! The admin API's interface to the upgrade, for reading this node's view of it and proposing changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,11 +36,11 @@ pub use super::{
     node_report::{NodeReport, ReceivedReport, StoreReport},
 };
 
-/// Time after which all sidecars have agreed on the losses that one of them counts: it polls and reports every second, and
-/// the leader looks at the reports as often.
+/// Time for a loss counted by one sidecar to reach the agreed state. Each sidecar polls and reports once a second, and the leader
+/// processes the reports once a second.
 const LOSSES_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// Access to the upgrade for operators. Only `fetch_reports` and `propose` may wait.
+/// Operator access to the cluster-wide upgrade. Only `fetch_reports` and `propose` may wait.
 #[async_trait]
 pub trait UpgradeControl: Send + Sync + 'static {
     /// Returns the name of this node.
@@ -48,78 +48,81 @@ pub trait UpgradeControl: Send + Sync + 'static {
 
     fn now(&self) -> Timestamp;
 
-    /// Returns the agreed state as far as it is known here.
+    /// Returns the local copy of the agreed state, which may lag behind.
     fn state(&self) -> Arc<State>;
 
     fn consensus_status(&self) -> Arc<ConsensusStatus>;
 
-    /// Returns the strategy in this node's config, which applies to upgrades that are started here.
+    /// Returns the upgrade strategy from this node's config. It applies to upgrades started through this node.
     fn strategy(&self) -> UpgradeStrategy;
 
-    /// Returns the nodes that have a server, as they are now. An upgrade that is started here begins with them.
+    /// Returns the current topology of all nodes that run a server. An upgrade started through this node uses it as its initial
+    /// topology.
     ///
     /// # Errors
-    /// The nodes are not known here. The text explains why to an operator.
+    /// The topology is not available on this node. The message explains why, worded for an operator.
     fn topology(&self) -> Result<Topology, String>;
 
-    /// Returns the options of an upgrade that is started here on these nodes, or `None` if it has none.
+    /// Returns the options for an upgrade of this topology started through this node, or `None` if there are none.
     async fn options(&self, _rules: &StrategyOverride, _topology: &Topology) -> Option<Options> {
         None
     }
 
-    /// Brings up to date what is known here of the other nodes. Returns false if that has failed.
+    /// Refreshes the local copy of the other nodes' status reports. Returns false on failure.
     async fn fetch_reports(&self) -> bool {
         true
     }
 
-    /// Adds what the nodes report beside the agreed state, as far as it is known here.
+    /// Fills in `nodes` with details that come from their latest status reports rather than from the agreed state.
     fn add_reported(&self, _nodes: &mut [UpgradeNode]) {}
 
-    /// Returns what each node has counted in its latest upgrade.
+    /// Returns each node's traffic statistics for its most recent upgrade.
     fn tallies(&self) -> BTreeMap<PeerName, Tally> {
         BTreeMap::new()
     }
 
-    /// Returns the peers on whose links content was omitted for an older server, as far as the nodes have reported it.
+    /// Returns the peers whose older servers are missing content that was dropped in translation, according to the nodes'
+    /// reports.
     fn lacking(&self) -> Vec<PeerName> {
         Vec::new()
     }
 
-    /// Names who else decides which server is master, as this node sees it.
+    /// Returns descriptions of the managers (such as Sentinels) that this node has discovered and that can also choose the
+    /// master.
     fn managers(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns what a move of the master role means for clients in this upgrade, if operators have to know.
+    /// Describes how a switchover in this upgrade affects clients. Returns `None` if operators need no warning.
     #[doc(hidden)]
     fn effect_on_clients(&self, _transaction: &Transaction) -> Option<&'static str> {
         None
     }
 
-    /// Queries the manager processes that this node knows.
+    /// Queries the manager processes (such as Sentinels) that this node has discovered.
     #[doc(hidden)]
     async fn manager_processes(&self) -> Vec<ManagerProcess> {
         Vec::new()
     }
 
-    /// Names the modules that the servers have now and that a release does not bring by itself.
+    /// Lists the modules that the servers currently have loaded and that `release` does not bundle.
     fn modules_to_load(&self, _release: &Release) -> Vec<String> {
         Vec::new()
     }
 
-    /// Drops a node that is gone for good. `who` is recorded as the author.
+    /// Removes a permanently lost node from the agreed state. `who` is recorded as the author.
     ///
     /// # Errors
-    /// As [`Self::propose`].
+    /// Same as [`Self::propose`].
     #[doc(hidden)]
     async fn forget(&self, _who: String, _node: PeerName) -> Result<EntryResponse, ProposeError> {
         Err(ProposeError::Failed("this sidecar can't drop nodes".to_owned()))
     }
 
-    /// Proposes a change of the agreed state.
+    /// Proposes a change to the agreed state.
     ///
     /// # Errors
-    /// The entry may not have become part of the state.
+    /// The proposal was not confirmed, so the entry may or may not have been committed.
     async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError>;
 }
 
@@ -279,7 +282,8 @@ impl UpgradeControl for Agent {
 }
 
 impl Agent {
-    /// Estimates each node's absence. A large cluster gets no estimate, because all sidecars store it.
+    /// Estimates how long each node's server will be down for its restart. Large clusters get no estimates, because every sidecar
+    /// has to store them.
     async fn absences_ms(&self, topology: &Topology) -> BTreeMap<PeerName, u64> {
         let Some(upkeep) = self.upkeep().filter(|_| !topology.is_large()) else { return BTreeMap::new() };
         let estimate = async |(node, store): ClusterNode| {
@@ -290,9 +294,9 @@ impl Agent {
         join_all(stores.map(estimate).collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
-    /// Brings the highest format level into force that all members know, and returns the level in force. Called only before
-    /// an upgrade starts, or for an entry that needs the level, so that until then an operator can return to the earlier
-    /// release of Segue. A member that is `leaving` doesn't count.
+    /// Raises the format level to the highest one that all members support, and returns the resulting level. A `leaving` member
+    /// is ignored. This is called only when an upgrade starts or an entry requires a higher level, so that until then an operator
+    /// can still downgrade Segue.
     pub(super) async fn raise_format(&self, leaving: Option<&PeerName>) -> u32 {
         let state = Agent::state(self);
         if state.format >= format::NEWEST {
@@ -328,7 +332,7 @@ impl Agent {
         state.format
     }
 
-    /// Returns the sidecars that take part: those of the mesh, and registered ones that this node's config names.
+    /// Returns the participating sidecars: all mesh members, plus registered nodes that are listed in this node's config.
     fn members(&self, state: &State) -> BTreeSet<PeerName> {
         let config = self.config();
         let peers: BTreeSet<_> = config.peers.iter().map(|peer| &peer.id).collect();
@@ -339,8 +343,8 @@ impl Agent {
     }
 }
 
-/// Builds the topology from the registry, for a sidecar that doesn't lead: only the leader receives all reports. The
-/// offsets are missing until the leader proposes its next topology.
+/// Builds the topology from the node registry. Non-leaders use this because only the leader receives all reports. Replication
+/// offsets stay at zero until the leader proposes its next topology.
 fn registered_topology(state: &State, status: &ConsensusStatus, now: Timestamp) -> Topology {
     let unreachable: BTreeSet<_> =
         status.members.iter().filter(|member| !member.reachable).map(|member| &member.name).collect();

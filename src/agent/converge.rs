@@ -1,7 +1,8 @@
-//! Repeats earlier steps of a node's restart whose result no longer holds.
+//! Repeats earlier steps of a node's restart if their effect has been undone.
 //!
-//! The agreed state records that a server was stopped, but a reboot or configuration management may have started it since, and with
-//! any release. So each attempt at a later step examines the server first, and begins at the stop again if it has to.
+//! The agreed state may record that a server was stopped, yet a reboot or a configuration management tool may since have started
+//! it again, possibly with a different release. Each attempt at a later step therefore inspects the server first, and starts over
+//! from the stop step if necessary.
 
 use std::path::PathBuf;
 
@@ -14,22 +15,23 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// File in the state directory that exists while steps are being repeated. If one of them fails, the next attempt finds the server
-/// stopped, and would otherwise skip the rest.
+/// Marker file in the state directory that exists while steps are being repeated. Without it, if a repeated step failed, the next
+/// attempt would find the server stopped and skip the remaining ones.
 const REPEATING: &str = "restart.repeating";
 
-/// The steps from the stop of a server until its release is confirmed. They are the same in both directions.
+/// Returns the steps of a restart, from stopping the server to confirming its release. They are the same for upgrades and
+/// rollbacks.
 fn restart_steps() -> impl Iterator<Item = Step> {
     Step::sequence(Generation::Old).iter().copied().skip_while(|step| *step != Step::Stop)
 }
 
-/// Returns the step that follows one of a restart.
+/// Returns the restart step that follows `step`, if any.
 pub fn after(step: Step) -> Option<Step> {
     restart_steps().skip_while(|other| *other != step).nth(1)
 }
 
 impl Agent {
-    /// Does whatever the action's own step depends on and doesn't find.
+    /// Reruns the steps that precede the action's step if their effect has been undone, for example by a reboot.
     pub(super) async fn repeat_undone_steps(
         &self,
         context: &StepContext,
@@ -60,7 +62,7 @@ impl Agent {
         self.config().state.dir.join(REPEATING)
     }
 
-    /// Returns why the steps before the action's own have to be repeated.
+    /// Returns the reason why the preceding restart steps must be repeated, or `None` if their effect still holds.
     async fn undone(&self, context: &StepContext, run: &StepRun<'_>) -> Option<String> {
         let step = run.action.step;
         restart_steps().skip(1).find(|later| *later == step)?;

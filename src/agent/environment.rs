@@ -1,4 +1,5 @@
-//! Everything outside the agent except the server and the mesh: the relay and the hooks. The simulation substitutes its own.
+//! The agent's interface to the relay and the hooks, which are its only dependencies besides the server and the mesh. The
+//! simulation provides its own implementation.
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -18,10 +19,10 @@ use tokio::task::spawn_blocking;
 
 use super::{Agent, apply};
 
-/// The values of a hook's placeholders.
+/// A function that resolves the placeholders in a hook's command line.
 pub type Placeholders<'a> = &'a (dyn Fn(Placeholder) -> String + Sync);
 
-/// Methods without a comment are those of [`RelayContext`].
+/// The agent's access to the relay and the hooks. Undocumented methods behave like their namesakes on [`RelayContext`].
 #[async_trait]
 pub trait Environment: Send + Sync {
     fn config(&self) -> Arc<Config>;
@@ -39,7 +40,8 @@ pub trait Environment: Send + Sync {
     async fn ask_own_release(&self);
     async fn try_dial(&self, address: &StoreAddress) -> io::Result<()>;
 
-    /// Returns `None` without a relay.
+    /// Returns how many client connections the relay has carried over to a new master and how many it had to close, or `None` if
+    /// there is no relay.
     fn carried_and_closed(&self) -> Option<[u64; 2]> {
         None
     }
@@ -54,7 +56,7 @@ pub trait Environment: Send + Sync {
         false
     }
 
-    /// Leads new clients of this node's server to the master. Returns false if the sidecar intercepts none.
+    /// Starts redirecting new clients of this node's server to the master. Returns false if there are no addresses to intercept.
     #[doc(hidden)]
     async fn begin_fixed_address(&self) -> io::Result<bool> {
         Ok(false)
@@ -65,10 +67,10 @@ pub trait Environment: Send + Sync {
         Ok(())
     }
 
-    /// Applies the agreed release and translation to the relay for as long as it runs.
+    /// Keeps the relay in line with the agreed release pin and translation settings for as long as the agent runs.
     async fn apply_agreed(&self, agent: &Agent);
 
-    /// See [`hooks::run`].
+    /// Runs one of the operator's hooks. See [`hooks::run`].
     async fn run_hook(
         &self,
         name: &str,
@@ -78,7 +80,7 @@ pub trait Environment: Send + Sync {
     ) -> (Vec<String>, Result<(), Cause>);
 }
 
-/// The environment of a real sidecar.
+/// The production [`Environment`], backed by the sidecar's relay.
 pub struct Sidecar(pub Arc<RelayContext>);
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! Passes the events of an upgrade to the operator's hook `event`. Nothing waits for that hook, and a failure is only logged.
+//! Delivers upgrade events to the operator's `event` hook. The upgrade never waits for the hook, and failures are only logged.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::Agent;
 
-/// Number of events that wait for a slow hook. Further ones are dropped.
+/// Maximum number of events queued for a slow hook. Further events are dropped.
 const QUEUED_MAX: usize = 64;
 
 pub async fn run(agent: Arc<Agent>) {
@@ -37,7 +37,8 @@ pub async fn run(agent: Arc<Agent>) {
     tokio::join!(observe, deliver);
 }
 
-/// Returns whether this is the first node whose sidecar answers. The leader would be a worse choice, because it changes in an upgrade.
+/// Returns whether this node should deliver events, which is the job of the first reachable sidecar in name order. The leader
+/// isn't used because leadership moves during an upgrade.
 fn is_responsible(agent: &Agent, transaction: &segue_upgrade::transaction::Transaction) -> bool {
     let status = agent.consensus.status().borrow().clone();
     let mut earlier = status.members.iter().filter(|member| member.name < agent.node);

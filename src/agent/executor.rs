@@ -22,11 +22,12 @@ use super::{
     steps::{REPORT_TIME, StepContext, StepRun},
 };
 
-/// Longest pause before another attempt at a failed step, because its cause may take a moment to go away.
+/// Maximum delay before retrying a failed step, which gives a transient cause time to clear.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Shortest time between two entries that tell what an action waits for, because each is stored by all sidecars.
+/// Minimum interval between log entries that report what an action is waiting for. They are throttled because every sidecar
+/// stores them.
 pub(super) const WAITS_PERIOD: Duration = Duration::from_secs(5);
-/// Pause after an action, because the local copy of the state may lag behind its result.
+/// Delay after each action, which lets the local copy of the state catch up with the action's result.
 const STATE_LAG: Duration = Duration::from_millis(50);
 
 pub async fn run(agent: Arc<Agent>) {
@@ -48,13 +49,13 @@ impl Agent {
         pending.find(|action| action.node == self.node).cloned()
     }
 
-    /// Returns whether an action is still to be done, as far as is known here.
+    /// Returns whether the action is still pending and within its deadline, according to the local copy of the state.
     pub(super) fn is_pending(&self, action: &Action) -> bool {
         let has_action = |running: &Transaction| running.unfinished().any(|pending| pending.id == action.id);
         self.deadline(action) > self.now() && self.state().running().is_some_and(has_action)
     }
 
-    /// Tries an action until it is done, has failed, or is no longer pending.
+    /// Runs an action, retrying until it succeeds, fails or is no longer pending.
     async fn execute(&self, action: Action) {
         if self.time_left(&action).is_none() {
             // A leader that has restarted is behind by the time for which it was down, and would go on setting deadlines in the past.
@@ -129,7 +130,7 @@ impl Agent {
         }
     }
 
-    /// Proposes an action's outcome until it is agreed on, or the action is no longer pending.
+    /// Proposes an action's outcome, retrying until it is committed or the action is no longer pending.
     async fn report_outcome(
         &self,
         action: &Action,
@@ -173,8 +174,9 @@ impl Agent {
         }
     }
 
-    /// Returns the time before an action's deadline at which a master that is restarted in its place has to return to its old
-    /// release unless it serves: the upgrade takes it back only if its own sidecar says so. It is zero for all other nodes.
+    /// Returns how long before the action's deadline a master that is being restarted in place must give up and revert to its old
+    /// release if it isn't serving yet. The margin is needed because such a master is rolled back only if its own sidecar reports
+    /// the failure. Returns zero for all other nodes.
     fn time_to_return(&self, action: &Action) -> Duration {
         let state = self.state();
         let running = state.running().filter(|running| running.may_serve(&action.node));
@@ -182,7 +184,8 @@ impl Agent {
         restart.map_or(Duration::ZERO, |restart| REPORT_TIME.min(restart.time_max / 4))
     }
 
-    /// Returns whether clients can already have written to a master whose data only the new release reads.
+    /// Returns whether this node's master has restarted in place and is serving. If so, it may have accepted writes that only the
+    /// new release can read.
     async fn serves_for_good(&self, action: &Action) -> bool {
         let Some(driver) = &self.driver else { return false };
         self.state().running().is_some_and(|running| running.may_serve(&action.node))

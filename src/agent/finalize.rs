@@ -1,7 +1,7 @@
-//! The finalize step: reconnects this node's replication links, so that they carry the new release.
+//! The finalize step, which reconnects this node's replication links so that they use the new release's formats.
 //!
-//! Replicas reconnect a batch at a time. One that counts by a replication ID of its own needs a full resync then, and
-//! neither should the master serve all of these at once, nor clients miss all replicas at once.
+//! Replicas are reconnected in batches, because a replica with a separate replication ID needs a full sync afterwards. Batching
+//! keeps the master from serving all those syncs at once, and keeps some replicas available to clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,11 +17,12 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Time without a link here after which a replica is not expected back. A server notices the end of its link sooner, and tries
-/// again every second.
+/// How long a replica may go without a link to this sidecar before it is considered gone. A server detects a closed link sooner
+/// than this, and then retries every second.
 const ABSENT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Replicas that were told to reconnect and are not in sync yet. One that has not told its address has no name.
+/// Replicas that were made to reconnect and are not yet back in sync. The key is `None` for a replica that has not announced its
+/// address.
 pub type Reconnecting = BTreeMap<Option<PeerName>, Reconnect>;
 
 pub struct Reconnect {
@@ -30,7 +31,8 @@ pub struct Reconnect {
 }
 
 impl Reconnect {
-    /// Notes whether the replica has a link here, and returns whether it has had none for [`ABSENT_TIME_MAX`].
+    /// Records whether the replica is currently linked to this sidecar, and returns whether it has been absent for
+    /// [`ABSENT_TIME_MAX`].
     fn has_left(&mut self, is_linked: bool, now: Instant) -> bool {
         self.absent_since = (!is_linked).then(|| self.absent_since.unwrap_or(now));
         self.absent_since.is_some_and(|since| now.duration_since(since) >= ABSENT_TIME_MAX)
@@ -83,8 +85,9 @@ impl Agent {
         Err(StepError::not_yet(format!("the link of {} is reconnecting{more}", names.join(", "))))
     }
 
-    /// Returns whether a replica's links are up to date and its server is in sync again. It need not come back here: the master
-    /// may have moved, also to that replica, and one outside the deployment may have stopped.
+    /// Returns whether a replica has no outdated links left and its server is back in sync. It doesn't have to reconnect to this
+    /// sidecar: the master role may have moved, possibly to that very replica, and a replica outside the deployment may have been
+    /// stopped.
     async fn is_reconnected(
         &self,
         context: &StepContext,

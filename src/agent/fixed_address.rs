@@ -1,7 +1,8 @@
-//! Keeps this node's address working for clients while the master role is away, if nothing else leads them to the new master.
+//! Keeps this node's address usable for writes while another node is master, in setups where clients have no other way to find
+//! the new master.
 //!
-//! The sidecar takes over new connections before the role moves. The switchover then disconnects the existing ones, and their
-//! clients come back through the sidecar, which carries them from then on.
+//! The sidecar starts intercepting new connections before the switchover. The switchover then disconnects the existing clients,
+//! which reconnect through the sidecar and are proxied from then on.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -14,35 +15,38 @@ use segue_upgrade::{steps::Step, transaction::Transaction};
 
 use super::{Agent, PERIOD};
 
-/// Length of a period that shows that the guard may have bypassed this sidecar, which it does after 1.5 s.
+/// If one poll interval takes longer than this, the sidecar assumes that it hung and that the guard process may have bypassed it.
+/// The guard does so after 1.5 s.
 const HUNG_AFTER: Duration = Duration::from_millis(1400);
 
-/// Returns whether the config has a way of its own for clients to find a new master. Managers are another one.
+/// Returns whether the config directs clients to a new master, through either a link to the master or a `master_moved` hook.
+/// Managers such as Sentinel are not considered here.
 #[must_use]
 pub fn leads_clients(config: &Config) -> bool {
     let has_link = config.links.iter().any(|link| link.to == LinkTarget::Master);
     has_link || config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
 }
 
-/// Returns whether a sidecar with this config can take over its server's clients. With `redirect`, they would arrive at another
-/// port, which a firewall may block.
+/// Returns whether a sidecar with this config can take over its server's clients. This requires `tproxy` mode, because `redirect`
+/// sends them to another port, which a firewall may block.
 #[must_use]
 pub fn can_serve(config: &Config) -> bool {
     config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
 }
 
-/// How clients that know only the master's address fare when the role moves.
+/// What happens after a switchover to clients that are configured with only the master's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientRoute {
-    /// Managers, a cluster, a hook or a link lead them to the new master.
+    /// A manager, the cluster protocol, a hook or a link directs clients to the new master.
     Led,
     FixedAddress,
-    /// Segue knows of nothing that leads them there.
+    /// Segue is not aware of any mechanism that directs clients to the new master.
     Unknown,
 }
 
 impl ClientRoute {
-    /// Returns what an operator has to know about a move, as a clause.
+    /// Describes the effect of a switchover on clients, as a clause for an operator message. Returns `None` if no warning is
+    /// needed.
     #[must_use]
     pub const fn effect(self) -> Option<&'static str> {
         match self {
@@ -55,7 +59,8 @@ impl ClientRoute {
     }
 }
 
-/// Looks after the clients of this node's address for as long as the sidecar leads them to the master.
+/// Background task that supervises the fixed address. It disconnects clients that bypassed the sidecar, and stops redirecting
+/// once the master role has returned.
 pub async fn run(agent: Arc<Agent>) {
     // While no sidecar ran, or while it hung, clients have reached the server itself.
     let mut may_have_strays = true;
@@ -94,8 +99,8 @@ impl Agent {
         }
     }
 
-    /// Takes over the new clients of this node's server, if the role is about to leave and will return. Returns how clients fare,
-    /// unless the role has only been here for a while.
+    /// Starts intercepting new clients of this node's server if the master role is about to move away and will return later.
+    /// Returns the effect on clients, or `None` if this node held the role only temporarily.
     pub(super) async fn prepare_clients(
         &self,
         transaction: &Transaction,
@@ -128,7 +133,8 @@ impl Agent {
         }
     }
 
-    /// Makes the clients reconnect that have reached this node's server while it is a replica. Returns false if it is too early.
+    /// Disconnects clients that reached this node's server directly while it is a replica, so that they reconnect through the
+    /// sidecar. Returns false if this isn't possible yet and should be retried.
     async fn disconnect_strays(&self) -> bool {
         let (Some(driver), Some(upkeep)) = (&self.driver, self.upkeep()) else { return true };
         let has_rules = segue_intercept::watch::wanted(&self.config().state.dir).is_some();

@@ -1,7 +1,8 @@
-//! Keeps a server running until the other replicas receive the master's stream.
+//! Delays stopping a server until the other replicas are receiving the master's stream.
 //!
-//! After a switchover they replicate from the old master at first, and after a full sync the master may still withhold its stream.
-//! Until then, this server may be the only replica with the latest writes, and the only one that lets the master accept writes.
+//! Right after a switchover, they still replicate from the old master, and after a full sync the master may hold back its stream
+//! for a while. During that window, this server may be the only replica with the latest writes, and the only one that allows the
+//! master to accept writes.
 
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Time after which the server is stopped anyway, because a rollback must go on. A replica is repointed within a second, and
-/// one older than 6.2 needs another to connect and a third to acknowledge.
+/// Maximum wait before the server is stopped regardless, since a rollback must make progress. Repointing a replica takes up to a
+/// second, and one older than 6.2 needs another second to connect and a third to acknowledge.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Agent {
-    /// Waits for a server that has crashed while the agreed master is a replica, because it may have replaced that one.
+    /// Blocks the step if this node's server has crashed and the agreed master is now a replica. The crashed server may have
+    /// replaced it as master and hold the latest writes.
     pub(super) async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
         let master = context.transaction.topology.master_of(&self.node);
         let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
@@ -30,7 +32,7 @@ impl Agent {
         }
     }
 
-    /// Waits until this node's master serves, and the replicas that stay up receive the stream directly from it.
+    /// Waits until this node's master is serving and all replicas that remain running are streaming directly from it.
     pub(super) async fn await_followers(
         &self,
         context: &StepContext,

@@ -1,4 +1,4 @@
-//! Health gates: check whether a node may be upgraded, and whether the next one may follow.
+//! Health gates, which check that a node is safe to upgrade and, afterwards, that the next node may follow.
 
 use std::{io, path::Path, time::Duration};
 
@@ -21,12 +21,11 @@ use super::{
 #[allow(deprecated)]
 pub use crate::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
 
-/// Age up to which a refused link keeps a gate closed. A server tries again every second, so an older refusal is no longer
-/// in force.
+/// How long a refused link keeps a gate closed. Servers retry every second, so an older refusal no longer applies.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl Agent {
-    /// Checks a gate's conditions, the cheapest ones first.
+    /// Checks a gate's conditions, cheapest first.
     pub(super) async fn check_gate(
         &self,
         context: &StepContext,
@@ -63,13 +62,13 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns the reason why the state directory or the server's data directory has too little room, if one has.
+    /// Returns a cause if the state directory or the server's data directory is low on disk space.
     pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<Cause> {
         space_obstacle(&self.config().state.dir, upgrade)
     }
 }
 
-/// Returns the reason why the state directory or the server's data directory has too little room, if one has.
+/// Returns a cause if `state_dir` or the server's data directory has less free space than `disk_free_bytes_min`.
 pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     let mut directories = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
     directories.find_map(|directory| {
@@ -77,7 +76,7 @@ pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     })
 }
 
-/// Turns the reason that keeps a gate closed, if there is one, into a reason to wait.
+/// Converts the result of a gate check into [`StepError::NotYet`] if the gate is closed.
 fn pass(closed: Option<Cause>) -> Result<(), StepError> {
     closed.map_or(Ok(()), |why| Err(StepError::NotYet(why)))
 }
@@ -87,8 +86,8 @@ fn free_bytes(directory: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Returns the reason why the cluster as a whole keeps a gate closed, or `None` if it doesn't. The other `…_obstacle`
-/// functions return the same for their part.
+/// Returns the cluster-wide condition that keeps a gate closed, or `None` if there is none. The other `…_obstacle` functions
+/// follow the same convention.
 pub(crate) fn cluster_obstacle(
     transaction: &Transaction,
     consensus: &ConsensusStatus,
@@ -101,7 +100,8 @@ pub(crate) fn cluster_obstacle(
         .or_else(|| refusals_obstacle(refused, transaction))
 }
 
-/// Checks the nodes that are not being upgraded. Those that are have gates of their own.
+/// Checks that every shard has one master and that the other nodes are reachable and in sync. Nodes that are being upgraded are
+/// skipped, because they have their own gates.
 fn nodes_obstacle(transaction: &Transaction) -> Option<Cause> {
     if let Some(shard) = transaction.topology.masters().iter().find(|(_, master)| master.is_none()) {
         return Some(Cause::NoSingleMaster { shard: *shard.0 });
@@ -127,8 +127,8 @@ fn voters_obstacle(consensus: &ConsensusStatus) -> Option<Cause> {
     (voters > 0 && reachable * 2 <= voters).then_some(Cause::NoQuorum { reachable, voters })
 }
 
-/// Checks what nodes of the old release have lost. Losses that only a rollback causes are no reason to stop on the way
-/// forward.
+/// Checks the losses on old-release nodes against `losses_max`. Losses that would occur only in a rollback don't block the
+/// upgrade.
 fn losses_obstacle(topology: &Topology, losses_max: u64) -> Option<Cause> {
     let total = topology.forward_losses().fold(0, |total: u64, (_, losses)| total.saturating_add(losses));
     let by_node = topology.forward_losses().map(|(node, losses)| (node.clone(), losses)).collect();
@@ -142,7 +142,7 @@ fn refusals_obstacle(refused: &[RefusalStatus], transaction: &Transaction) -> Op
     Some(Cause::LinkRefused { peer, reason, detail })
 }
 
-/// Checks the free space at a directory, in bytes.
+/// Checks that `directory` has at least `min` bytes free.
 pub(crate) fn disk_obstacle(directory: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
     match free {
         Err(error) => Some(Cause::Other(format!("{directory}: {error}"))),
@@ -150,7 +150,7 @@ pub(crate) fn disk_obstacle(directory: &str, free: io::Result<u64>, min: u64) ->
     }
 }
 
-/// Checks the status of this node's server.
+/// Checks that this node's server has finished loading, and is either the agreed master or a replica whose link is up.
 pub(crate) fn store_obstacle(own: &StoreStatus, is_agreed_master: bool) -> Option<Cause> {
     match own {
         StoreStatus { loading: true, .. } => Some(Cause::Loading),
@@ -159,7 +159,7 @@ pub(crate) fn store_obstacle(own: &StoreStatus, is_agreed_master: bool) -> Optio
     }
 }
 
-/// Checks the sampled keys that differ from the master's.
+/// Returns a cause if any sampled keys differ from the master's.
 pub(crate) fn keys_obstacle(differing: &[String], gate: Step) -> Option<Cause> {
     (!differing.is_empty())
         .then(|| Cause::KeysDiffer { keys: differing.to_vec(), is_upgraded: gate != Step::GateBefore })

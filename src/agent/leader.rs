@@ -1,4 +1,5 @@
-//! The leader's tasks: turns the reports of all nodes into a topology, and proposes it and the passing of time.
+//! The leader's loop. It builds a topology from the nodes' reports and proposes it, along with the clock ticks that advance the
+//! upgrade.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,14 +26,16 @@ use super::{
     shards,
 };
 
-/// Largest age of a report while no transaction runs. Connected sidecars then report only changes.
+/// Maximum age of a fresh report while no transaction is running. Sidecars report less often then, unless something changes.
 const IDLE_REPORT_AGE_MAX: Duration = IDLE_PERIOD.saturating_add(REPORT_AGE_MAX);
-/// Shortest time between two entries that only bring new offsets, because each is stored by all sidecars.
+/// Minimum interval between log entries that only update replication offsets. They are throttled because every sidecar stores
+/// them.
 const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
-/// Longest time between two entries, from which a sidecar that was restarted learns how long the upgrade has waited.
+/// Maximum interval between log entries. A restarted sidecar relies on their timestamps to work out how long the upgrade has been
+/// waiting.
 const TIME_PERIOD: Duration = Duration::from_secs(60);
 
-/// Time limit for a transfer of the leadership. It is short because no upgrade step depends on the transfer.
+/// Timeout for a leadership transfer. It can be short because no upgrade step depends on the transfer.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub async fn run(agent: Arc<Agent>) {
@@ -79,7 +82,7 @@ impl Agent {
         self.consensus.status().borrow().leads
     }
 
-    /// Hands the leadership of the mesh to another node before this one is upgraded.
+    /// Transfers mesh leadership to another node before this node is upgraded.
     pub(super) async fn yield_leadership(&self) {
         if !self.leads() {
             return;
@@ -91,13 +94,13 @@ impl Agent {
         }
     }
 
-    /// Returns the newest report of each node. `age_max` is the age up to which a node's report is fresh.
+    /// Returns each node's latest report. `age_max` gives the maximum age at which a node's report counts as fresh.
     fn reports(&self, age_max: impl Fn(&PeerName) -> Duration) -> Vec<ReceivedReport> {
         let reports = self.consensus.reports();
         reports.iter().filter_map(|raw| ReceivedReport::parse(raw, age_max(&raw.node))).collect()
     }
 
-    /// Returns the newest report of each node, while nodes only report changes.
+    /// Returns each node's latest report, using the longer freshness limit that applies while no transaction is running.
     pub(super) fn idle_reports(&self) -> Vec<ReceivedReport> {
         let status = self.consensus.status().borrow().clone();
         let connected: BTreeSet<_> =
@@ -106,19 +109,20 @@ impl Agent {
     }
 }
 
-/// Facts that the leader has collected for one round.
+/// The inputs that the leader has collected for one round of observation.
 pub struct Round<'a> {
     pub reports: &'a [ReceivedReport],
-    /// Shards as the leader's server names them.
+    /// The shards, as reported by the leader's own server.
     pub shards: &'a [Shard],
-    /// True if fresh reports are newer than the last move of a master. Older ones would undo it.
+    /// Whether enough time has passed since the last master change that all fresh reports postdate it. Adopting roles from older
+    /// reports would revert that change.
     pub is_settled: bool,
     pub lag_bytes_max: u64,
-    /// Time of the upgrade.
+    /// The current time on the upgrade's clock.
     pub at: Timestamp,
 }
 
-/// The leader's memory from one round to the next.
+/// State that the leader carries over between rounds.
 #[derive(Default)]
 pub struct Observer {
     proposed_at: Option<Instant>,
@@ -126,8 +130,8 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Returns the longest time without a master that has ended since the last call. `age` is the time since the agreed masters were
-    /// last known to serve. The agent itself measures outages by each sidecar's polls, which is more precise.
+    /// Returns the duration of the longest master outage that has ended since the last call. `age` is the time since the agreed
+    /// masters were last known to be serving. The agent itself uses a more precise measurement, based on each sidecar's polls.
     #[doc(hidden)]
     pub fn ended_outage(
         &mut self,
@@ -143,8 +147,8 @@ impl Observer {
         self.outages.ended(reports, &running.topology, age, now)
     }
 
-    /// Returns the topology as an entry if it is to be proposed: at once after a relevant change, else with new offsets every
-    /// few seconds.
+    /// Builds the current topology and returns an entry to propose, if one is due. Relevant changes are proposed immediately, and
+    /// offset-only updates every few seconds.
     pub fn observe(&mut self, round: &Round<'_>, state: &State, now: Instant) -> Option<Entry> {
         let running = state.running()?;
         let reports = round.reports;
@@ -168,7 +172,7 @@ impl Observer {
     }
 }
 
-/// Returns the entry that tells all sidecars of this topology, in the form that every one of them can read.
+/// Builds the log entry that publishes `topology`, in a format that every sidecar in the mesh can read.
 pub fn observation(state: &State, topology: Topology) -> Entry {
     let at = topology.seen_at;
     match state.running() {
@@ -179,7 +183,7 @@ pub fn observation(state: &State, topology: Topology) -> Entry {
     }
 }
 
-/// Returns whether the passing of time would change the transaction by now.
+/// Returns whether a clock tick at `now` would change the running transaction.
 #[must_use]
 pub fn would_tick(state: &State, now: Timestamp) -> bool {
     let Some(running) = state.running() else { return false };
@@ -188,7 +192,7 @@ pub fn would_tick(state: &State, now: Timestamp) -> bool {
     ticked != *running
 }
 
-/// Builds the topology of all nodes that have a server from their newest reports.
+/// Builds the topology of all nodes that run a server, using their latest reports.
 pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, now: Timestamp) -> Topology {
     let running = state.running();
     let stores: BTreeMap<&PeerName, (&StoreReport, bool)> = reports
@@ -257,7 +261,8 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
     topology
 }
 
-/// Marks the nodes that host a part of a manager. Those marked `before` stay so, because a part that is being upgraded is silent.
+/// Marks the nodes that host a manager process, such as a Sentinel. Nodes that were marked in `before` stay marked, because a
+/// manager process is unresponsive while it is being upgraded.
 pub fn mark_manager_hosts(topology: &mut Topology, reports: &[ReceivedReport], before: Option<&Topology>) {
     let hosts = reports
         .iter()
@@ -269,7 +274,7 @@ pub fn mark_manager_hosts(topology: &mut Topology, reports: &[ReceivedReport], b
     }
 }
 
-/// Returns whether two topologies differ in anything that the plan depends on. Offsets change all the time.
+/// Returns whether two topologies differ in a way that affects the plan. Offsets are ignored because they change constantly.
 pub fn differ(a: &Topology, b: &Topology) -> bool {
     let level =
         |(name, member): (&PeerName, &NodeView)| (name.clone(), NodeView { offset: 0, ..member.clone() });
@@ -302,7 +307,7 @@ mod tests {
         ReceivedReport { node: node.into(), report, age: Duration::ZERO, is_fresh: true }
     }
 
-    /// Returns the reports of n1, which is master, and n2, which replicates from it.
+    /// Returns reports for a master n1 and its replica n2.
     fn all() -> [ReceivedReport; 2] {
         [report("n1", true), report("n2", false)]
     }

@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Items kept for compatibility with earlier releases of the Rust API.
 
 pub(crate) mod outages;
 
@@ -20,7 +20,7 @@ use crate::{
     preflight,
 };
 
-/// The released form of [`AgentParts`].
+/// The predecessor of [`AgentParts`], kept because it is part of the released API.
 pub struct AgentOptions {
     pub relay: Arc<RelayContext>,
     pub consensus: Arc<dyn Consensus<State>>,

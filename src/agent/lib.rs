@@ -1,41 +1,41 @@
-//! Carries out the agreed upgrade on this node, and observes the cluster while this node leads.
+//! The upgrade agent. It executes this node's part of the agreed upgrade, and monitors the cluster while this node is the leader.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | here | [`Agent`]: what its tasks share, its start and its end |
-//! | [`clock`], [`environment`] | the time, the relay and the hooks, which a simulation replaces |
+//! | crate root | [`Agent`]: the state shared by its tasks, startup and shutdown |
+//! | [`clock`], [`environment`] | time, the relay and the hooks, all of which the simulation replaces |
 //! | `executor` | claims, runs and reports the steps that are pending for this node |
-//! | `steps` | steps that run a hook, and those that wait until the server is in sync |
-//! | `converge` | repeats earlier steps whose result no longer holds |
-//! | [`preflight`], [`gates`], `switchover`, `finalize` | the other steps |
-//! | `start_check` | checks that a release would start, before the server is stopped for it |
-//! | `old_store` | remembers the old server's version, files, settings and users, and compares them after its restart |
-//! | `progress` | reports saves, loads and syncs, so that deadlines follow them |
-//! | [`upkeep`] | sizes the replication backlog, and writes the server's role to its files |
-//! | `switchover_record` | remembers the successor of an unfenced switchover |
+//! | `steps` | steps that run a hook or wait for the server to be in sync |
+//! | `converge` | repeats earlier steps whose effect has been undone |
+//! | [`preflight`], [`gates`], `switchover`, `finalize` | the remaining steps |
+//! | `start_check` | verifies that a release can start before the server is stopped |
+//! | `old_store` | records the old server's version, files, settings and users for comparison after the restart |
+//! | `progress` | reports the progress of saves, loads and syncs, which extends deadlines |
+//! | [`upkeep`] | sizes the replication backlog and persists the server's role to its config files |
+//! | `switchover_record` | records the successor of an unfenced switchover |
 //! | `report` | polls the server, reports to the leader, and registers changes |
-//! | `node_report` | the status report's types |
-//! | `problems` | what the sidecars report to each other for `segue upgrade explain` |
-//! | `leader` | turns the reports into a topology and proposes it |
-//! | `roles` | corrects the roles of the servers, as `segue_upgrade::roles` decides |
-//! | `followers` | keeps a server running until the other replicas receive the master's stream |
-//! | `members` | drops a node that is gone for good |
-//! | `outside_replicas` | finds replicas outside the deployment, so that they get a translation too |
-//! | `events` | passes the events of an upgrade to the operator's hook |
-//! | `traffic` | reports the links that pass this sidecar, and its share of an upgrade's report |
-//! | `fixed_address` | keeps this node's address working for clients while the master role is away |
-//! | `master_moved` | runs the operator's hook when this node's server has become master, and waits for that of another node |
-//! | `apply`, `translation` | apply the agreed release and translation to the relay |
-//! | `shards` | the shards of a cluster, and the steps that are different there |
+//! | `node_report` | the status report types |
+//! | `problems` | diagnostics that sidecars exchange for `segue upgrade explain` |
+//! | `leader` | builds a topology from the reports and proposes it |
+//! | `roles` | corrects server roles as decided by `segue_upgrade::roles` |
+//! | `followers` | delays stopping a server until the other replicas receive the master's stream |
+//! | `members` | removes a permanently lost node |
+//! | `outside_replicas` | discovers replicas outside the deployment, so that their streams are translated too |
+//! | `events` | delivers upgrade events to the operator's hook |
+//! | `traffic` | reports the links through this sidecar and its statistics for the upgrade report |
+//! | `fixed_address` | keeps this node's address usable for writes while another node is master |
+//! | `master_moved` | runs the `master_moved` hook after a local promotion, and waits for it on other nodes |
+//! | `apply`, `translation` | apply the agreed release and translation settings to the relay |
+//! | `shards` | shard tracking, and the steps that differ in a sharded cluster |
 //! | [`rehearsal`] | the result of the last rehearsal on this node |
-//! | [`control`] | the upgrade as the admin API uses it |
+//! | [`control`] | the admin API's interface to the upgrade |
 //! | [`loss_counter`] | counts losses since the transaction began, across restarts |
-//! | [`metrics`] | metrics of the server and of the upgrade |
+//! | [`metrics`] | server and upgrade metrics |
 //!
-//! Nothing is done before it is agreed on, and every step can be repeated. A sidecar that starts finds its pending step
-//! in the agreed state and continues with it.
+//! No action is taken until the mesh has agreed on it, and every step is safe to repeat. After a restart, a sidecar finds its
+//! pending step in the agreed state and resumes it.
 //!
-//! Internal crate. It may depend on every crate of the core except `ops`, but on no server family.
+//! Internal crate. It may depend on every core crate except `ops`, but not on any server family.
 
 mod apply;
 pub mod clock;
@@ -114,7 +114,7 @@ use roles::RoleReport;
 use shards::KnownShards;
 use switchover_record::SwitchoverRecord;
 
-/// Time between two polls of this node's server, and between two checks of the agreed state.
+/// Interval at which the agent polls this node's server and checks the agreed state.
 const PERIOD: Duration = TIMERS.poll;
 
 /// Everything that an [`Agent`] needs from the rest of the sidecar.
@@ -123,9 +123,9 @@ pub struct AgentParts {
     pub environment: Arc<dyn Environment>,
     pub clock: Arc<dyn Clock>,
     pub consensus: Arc<dyn Consensus<State>>,
-    /// `None` for a witness.
+    /// The driver for this node's server, or `None` on a witness.
     pub driver: Option<Arc<dyn Store>>,
-    /// `PATH`, where the programs of hooks are looked up.
+    /// The `PATH` used to look up hook executables.
     pub search_path: Option<OsString>,
     pub losses: Arc<LossCounters>,
     pub metrics: Metrics,
@@ -141,30 +141,30 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
-    /// Held while the sidecar takes over its server's clients, or gives them back.
+    /// Held while the sidecar starts or stops intercepting its server's clients.
     fixed_address: Mutex<()>,
     shards: KnownShards,
     metrics: Metrics,
-    /// Newest report of this node.
+    /// This node's latest status report.
     own_report: watch::Sender<Option<Arc<NodeReport>>>,
-    /// The newest poll of this node's server and its master.
+    /// The result of the latest poll of this node's server and its master.
     polls: watch::Sender<Option<View>>,
     role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's server.
     poll_now: Notify,
-    /// True once the agreed state that is known here is no older than this process.
+    /// Set once the local copy of the agreed state has caught up to at least the time at which this process started.
     is_current: AtomicBool,
-    /// Time at which the last hook of a step has ended in this process.
+    /// When the most recent step hook run by this process finished.
     hook_ended_at: SyncMutex<Option<Instant>>,
-    /// True if this node's server was found to be a master beside the agreed one since its start hook ran.
+    /// Set if this node's server has been found running as a second master, alongside the agreed one, since its start hook ran.
     was_second_master: AtomicBool,
-    /// The latest activity that `[upgrade.host]` has reported.
+    /// The latest progress reported by the built-in `[upgrade.host]` steps.
     host_activity: SyncMutex<Option<Activity>>,
-    /// The step that this process has completed last, until the next one begins.
+    /// The step that this process completed most recently. Cleared when the next step starts.
     last_step: SyncMutex<Option<Step>>,
-    /// True once this process has compared the agreed time with its time of day.
+    /// Set once this process has checked the agreed time against its own wall clock.
     has_compared_clock: AtomicBool,
-    /// Addresses of the servers that replicate from this node's, and are outside the deployment.
+    /// Addresses of replicas of this node's server that are not part of the deployment.
     outside_replicas: SyncMutex<BTreeSet<String>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
@@ -211,7 +211,8 @@ impl Agent {
         })
     }
 
-    /// Runs all tasks until `stop`. A hook that is running then is killed, and the next process runs it again.
+    /// Runs all agent tasks until `stop` is cancelled. A hook that is still running is killed, and the next sidecar process
+    /// reruns it.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
         tasks.spawn(stop.clone().run_until_cancelled_owned(events::run(self.clone())));
@@ -230,7 +231,7 @@ impl Agent {
         self.count_losses(&self.state());
     }
 
-    /// Returns the loops that make up a running agent. They need no particular runtime.
+    /// Returns the futures that make up a running agent. They don't depend on a particular async runtime.
     #[doc(hidden)]
     pub fn tasks(self: &Arc<Self>) -> Vec<Pin<Box<dyn Future<Output = ()> + Send>>> {
         let applying = self.clone();
@@ -257,12 +258,12 @@ impl Agent {
         self.environment.config()
     }
 
-    /// Returns the agreed state as far as it is known here.
+    /// Returns the local copy of the agreed state, which may lag behind.
     fn state(&self) -> Arc<State> {
         self.consensus.state().borrow().clone()
     }
 
-    /// Returns the time by which the upgrade waits; see [`UpgradeClock`].
+    /// Returns the current time on the upgrade's clock. See [`UpgradeClock`].
     fn now(&self) -> Timestamp {
         self.upgrade_clock.now(&self.state(), &*self.clock)
     }
@@ -294,45 +295,47 @@ impl Agent {
         response
     }
 
-    /// Claims an action, and returns true if all sidecars agree that it is still to be done. A node that was cut off
-    /// can therefore not act on an outdated plan.
+    /// Claims an action through consensus, and returns true if the mesh confirms that it is still pending. This prevents a
+    /// partitioned node from acting on a stale plan.
     async fn claim(&self, action: &Action) -> bool {
         self.propose(Entry::Claim { at: self.now(), id: action.id }).await == Ok(EntryResponse::Done)
     }
 
-    /// Returns whether the agreed state that is known here is no older than this process.
+    /// Returns whether the local copy of the agreed state has caught up to at least the time at which this process started.
     fn is_current(&self) -> bool {
         self.is_current.load(Relaxed)
     }
 
-    /// Returns `None` if a line of this kind was logged lately, else the number of lines suppressed since then.
+    /// Rate-limits log messages by `kind`. Returns `None` if this message should be suppressed, otherwise the number suppressed
+    /// since the last one was logged.
     fn log_allowed(&self, kind: &str) -> Option<u64> {
         self.log_throttle.allow(kind, self.clock.now())
     }
 
-    /// Returns the release that a server reports. A version that the protocol doesn't know is named as reported.
+    /// Returns the release that a server reports. If the protocol doesn't recognize the version, the reported product and version
+    /// are used as is.
     fn release_of(&self, status: &StoreStatus) -> Option<Release> {
         let recognized = self.environment.protocol().recognize(&status.store, &status.version);
         recognized.or_else(|| format!("{}-{}", status.store, status.version).parse().ok())
     }
 
-    /// Returns the address at which this sidecar reaches the server of a peer.
+    /// Returns the address that this sidecar uses to reach a peer's server.
     fn store_of(&self, node: &PeerName) -> Option<StoreAddress> {
         self.config().peer(node).map(|peer| peer.store.clone())
     }
 
-    /// Returns the address from which this node's server replicates while a peer is master.
+    /// Returns the address that this node's server should replicate from when `node` is the master.
     fn dial(&self, node: &PeerName) -> Option<StoreAddress> {
         self.config().dial(node)
     }
 
-    /// Returns the address from which this node's server is meant to replicate.
+    /// Returns the address that this node's server should replicate from in this transaction.
     fn upstream(&self, transaction: &Transaction) -> Option<StoreAddress> {
         self.dial(transaction.upstream_of(&self.node)?)
     }
 }
 
-/// Returns whether a release is the expected one. A name without a patch level stands for all patches.
+/// Returns whether `release` matches `expected`. A release without a patch level matches any patch level.
 fn is_release(release: &Release, expected: &Release) -> bool {
     release.belongs_to(expected) || expected.belongs_to(release)
 }

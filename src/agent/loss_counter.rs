@@ -1,4 +1,4 @@
-//! Counts the losses of this node since the transaction began, across restarts of the sidecar.
+//! Counts this node's losses since the start of the transaction. The count survives sidecar restarts.
 
 use std::{
     io,
@@ -10,11 +10,11 @@ use segue_base::atomic_file;
 use segue_relay::DataLosses;
 use serde::{Deserialize, Serialize};
 
-/// Files of a counter.
+/// Names of the files in which a counter is persisted.
 #[derive(Clone, Copy)]
 struct Files {
     count: &'static str,
-    /// File in which a process leaves the losses of its last links to its successor.
+    /// The file through which an exiting process passes the losses on its remaining links to its successor.
     successor: &'static str,
 }
 
@@ -22,26 +22,26 @@ const ALL: Files = Files { count: "upgrade-losses.json", successor: "upgrade-los
 const ROLLBACK_ONLY: Files =
     Files { count: "upgrade-rollback-losses.json", successor: "upgrade-rollback-losses-left.json" };
 
-/// Counts all losses of this node, and those among them that only a rollback causes.
+/// This node's two loss counters: one for all losses, and one for the subset that would occur only in a rollback.
 pub struct LossCounters {
     all: LossCounter,
     rollback_only: LossCounter,
 }
 
 impl LossCounters {
-    /// See [`LossCounter::open`].
+    /// Opens both counters. See [`LossCounter::open`].
     #[must_use]
     pub fn open(dir: &Path) -> Self {
         Self { all: LossCounter::open(dir), rollback_only: LossCounter::open_files(dir, ROLLBACK_ONLY) }
     }
 
-    /// See [`LossCounter::since`].
+    /// Returns the total and rollback-only counts for the current transaction. See [`LossCounter::since`].
     pub fn since(&self, agreed: Option<[Count; 2]>, totals: DataLosses) -> [Count; 2] {
         let [all, rollback_only] = agreed.map_or([None; 2], |agreed| agreed.map(Some));
         [self.all.since(all, totals.all), self.rollback_only.since(rollback_only, totals.rollback_only)]
     }
 
-    /// See [`LossCounter::save_for_successor`].
+    /// Saves both counters' remaining losses for the next process. See [`LossCounter::save_for_successor`].
     ///
     /// # Errors
     /// A file can't be written.
@@ -50,17 +50,17 @@ impl LossCounters {
         self.rollback_only.save_for_successor(totals.rollback_only)
     }
 
-    /// See [`LossCounter::persist`].
+    /// Writes both counts to disk. See [`LossCounter::persist`].
     ///
     /// # Errors
-    /// A file can't be written. The next call tries again.
+    /// A file can't be written. The next call retries.
     pub fn persist(&self) -> io::Result<()> {
         self.all.persist()?;
         self.rollback_only.persist()
     }
 }
 
-/// Counts losses for the whole life of the process, even while its part in the mesh is restarted.
+/// A persistent loss counter. It lives as long as the process, so it keeps counting while the mesh component restarts.
 pub struct LossCounter {
     dir: PathBuf,
     files: Files,
@@ -68,20 +68,20 @@ pub struct LossCounter {
 }
 
 struct Counter {
-    /// The transaction, with the losses in it that earlier processes counted.
+    /// The current transaction, and the losses that earlier processes counted during it.
     base: Count,
-    /// Losses that this process had counted in total when the transaction began; 0 if that was before its start.
+    /// This process's running total when the transaction began, or 0 if the transaction predates the process.
     base_total: u64,
-    /// True once the count was compared with the agreed one.
+    /// Whether the count has been reconciled with the one in the agreed state.
     is_compared: bool,
     newest: Count,
-    /// Content of the file.
+    /// The count that is currently on disk.
     saved: Count,
-    /// True while `base` includes the losses that the predecessor left, and their file is still there.
+    /// Whether `base` includes losses handed over by the previous process whose handover file has not been deleted yet.
     has_predecessor: bool,
 }
 
-/// Number of losses of this node since a transaction began.
+/// The number of losses on this node since a given transaction began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
     pub transaction: u64,
@@ -89,7 +89,7 @@ pub struct Count {
 }
 
 impl LossCounter {
-    /// Reads the saved count. Must be called only once the process before this one has stopped counting.
+    /// Loads the saved count. Call this only after the previous sidecar process has stopped counting.
     #[must_use]
     pub fn open(dir: &Path) -> Self {
         Self::open_files(dir, ALL)
@@ -108,8 +108,8 @@ impl LossCounter {
         Self { dir: dir.to_owned(), files, counter: Mutex::new(counter) }
     }
 
-    /// Returns the losses since the transaction began. `total` is the number that this process has counted since its
-    /// start. `agreed` is the count that all sidecars know, or `None` while that may be older than this process.
+    /// Returns the number of losses since the transaction began. `total` is this process's running total since it started.
+    /// `agreed` is the count in the agreed state, or `None` while the local copy of that state may predate this process.
     pub fn since(&self, agreed: Option<Count>, total: u64) -> Count {
         let mut counter = self.counter.lock();
         if let Some(agreed) = agreed {
@@ -126,7 +126,8 @@ impl LossCounter {
         counter.newest
     }
 
-    /// Saves the losses since the last call of [`Self::since`] for the successor of this process, which counts them.
+    /// Saves the losses that occurred since the last call to [`Self::since`], so that the next sidecar process can add them to
+    /// its count.
     ///
     /// # Errors
     /// The file can't be written.
@@ -139,10 +140,10 @@ impl LossCounter {
         self.write(self.files.successor, Count { count, ..counter.base })
     }
 
-    /// Saves the newest count, if it is not saved yet.
+    /// Writes the latest count to disk if it has changed.
     ///
     /// # Errors
-    /// The file can't be written. The next call tries again.
+    /// The file can't be written. The next call retries.
     pub fn persist(&self) -> io::Result<()> {
         let mut counter = self.counter.lock();
         if counter.saved != counter.newest {
@@ -181,7 +182,7 @@ impl Counter {
     }
 }
 
-/// Reads a saved count. An unreadable file is logged and counts as zero.
+/// Reads a saved count. An unreadable file is logged and treated as zero.
 fn read(dir: &Path, file: &str) -> Option<Count> {
     match atomic_file::read_json(&dir.join(file)) {
         Ok(count) => count,

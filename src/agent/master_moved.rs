@@ -1,8 +1,9 @@
-//! Runs the operator's hook `master_moved` when this node's server has become master, so that a load balancer, a virtual address
-//! or a name leads clients to it.
+//! Runs the operator's `master_moved` hook after this node's server becomes master, so that a load balancer, virtual IP or DNS
+//! name can be pointed at it.
 //!
-//! The hook also runs if somebody else has promoted the server, and again after a restart of the sidecar if it is not known to have
-//! ended. Until it has succeeded, clients may be led to the old master, so the upgrade stops no server of the cluster meanwhile.
+//! The hook also runs if the server was promoted externally, and is rerun after a sidecar restart unless it is known to have
+//! finished. Until it succeeds, clients may still be routed to the old master, so the upgrade doesn't stop any server in the
+//! meantime.
 
 use std::{
     path::Path,
@@ -29,32 +30,32 @@ use super::{
 };
 
 const FILE: &str = "master-moved.json";
-/// Pause after a failure of the hook.
+/// Delay before retrying the hook after a failure.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// Time for which a rollback waits for the hook before it stops a server. The hook can be tried twice in it.
+/// How long a rollback waits for the hook before stopping a server anyway. This leaves time for two attempts.
 const ROLLBACK_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The newest promotion of this node's server, in memory and in the state directory.
+/// Tracks the latest promotion of this node's server, in memory and in the state directory.
 pub struct NewMasterRecord {
     dir: Arc<Path>,
-    /// Held while the hook runs, so that it runs once for each promotion.
+    /// Held while the hook runs, so that it runs only once per promotion.
     turn: Arc<Mutex<()>>,
     newest: parking_lot::Mutex<Option<Promotion>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Promotion {
-    /// Replication ID of this node's server as a master. Each promotion begins a new one. Absent until the hook has succeeded.
+    /// The server's replication ID as master, which changes with each promotion. `None` until the hook has succeeded.
     replication_id: Option<String>,
-    /// The master that the server followed last.
+    /// The master that the server most recently replicated from.
     follows: Option<String>,
-    /// Why and when the hook last failed for this promotion.
+    /// The error and time of the hook's most recent failure for this promotion.
     #[serde(skip)]
     failure: Option<(String, Instant)>,
 }
 
 impl NewMasterRecord {
-    /// Reads the record from the state directory. An unreadable file is logged and counts as none.
+    /// Loads the record from the state directory. An unreadable file is logged and treated as missing.
     pub fn open(dir: &Path) -> Self {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
@@ -62,7 +63,7 @@ impl NewMasterRecord {
         Self { dir: dir.into(), turn: Arc::default(), newest: newest.into() }
     }
 
-    /// Returns why the hook has not succeeded since this node's server became master, if it has not.
+    /// Returns an explanation if this node's server has become master but the `master_moved` hook has not succeeded yet.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
         let pending = self
             .newest
@@ -73,7 +74,8 @@ impl NewMasterRecord {
         Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
     }
 
-    /// Updates the record, and writes its file in the background. The turn lasts until then, which keeps the updates in order.
+    /// Updates the record and writes it to disk in the background. The `turn` lock is held until the write completes, which keeps
+    /// updates in order.
     fn save(&self, turn: OwnedMutexGuard<()>, new: Promotion) {
         if self.newest.lock().replace(new.clone()).as_ref() == Some(&new) {
             return;
@@ -88,7 +90,8 @@ impl NewMasterRecord {
     }
 }
 
-/// Runs the hook for promotions that no other sidecar has reported, and for those before a restart of this one.
+/// Polls for promotions that no other sidecar announced or that happened before this sidecar restarted, and runs the hook for
+/// them.
 pub async fn run(agent: Arc<Agent>) {
     loop {
         agent.clock.sleep(PERIOD).await;
@@ -102,7 +105,7 @@ impl RoleListener for Agent {
         self.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
     }
 
-    /// Runs the hook if this node's server has become master since it last ended.
+    /// Runs the `master_moved` hook if this node's server has been promoted since the hook last succeeded.
     async fn promoted(&self, known_as: Option<StoreAddress>) {
         let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
         let Ok(own) = driver.status().await else { return };
@@ -144,7 +147,7 @@ impl RoleListener for Agent {
 }
 
 impl Agent {
-    /// Returns why the hook has failed, if it has.
+    /// Runs the `master_moved` hook. Returns the error message if it fails.
     async fn run_master_moved(
         &self,
         followed: Option<&str>,
@@ -178,8 +181,8 @@ impl Agent {
         failure
     }
 
-    /// Waits until the hook has succeeded on the node of the master, because clients may be led to this node's server until then.
-    /// A rollback must not fail because of a hook, so it goes on after a while.
+    /// Waits until the `master_moved` hook has succeeded on the master's node, because clients may be routed to this node's
+    /// server until then. A rollback must not fail because of a hook, so it proceeds after a timeout.
     pub(super) async fn await_master_moved(
         &self,
         context: &StepContext,
@@ -193,7 +196,8 @@ impl Agent {
         self.delay_stop(why, time_max, context, run)
     }
 
-    /// Returns the same for the master that this node's server replicates from, by the reports of its sidecar.
+    /// Returns a cause unless the `master_moved` hook has succeeded on this node's master, judging by the reports of the master's
+    /// sidecar.
     async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;

@@ -1,4 +1,4 @@
-//! Drops a node that is gone for good.
+//! Removes a permanently lost node from the deployment.
 
 use segue_consensus::ProposeError;
 use segue_core::PeerName;
@@ -28,7 +28,7 @@ impl Agent {
         self.propose(entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
     }
 
-    /// Checks that neither the sidecar nor the server of a node answers, and that the others have a master without it.
+    /// Checks that `node` is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.
     async fn check_gone(&self, node: &PeerName) -> Result<(), String> {
         self.consensus.fetch_reports(None).await;
         let (state, mesh) = (self.state(), self.consensus.status().borrow().clone());

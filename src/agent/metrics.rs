@@ -1,4 +1,4 @@
-//! Metrics of the node's server and of the upgrade. Their names and labels never change.
+//! Prometheus metrics for the node's server and for the upgrade. Metric names and labels are a stable interface.
 
 use parking_lot::Mutex;
 use prometheus::{
@@ -11,12 +11,12 @@ use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
 
 use super::node_report::StoreReport;
 
-/// Returns the values of the label in `segue_store_state{state}`.
+/// Returns all values of the `state` label of `segue_store_state`.
 pub fn store_states() -> impl Iterator<Item = &'static str> {
     StoreState::ALL.into_iter().map(StoreState::label)
 }
 
-/// Condition of the node's server: the label in `segue_store_state{state}`.
+/// The state of the node's server, exported as the `state` label of `segue_store_state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StoreState {
     Master,
@@ -24,9 +24,9 @@ enum StoreState {
     ReadOnly,
     /// A replica that is connected to its master.
     Secondary,
-    /// A replica without a link to its master.
+    /// A replica whose link to its master is down.
     Unlinked,
-    /// The server reads its data from disk or from its master.
+    /// The server is loading its data from disk or from its master.
     Loading,
     Down,
 }
@@ -68,8 +68,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// Creates and registers the agent's metrics.
+    ///
     /// # Errors
-    /// Two metrics have the same name, which is a defect of this file.
+    /// Two metrics have the same name, which would be a bug in this module.
     pub fn new() -> Result<Self, prometheus::Error> {
         let metrics = Self {
             registry: Registry::new(),
@@ -98,7 +100,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Returns all metrics that the agent's tasks set, also those without a sample.
+    /// Returns the collectors for all metrics that the agent's tasks update, including those that have no samples yet.
     pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.store_state.clone()),
@@ -108,7 +110,7 @@ impl Metrics {
         ]
     }
 
-    /// Sets the state of this node's server, and whether its managers see it in the same role.
+    /// Updates the gauges for the server's state and for whether its managers disagree about its role.
     pub(super) fn observe_store(
         &self,
         store: &StoreReport,
@@ -129,7 +131,7 @@ impl Metrics {
         }
     }
 
-    /// Removes what is known of this node's server, because nobody observes it any more.
+    /// Clears the server's gauges when the agent stops monitoring it, so that they don't report stale values.
     pub(super) fn forget_store(&self) {
         self.store_state.reset();
         self.manager_disagrees.reset();
@@ -141,7 +143,8 @@ impl Metrics {
     }
 }
 
-/// Buckets of a step's duration, in seconds. A gate passes at once, and a replica may need hours to load a large data set.
+/// Histogram buckets for step durations, in seconds. The range is wide because a gate can pass instantly, while a replica may
+/// need hours to load a large data set.
 const STEP_SECONDS: [f64; 11] = [0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0, 7200.0];
 
 pub struct UpgradeMetrics {
@@ -151,13 +154,15 @@ pub struct UpgradeMetrics {
     generation: IntGaugeVec,
     rollback_losses: IntGauge,
     step_seconds: HistogramVec,
-    /// Number of the newest step that was counted; `None` before the first scrape.
+    /// Sequence number of the latest step recorded in the histogram, or `None` before the first scrape.
     counted: Mutex<Option<u64>>,
 }
 
 impl UpgradeMetrics {
+    /// Creates and registers the upgrade metrics.
+    ///
     /// # Errors
-    /// Two metrics have the same name, which is a defect of this file.
+    /// Two metrics have the same name, which would be a bug in this module.
     pub fn new() -> Result<Self, prometheus::Error> {
         let steps = HistogramOpts::new(
             "segue_upgrade_step_seconds",
@@ -190,7 +195,7 @@ impl UpgradeMetrics {
         Ok(metrics)
     }
 
-    /// Returns all metrics of the agreed state, also those without a sample.
+    /// Returns the collectors for all metrics derived from the agreed state, including those that have no samples yet.
     pub fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.transaction.clone()),
@@ -201,7 +206,7 @@ impl UpgradeMetrics {
         ]
     }
 
-    /// Updates the metrics from the state that `node` knows, and returns them.
+    /// Updates the metrics from `node`'s copy of the agreed state, and returns them.
     #[must_use]
     pub fn gather(&self, node: &PeerName, state: &State) -> Vec<MetricFamily> {
         let phase = state.transaction.as_ref().map(|transaction| transaction.phase.label());
@@ -220,8 +225,8 @@ impl UpgradeMetrics {
         self.registry.gather()
     }
 
-    /// Counts the node's own steps since the last scrape. The first scrape counts none, because an earlier process may
-    /// have counted them.
+    /// Records the durations of the steps that `node` has completed since the last scrape. The first scrape records none, because
+    /// a previous process may already have reported them.
     fn count_steps(&self, node: &PeerName, state: &State) {
         let mut counted = self.counted.lock();
         let newest = state.steps.back().map_or(0, |step| step.number);

@@ -1,4 +1,4 @@
-//! The status report that each sidecar publishes, and its JSON form, which sidecars of all releases read.
+//! The status report that each sidecar publishes. Its JSON format must stay readable by sidecars of all releases.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,39 +11,39 @@ use segue_core::PeerName;
 use segue_store::position::Position;
 use serde::{Deserialize, Serialize};
 
-/// Time after which a report is repeated although nothing has changed and no transaction runs. It is long, because an etcd
-/// keeps every report.
+/// Interval at which an unchanged report is republished while no transaction is running. It is long because etcd retains every
+/// revision of a report.
 pub const IDLE_PERIOD: Duration = Duration::from_secs(10);
 
-/// Largest age of a fresh report. Reports come every second, so a node whose report is older counts as unreachable.
+/// Maximum age of a fresh report. Reports are sent every second, so a node with an older report is considered unreachable.
 pub const REPORT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The status report that a sidecar sends to the leader, in JSON.
+/// The status report that a sidecar sends to the leader, serialized as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// Version of the sidecar.
     pub sidecar: String,
-    /// `None` for a witness.
+    /// The status of the node's server, or `None` for a witness.
     pub store: Option<StoreReport>,
-    /// Transaction since whose beginning `losses` are counted.
+    /// ID of the transaction that `losses` refers to.
     pub transaction: u64,
     pub losses: u64,
-    /// The part of `losses` that only a rollback causes, because upgraded nodes have the content.
+    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rollback_only: u64,
-    /// Node that the server replicates from.
+    /// The node that this node's server replicates from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<PeerName>,
-    /// True for a while after the server has become master because the servers had followed each other.
+    /// Set for a while after the server was promoted to break a replication cycle.
     #[serde(default, skip_serializing_if = "is_false")]
     pub ended_circle: bool,
     /// Problems that only this sidecar can see.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<NodeProblem>,
-    /// Peers on whose links content was omitted for an older server.
+    /// Peers whose older servers are missing content that was dropped in translation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<PeerName>,
-    /// The last rehearsal on this node.
+    /// The result of the last rehearsal on this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,7 +63,7 @@ pub struct StoreReport {
     /// Address at which clients reach the server.
     pub address: String,
     pub number: Option<u32>,
-    /// Reason why the server didn't answer. All fields from `release` on are older then.
+    /// The error if the server didn't respond. In that case, `release` and all later fields hold values from an earlier poll.
     #[serde(rename = "silent")]
     pub error: Option<String>,
     pub release: Option<String>,
@@ -75,15 +75,15 @@ pub struct StoreReport {
     pub offset: u64,
     #[serde(rename = "history")]
     pub replication_id: String,
-    /// Distance to the master's offset, if the two can be compared.
+    /// Replication lag behind the master, or `None` if the two offsets aren't comparable.
     pub behind_bytes: Option<u64>,
-    /// The newest decision by which a manager has made this server master; see [`Manager::epoch`].
+    /// The latest epoch in which a manager (such as Sentinel) made this server master. See [`Manager::epoch`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointed: Option<u64>,
-    /// True if operators have excluded the server from becoming master.
+    /// Whether an operator has made the server ineligible for promotion.
     #[serde(default, skip_serializing_if = "is_false", rename = "reserve")]
     pub is_reserve: bool,
-    /// True if a part of a manager runs on the server's host.
+    /// Whether a manager process, such as a Sentinel, runs on the server's host.
     #[serde(default, skip_serializing_if = "is_false")]
     pub hosts_manager: bool,
 }
@@ -94,7 +94,7 @@ impl StoreReport {
         Position::new(&self.replication_id, self.offset)
     }
 
-    /// Returns whether the server has everything that its master has, except for at most `lag_bytes_max` bytes.
+    /// Returns whether the server is up and is either a master or a connected replica that lags by at most `lag_bytes_max` bytes.
     pub fn is_in_sync(&self, lag_bytes_max: u64) -> bool {
         let follows = self.link_up && self.behind_bytes.is_none_or(|behind| behind <= lag_bytes_max);
         self.error.is_none() && !self.loading && (self.is_master || follows)
@@ -102,7 +102,8 @@ impl StoreReport {
 }
 
 impl NodeReport {
-    /// Returns whether the server got in or out of sync since `before`, or anything but its offsets has changed.
+    /// Returns whether this report differs from `before`. Offset changes are ignored unless they move the server into or out of
+    /// sync.
     pub fn differs_from(&self, before: &Self, lag_bytes_max: u64) -> bool {
         let is_in_sync = |report: &Self| report.store.as_ref().map(|store| store.is_in_sync(lag_bytes_max));
         let without_offsets = |report: &Self| {
@@ -121,22 +122,22 @@ impl NodeReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     pub at_ms: u64,
-    /// The replicas whose links pass this sidecar, each with `true` if it translates.
+    /// The replicas whose links go through this sidecar. The value is `true` if the link is being translated.
     pub replicas: BTreeMap<String, bool>,
     pub tally: Option<Tally>,
 }
 
-/// A node's report as the leader has received it.
+/// A node's status report as received by the leader, together with its age.
 pub struct ReceivedReport {
     pub node: PeerName,
     pub report: NodeReport,
     pub age: Duration,
-    /// True if the report is new enough to rely on.
+    /// Whether the report is recent enough to rely on.
     pub is_fresh: bool,
 }
 
 impl ReceivedReport {
-    /// Parses a report. Returns `None` if it can't be read, as one of another release.
+    /// Parses a raw report. Returns `None` if it can't be parsed, for example because it comes from an incompatible release.
     pub fn parse(raw: &consensus::RawReport, age_max: Duration) -> Option<Self> {
         let report = serde_json::from_slice(&raw.body).ok()?;
         Some(Self { node: raw.node.clone(), report, age: raw.age, is_fresh: raw.age <= age_max })
@@ -160,7 +161,7 @@ mod tests {
         assert!(NodeReport { losses: 1, ..before.clone() }.differs_from(&before, 100));
     }
 
-    /// The leader may run an earlier release.
+    /// The JSON format must not change, because the leader may run an earlier release.
     #[test]
     fn a_report_keeps_the_form_of_format_1() {
         for sent in [
@@ -179,7 +180,7 @@ mod tests {
         assert_eq!(serde_json::to_string(&report).unwrap(), sent);
     }
 
-    /// Reports of earlier releases, as their sidecars left them in an etcd.
+    /// Parses reports that sidecars of earlier releases wrote to etcd.
     #[test]
     fn recorded_reports_are_read() {
         for keys in [

@@ -1,5 +1,5 @@
-//! Remembers what belonged to the server before its node was upgraded: its version, files, settings and users. The record has
-//! passwords, and is deleted when the upgrade is over.
+//! Records the server's version, config files, settings and users before its node is upgraded. The record contains passwords, and
+//! is deleted when the upgrade finishes.
 
 use std::path::{Path, PathBuf};
 
@@ -22,27 +22,27 @@ const FILE: &str = "upgrade-before.json";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
     transaction: u64,
-    /// The configuration files, as the server named them.
+    /// The config file paths, as reported by the server.
     pub files: Vec<PathBuf>,
-    /// See [`Setup::rights`](segue_store::control::Setup::rights).
+    /// The permissions of the server's users. See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
-    /// The version as the server wrote it. Absent in the records of earlier releases.
+    /// The version string as reported by the server. Missing in records written by earlier Segue releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The settings at the server's last stop, and those of the old release that the new one lacks.
+    /// The server's settings when it was last stopped, plus any old-release settings that the new release doesn't have.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     settings: Settings,
 }
 
 impl OldStore {
-    /// Returns what was recorded in a transaction. An unreadable file is logged and counts as none.
+    /// Loads the record for `transaction`, if there is one. An unreadable file is logged and treated as missing.
     pub fn read(state_dir: &Path, transaction: u64) -> Option<Self> {
         let advice = "it is not known what the server had before the upgrade: compare the rights of its users yourself";
         let read = atomic_file::read_json_or_log(&state_dir.join(FILE), advice);
         read.filter(|old: &Self| old.transaction == transaction)
     }
 
-    /// Deletes the record, unless the next transaction has replaced it.
+    /// Deletes the record for `transaction`. A record from a later transaction is left alone.
     pub fn remove(state_dir: &Path, transaction: u64) {
         if Self::read(state_dir, transaction).is_some()
             && let Err(error) = atomic_file::remove(&state_dir.join(FILE))
@@ -53,8 +53,8 @@ impl OldStore {
 }
 
 impl Agent {
-    /// Records what belongs to this node's server, which still runs the old release. What can't be recorded is not compared
-    /// later, which the journal tells.
+    /// Records the version, config files, settings and users of this node's server while it still runs the old release. Anything
+    /// that can't be recorded is noted in the journal and skipped in the later comparison.
     pub(super) async fn record_old_store(
         &self,
         context: &StepContext,
@@ -75,7 +75,7 @@ impl Agent {
         .await;
     }
 
-    /// Adds the server's present settings to a record, and saves that.
+    /// Merges the server's current settings into `old` and saves the record.
     pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
         match OptionFuture::from(self.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
             Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
@@ -91,7 +91,7 @@ impl Agent {
         OldStore::read(&self.config().state.dir, context.transaction.id)
     }
 
-    /// Restores the settings that the restart has changed, and returns the names of those that it can't.
+    /// Restores the settings that the restart changed. Returns the names of those that could not be restored.
     pub(super) async fn restore_settings(
         &self,
         context: &StepContext,
@@ -112,13 +112,14 @@ impl Agent {
         Ok(lost)
     }
 
-    /// Returns the last lines of the server's log as the end of a sentence, if the sidecar may read them.
+    /// Returns the last lines of the server's log, formatted as a suffix for an error message. The result is empty if the sidecar
+    /// can't read the log.
     pub(super) fn log_tail(&self, context: &StepContext) -> String {
         let tail = self.upkeep().and_then(|upkeep| upkeep.log_tail(&self.old_store(context)?.settings));
         tail.map(|tail| format!("; its log ends with: {tail}")).unwrap_or_default()
     }
 
-    /// Checks that the users of the upgraded server have all rights that they had before.
+    /// Checks that the server's users have kept all their permissions after the upgrade.
     pub(super) async fn check_rights(&self, context: &StepContext) -> Result<(), StepError> {
         let Some(mut old) = self.old_store(context) else { return Ok(()) };
         old.rights.retain(|line| {

@@ -1,7 +1,8 @@
-//! Finds replicas outside the deployment, for as long as an upgrade runs.
+//! Discovers replicas outside the deployment while an upgrade is running.
 //!
-//! With `[intercept] include`, other hosts reach a server directly, so an old replica there would get the snapshot of a newer
-//! master. Each sidecar therefore adds the hosts that it sees replicating, from its own server or from its master, to its rules.
+//! With `[intercept] include`, unlisted hosts connect to a server directly, so an old replica on such a host would receive a
+//! newer master's snapshot untranslated. Each sidecar therefore extends its interception rules to every host that replicates from
+//! its own server or from its master.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 

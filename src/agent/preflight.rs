@@ -1,4 +1,4 @@
-//! The preflight step: checks that this node can be upgraded, before anything is changed.
+//! The preflight step, which checks that this node can be upgraded before anything is changed.
 
 use segue_api::code::Code;
 use segue_config::{Config, ReleaseSetting, StoreAddress, intercept::InterceptMode};
@@ -28,8 +28,8 @@ pub use crate::legacy::check_announced;
 #[doc(hidden)]
 pub use segue_hosts::hooks::{check_hook, check_program};
 
-/// Number of times that this node's server, or a link to another one, may fail to answer before the step fails. One failure ends the
-/// whole upgrade, and a busy server may miss a time limit once.
+/// Number of attempts to reach this node's server, or a link to another node, before the preflight fails. A failure aborts the
+/// whole upgrade, so a single timeout on a busy server shouldn't cause one.
 const TRIES_MAX: u32 = 3;
 
 impl Agent {
@@ -123,7 +123,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Checks that this node's server can take each role that the upgrade may give it.
+    /// Checks that this node's server is able to take on every role that the upgrade may assign to it.
     async fn check_readiness(
         &self,
         context: &StepContext,
@@ -150,7 +150,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's server could replicate from every other node, because each may become master.
+    /// Checks that this node's server could replicate from every other node, since any of them may become master.
     async fn check_dials(&self, context: &StepContext) -> Result<(), StepError> {
         for node in context.transaction.topology.members.keys().filter(|node| **node != self.node) {
             let Some(dial) = self.dial(node) else { continue };
@@ -166,7 +166,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Tells all sidecars what the hook `save_snapshot` has printed last, if all of them know such an entry.
+    /// Records the snapshot's location, which is the last output line of the `save_snapshot` hook, in the agreed state. Does
+    /// nothing if the mesh's format level is too low for that entry.
     async fn record_snapshot(&self, run: &StepRun<'_>) {
         if let Some(place) = run.output.last()
             && self.state().format >= format::SAVED
@@ -177,7 +178,7 @@ impl Agent {
     }
 }
 
-/// Returns the obstacle if this node is to intercept its server's connections, and has no rules for that.
+/// Returns an obstacle if interception is configured for this node but its rules are not installed.
 #[must_use]
 pub fn rules_obstacle(config: &Config) -> Option<Obstacle> {
     let is_missing = Plan::of(config).is_some() && watch::wanted(&config.state.dir).is_none();
@@ -187,10 +188,11 @@ pub fn rules_obstacle(config: &Config) -> Option<Obstacle> {
     })
 }
 
-/// Returns the obstacle if the gates are to compare keys, and the sidecar's user may not read them on a server.
+/// Returns an obstacle if the gates are configured to compare keys but the sidecar's user lacks permission to read them on
+/// `store`.
 ///
 /// # Errors
-/// The server doesn't answer.
+/// The server doesn't respond.
 pub async fn comparison_obstacle(
     config: &Config,
     driver: &dyn Store,
@@ -211,7 +213,8 @@ pub async fn comparison_obstacle(
     }))
 }
 
-/// Returns the roles of a node that may replicate from these nodes and replace a master. Of many nodes, the first ones stand for all.
+/// Describes the roles that this node may take on, for a readiness check: replica of any of `nodes`, and successor to `replaces`.
+/// In a large cluster, only the first few nodes are included as a sample.
 pub fn roles<'a>(
     config: &'a Config,
     nodes: impl Iterator<Item = &'a PeerName>,
@@ -233,10 +236,10 @@ pub fn roles<'a>(
     }
 }
 
-/// Checks that those who decide which server is master will know this one by its own address, if its connections are intercepted.
+/// Checks that managers such as Sentinel will see this server's real address even though its connections are intercepted.
 ///
 /// # Errors
-/// The reason, for an operator.
+/// A cause for the operator, if `redirect` mode would hide the address and the server doesn't announce one.
 pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool) -> Result<(), Cause> {
     let hides_address =
         config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Redirect);
@@ -250,7 +253,8 @@ pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool
     Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
 }
 
-/// Returns whether a node saves the snapshot of its shard: the first replica that has its data does, or the master if there is none.
+/// Returns whether `node` is responsible for saving its shard's snapshot. That is the first replica in upgrade order that has the
+/// shard's data, or the master if there is no such replica.
 fn saves_snapshot(transaction: &Transaction, node: &PeerName) -> bool {
     let topology = &transaction.topology;
     let of_shard = || {

@@ -1,5 +1,5 @@
-//! What the sidecars report to each other beside the agreed state, so that any of them can explain why an upgrade does not
-//! go on: refused links, missing settings, and which node each server replicates from.
+//! Diagnostics that sidecars exchange outside the agreed state, so that any of them can explain why an upgrade is stuck: refused
+//! links, missing settings, and each server's replication source.
 
 use std::{
     collections::BTreeMap,
@@ -16,31 +16,33 @@ use segue_upgrade::state::State;
 
 use super::{Agent, PERIOD, node_report::ReceivedReport};
 
-/// Age up to which a refused link is reported. A replica whose link was refused tries again within a minute.
+/// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
-/// Age up to which a report is shown. Sidecars that don't lead get reports later than the leader.
+/// Maximum age of a report that is shown to operators. It is generous because non-leaders receive reports later than the leader
+/// does.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
-/// Time between the status of a server and the moment at which its report arrives, at most.
+/// Maximum delay between polling a server and the arrival of the resulting report.
 const REPORT_LAG: Duration = PERIOD.saturating_mul(2);
-/// Time without a leader that is no problem yet: the leadership moves, or a new leader is elected.
+/// How long the mesh may be without a leader before that is shown as a problem. This allows for a leadership transfer or an
+/// election.
 const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(5);
-/// Longest description of a problem, in characters, so that reports stay small.
+/// Maximum length of a problem description, in characters, to keep reports small.
 const DETAIL_CHARS_MAX: usize = 500;
 
-/// Changes so recent that others may not know them yet.
+/// Tracks recent master and leader changes, which other sidecars' reports may not reflect yet.
 #[derive(Default)]
 pub struct RecentChanges(Mutex<Recent>);
 
 #[derive(Default)]
 struct Recent {
     masters: Vec<PeerName>,
-    /// Time at which the master's role has moved, or was about to.
+    /// When the master role last moved, or a switchover was last seen in progress.
     moved_at: Option<Instant>,
     leader: Option<(PeerName, Instant)>,
 }
 
 impl RecentChanges {
-    /// Compares the agreed masters and the leader with those of the last call. Called every second.
+    /// Records any change in the agreed masters or the leader since the last call. Called once a second.
     pub fn note(&self, state: &State, leader: Option<&PeerName>, now: Instant) {
         let masters: Vec<PeerName> = match state.running() {
             Some(running) => running.topology.masters().into_values().flatten().cloned().collect(),
@@ -59,8 +61,8 @@ impl RecentChanges {
         }
     }
 
-    /// Returns whether a report of this age may be from before the last move of the master's role. Its server may replicate from another
-    /// one now.
+    /// Returns whether a report of this age may predate the last master change, in which case its replication source may be
+    /// stale.
     fn is_outdated(&self, age: Duration, now: Instant) -> bool {
         let moved_at = self.0.lock().moved_at;
         moved_at.is_some_and(|at| now.saturating_duration_since(at) < age.saturating_add(REPORT_LAG))
@@ -79,13 +81,14 @@ impl Agent {
         self.recent.note(&self.state(), leader.as_ref(), self.clock.now());
     }
 
-    /// Returns the mesh for an operator. For a moment without a leader, the last one is named.
+    /// Returns the mesh status to show to operators. During a brief leaderless period, it still shows the previous leader.
     pub(super) fn steady_status(&self, status: ConsensusStatus) -> ConsensusStatus {
         let leader = status.leader.clone().or_else(|| self.recent.last_leader(self.clock.now()));
         ConsensusStatus { leader, ..status }
     }
 
-    /// Returns the problems that only this sidecar can see. `own` is the status of this node's server, if it answers.
+    /// Returns the problems that only this sidecar can see. `own` is the status of this node's server, or `None` if the server is
+    /// unreachable.
     pub(super) fn problems(&self, own: Option<&StoreStatus>) -> Vec<NodeProblem> {
         let obstacle = own.filter(|_| self.is_interested()).and_then(|own| self.new_master.obstacle(own));
         let misled = obstacle.map(|why| NodeProblem {
@@ -128,8 +131,8 @@ impl Agent {
         node_at(&self.config(), own.follows.as_ref().filter(|_| !own.is_master)?)
     }
 
-    /// Adds what each node has reported lately. A report from before the last move of the master's role does not show which master its
-    /// server has now: together with newer ones it would show servers that replicate from each other.
+    /// Fills in `nodes` with the details from each node's latest report. The replication source is omitted if the report predates
+    /// the last master change, because mixing old and new reports could show servers replicating from each other.
     pub(super) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
         let lacks_offsets = self.state().running().is_some_and(|running| running.topology.is_large());
@@ -154,7 +157,7 @@ impl Agent {
     }
 }
 
-/// Returns the node to which an address leads: its server, or a link to it.
+/// Returns the node that `address` belongs to, either as its server's address or as a link to that server.
 pub fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
     if let Some(peer) = config.peer_at(address) {
         return Some(peer.id.clone());

@@ -1,4 +1,4 @@
-//! Watches the save, load or sync that a step waits for, so that the status shows it and the deadline follows it.
+//! Monitors the save, load or sync that a step is waiting for. Progress appears in the status and extends the step's deadline.
 
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, time::Duration};
 
@@ -11,7 +11,7 @@ use segue_upgrade::{
 use super::{Agent, PERIOD, executor::WAITS_PERIOD};
 
 impl Agent {
-    /// Returns an action's deadline, which progress may have extended.
+    /// Returns an action's current deadline, including any extension for progress.
     pub(super) fn deadline(&self, action: &Action) -> Timestamp {
         let state = self.state();
         let agreed =
@@ -19,7 +19,7 @@ impl Agent {
         agreed.map_or(action.deadline, |agreed| agreed.deadline)
     }
 
-    /// Waits for a task until `reserve` before the action's deadline.
+    /// Runs `task` until `reserve` before the action's deadline, honoring deadline extensions. Returns `None` on timeout.
     pub(super) async fn before_deadline<T>(
         &self,
         action: &Action,
@@ -36,7 +36,8 @@ impl Agent {
         }
     }
 
-    /// Reports the progress of an action for as long as it runs. Work that starts over counts only once it gets further than before.
+    /// Reports an action's progress for as long as it runs. If the work restarts from scratch, nothing is reported until it
+    /// passes its previous high-water mark.
     pub(super) async fn watch_progress(&self, action: &Action) -> Infallible {
         let state = self.state();
         let running =
@@ -79,7 +80,7 @@ impl Agent {
     }
 }
 
-/// Describes work that has advanced by `bytes` in this time.
+/// Formats a progress message. The remaining time is estimated from the `bytes` that were processed in `time`.
 fn describe(Activity { work, done_bytes, total_bytes }: Activity, bytes: u64, time: Duration) -> String {
     let work = match work {
         Work::Saving => "saving",

@@ -11,10 +11,10 @@ use segue_base::atomic_file;
 
 const FILE: &str = "rehearsal.json";
 
-/// Saves a result in the state directory, for the sidecar that owns the directory.
+/// Saves a rehearsal result in the state directory. The file is given to the directory's owner, so that the sidecar can read it.
 ///
 /// # Errors
-/// The directory does not exist, or the caller may not write there.
+/// The directory does not exist or is not writable.
 pub fn save(state_dir: &Path, result: &RehearsalStatus) -> io::Result<()> {
     let file = state_dir.join(FILE);
     atomic_file::write_json(state_dir, &file, result)?;
@@ -26,13 +26,13 @@ pub fn save(state_dir: &Path, result: &RehearsalStatus) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the last result. An unreadable file is logged and counts as none.
+/// Returns the last rehearsal result. An unreadable file is logged and treated as missing.
 pub fn last(state_dir: &Path) -> Option<RehearsalStatus> {
     let advice = "the result of the last rehearsal is unknown: repeat segue rehearse";
     atomic_file::read_json_or_log(&state_dir.join(FILE), advice)
 }
 
-/// Returns the last result, if there is one.
+/// Reads the last rehearsal result, if there is one.
 ///
 /// # Errors
 /// The file can't be read.

@@ -25,14 +25,14 @@ use super::{
     rehearsal, roles,
 };
 
-/// Shortest time between two entries that only tell whether the node is in sync, because a node near the limit would
-/// otherwise cause an entry every second.
+/// Minimum interval between registrations that only change the node's in-sync flag. Without it, a node hovering around the lag
+/// limit would add a log entry every second.
 const REGISTER_PERIOD: Duration = Duration::from_secs(5);
-/// Time between two polls of a server that is down while an upgrade runs. If it comes back as a second master, it accepts
-/// writes until a poll notices it.
+/// Poll interval for a server that is down during an upgrade. It is short because a server that comes back as a second master
+/// accepts writes until a poll detects it.
 const RETURN_PERIOD: Duration = Duration::from_millis(20);
 
-/// Polls this node's server every second, and publishes the result.
+/// Polls this node's server once a second and publishes the status report.
 pub async fn report_loop(agent: Arc<Agent>) {
     let mut last_store = StoreReport::default();
     let mut published: Option<(Arc<NodeReport>, Instant)> = None;
@@ -69,7 +69,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
     }
 }
 
-/// Wakes [`report_loop`] as soon as a server that was down answers again.
+/// Wakes [`report_loop`] as soon as a server that was down responds again.
 pub async fn watch_store(agent: Arc<Agent>) {
     let Some(driver) = &agent.driver else { return };
     loop {
@@ -86,7 +86,7 @@ pub async fn watch_store(agent: Arc<Agent>) {
     }
 }
 
-/// Registers this node in the agreed state at start-up, and whenever the agreed record differs from its own.
+/// Registers this node in the agreed state at startup, and again whenever its agreed record is out of date.
 pub async fn register_loop(agent: Arc<Agent>) {
     let mut reports = agent.own_report.subscribe();
     let mut registered_at = None;
@@ -112,7 +112,7 @@ pub async fn register_loop(agent: Arc<Agent>) {
 }
 
 impl Agent {
-    /// Returns a new report.
+    /// Polls the server and builds a new status report.
     async fn poll(&self, last_store: &StoreReport) -> NodeReport {
         let state = self.state();
         let [Count { transaction, count: losses }, Count { count: rollback_only, .. }] =
@@ -149,8 +149,8 @@ impl Agent {
         }
     }
 
-    /// Returns the losses of this node since the transaction began, and those among them that only a rollback causes.
-    /// Waits for the disk if there are new ones.
+    /// Returns this node's total and rollback-only loss counts for the current transaction. Blocks on disk I/O if the counts have
+    /// changed.
     pub(super) fn count_losses(&self, state: &State) -> [Count; 2] {
         let transaction = state.transaction.as_ref();
         let id = transaction.map_or(0, |transaction| transaction.id);
@@ -171,7 +171,8 @@ impl Agent {
         count
     }
 
-    /// Returns whether this node's server, which is a master, refuses writes. Logs the reason, which the metrics don't have.
+    /// Returns whether this node's server, which must be a master, is rejecting writes. The reason is logged because the metrics
+    /// don't include it.
     async fn refuses_writes(&self, driver: &dyn Store) -> bool {
         let asked = self.clock.timeout(TIMERS.probe, driver.write_refusal()).await;
         let Some(reason) = asked.and_then(Result::ok).flatten() else { return false };
@@ -183,7 +184,7 @@ impl Agent {
         true
     }
 
-    /// Returns a report on this node's server. Where the server doesn't answer, the report repeats `last` with the error.
+    /// Polls this node's server. If it doesn't respond, the returned report is a copy of `last` with the error set.
     async fn poll_store(
         &self,
         driver: &dyn Store,
@@ -237,8 +238,8 @@ impl Agent {
         }
     }
 
-    /// Returns the node that this one's server is to replicate from: the transaction's master, or the registered one
-    /// while no transaction runs.
+    /// Returns the master that this node's server should replicate from: the one in the running transaction, or otherwise the
+    /// registered one.
     fn master_of(&self, state: &State) -> Option<PeerName> {
         let registered = || {
             let mut masters = state.nodes.values().filter(|node| node.master == Some(true));
@@ -264,7 +265,7 @@ impl Agent {
     }
 }
 
-/// Returns the newest decision by which a manager has made this node's server master.
+/// Returns the latest epoch in which a manager made this node's server master.
 fn appointed(managers: &[Manager]) -> Option<u64> {
     managers.iter().filter(|manager| manager.names_own_store).map(|manager| manager.epoch).max()
 }

@@ -1,7 +1,9 @@
-//! Observes the servers, lets [`roles::decide`] decide, and acts on it. No other task changes a role, except the switchover.
+//! The role reconciliation loop. It observes the servers, calls [`roles::decide`], and executes the resulting action. Apart from
+//! the switchover, no other task changes a server's role.
 //!
-//! Every command follows the same order: fence the server, observe again, confirm with the other sidecars, and send within the
-//! lease. A sidecar that acts later either has closed this one's session, or makes the confirmation fail.
+//! Every command follows the same sequence: fence the server, observe again, get confirmation from the other sidecars, and send
+//! the command before the lease expires. If another sidecar intervenes, it either closes this sidecar's session or causes the
+//! confirmation to fail.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,14 +31,15 @@ use super::{Agent, leader, problems::node_at};
 
 type Result<T = ()> = std::result::Result<T, DriverError>;
 type Sessions<'a> = BTreeMap<PeerName, Box<dyn Session + 'a>>;
-/// The answers of some servers and of their managers.
+/// The status of each queried server (`None` if unreachable), and the managers' view of which one is master.
 type Answers = (BTreeMap<PeerName, Option<StoreStatus>>, Option<Verdict>);
 
-/// What the role logic contributes to this node's report.
+/// The role loop's contribution to this node's status report.
 #[derive(Default)]
 pub struct RoleReport {
     pub problem: Option<NodeProblem>,
-    /// True while the servers form a ring, which older sidecars find only in frequent reports.
+    /// Set while the servers replicate in a cycle. Reports are then published every second, which older sidecars need in order to
+    /// detect the cycle.
     pub is_urgent: bool,
     pub has_ended_ring: bool,
 }
@@ -165,7 +168,8 @@ impl RoleLoop<'_> {
         announced
     }
 
-    /// Opens a session on the next master and on every other server that answers. Without fencing, a sidecar controls only its own.
+    /// Opens a fenced session on the new master and on every other reachable server. If the driver doesn't support fencing, no
+    /// sessions are opened and the sidecar may promote only its own server.
     async fn fence(&self, view: &View, master: &PeerName) -> Result<Sessions<'_>> {
         let Some(fencing) = self.driver.fencing() else {
             return require(*master == view.node).map(|()| Sessions::new());
@@ -207,7 +211,7 @@ impl RoleLoop<'_> {
 }
 
 impl Agent {
-    /// Queries the managers, and all servers or only this node's and one more.
+    /// Queries the managers and the servers. If `only` is set, the servers queried are just that node's and this node's.
     pub(super) async fn observe(&self, driver: &dyn Store, only: Option<&PeerName>) -> Result<View> {
         let state = self.state();
         let at = self.clock.uptime();
@@ -239,14 +243,15 @@ impl Agent {
         Ok(view)
     }
 
-    /// Returns the status of a node's server, unless that is silent.
+    /// Queries the status of a node's server. Returns `None` on an error or timeout.
     pub(super) async fn probe(&self, driver: &dyn Store, node: &PeerName) -> Option<StoreStatus> {
         let store = self.store_of(node);
         let status = store.as_ref().map_or_else(|| driver.status(), |store| driver.status_of(store));
         self.clock.timeout(TIMERS.probe, status).await?.ok()
     }
 
-    /// Translates addresses into nodes. `state` and `at` are from before the queries. Returns `None` before the first upgrade.
+    /// Builds a [`View`] from the query results, mapping addresses to nodes. `state` and `at` must have been captured before the
+    /// queries. Returns `None` if no upgrade has ever been started.
     pub(super) fn view(&self, state: &State, at: Duration, got: Answers, is_complete: bool) -> Option<View> {
         let transaction = state.transaction.clone()?;
         let config = self.config();
@@ -298,7 +303,7 @@ impl Agent {
             && self.driver.as_ref().is_some_and(|driver| driver.fencing().is_some())
     }
 
-    /// Proposes a change of the roles, which takes effect only so many `terms` after the term of `seen`.
+    /// Proposes a role change. It is accepted only if the current term is exactly `terms` ahead of the term in `seen`.
     pub(super) async fn change_role(&self, seen: &Transaction, terms: u64, change: RoleChange) -> Result {
         let at = self.now();
         let transaction = seen.id;
@@ -322,7 +327,7 @@ impl Agent {
         require(self.state().running().is_some_and(|now| now.topology.is_master(master)))
     }
 
-    /// Checks with a majority that nobody has decided on the roles since `seen`.
+    /// Confirms with a majority of the sidecars that no role decision has been made since `seen`.
     async fn confirm(&self, seen: &Transaction) -> Result {
         self.propose(Entry::Tick { at: self.now() }).await.map_err(|_| outdated())?;
         self.check_epoch(seen)
@@ -332,13 +337,14 @@ impl Agent {
         require(self.state().transaction.as_ref().map(Transaction::role_epoch) == Some(seen.role_epoch()))
     }
 
-    /// Checks that what was observed from this uptime on still justifies a command.
+    /// Checks that the lease is still valid for an observation made at the uptime `observed_at`, so that a command based on it
+    /// may be sent.
     pub(super) fn check_lease(&self, observed_at: Duration) -> Result {
         require(self.clock.uptime().saturating_sub(observed_at) < TIMERS.lease)
     }
 }
 
-/// Returns what the managers have announced by themselves, which costs no query.
+/// Returns the master according to the managers' latest announcements, without querying them.
 pub fn heard(driver: &dyn Store) -> Option<Verdict> {
     let newest = driver.managers().known().into_iter().max_by_key(|manager| manager.epoch)?;
     let master = Some(newest.master);

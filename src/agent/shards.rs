@@ -1,6 +1,6 @@
-//! The shards of a cluster: which node belongs to which, and the steps that are different there.
+//! Support for sharded clusters: shard membership, and the upgrade steps that work differently there.
 //!
-//! The cluster elects its masters itself. The upgrade asks it to move a role, and adopts at once what it has decided.
+//! A cluster elects its own masters. The upgrade only requests failovers, and immediately adopts whatever the cluster decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,12 +25,12 @@ use super::{
     steps::StepContext,
 };
 
-/// The shards as this node's server last listed them, in the order of their key ranges. Empty without a cluster.
+/// The shards last reported by this node's server, in key range order. Empty if the server is not part of a cluster.
 #[derive(Default)]
 pub struct KnownShards(ArcSwap<Vec<Shard>>);
 
 impl KnownShards {
-    /// Asks this node's server for the shards. They stay as they are if it doesn't answer.
+    /// Refreshes the shard list from this node's server. Keeps the previous list if the server doesn't respond.
     pub async fn update(&self, driver: &dyn Store, nodes: &[ClusterNode]) {
         let Some(cluster) = driver.cluster() else { return };
         if let Ok(shards) = cluster.shards(nodes).await {
@@ -42,7 +42,7 @@ impl KnownShards {
         self.0.load_full()
     }
 
-    /// Returns the number of the node's shard, from 1 on in the order of the key ranges, and its master.
+    /// Returns the number and master of the node's shard. Shards are numbered from 1 in key range order.
     pub fn of(&self, node: &PeerName) -> Option<(u32, PeerName)> {
         let shards = self.0.load();
         let mut numbered = (1..).zip(shards.iter());
@@ -51,7 +51,8 @@ impl KnownShards {
     }
 }
 
-/// Puts each node into its shard. During a transaction, a shard keeps the number that its master had `before`.
+/// Assigns each node in `topology` to its shard. During a transaction, shard numbers stay stable: each shard keeps the number
+/// that its master had in `before`.
 pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology>) {
     let mut places = BTreeMap::new();
     for (number, shard) in (1..).zip(shards) {
@@ -68,9 +69,9 @@ pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology
     }
 }
 
-/// Gives the nodes of a running transaction the roles that the cluster has decided on, if the reports are new enough for
-/// that (`is_settled`). A master that is down, or that another node claims to have replaced while it still is one, keeps its
-/// role.
+/// Updates `topology` with the masters that the cluster has elected, provided that the reports are recent enough (`is_settled`).
+/// The agreed master keeps its role unless exactly one other node in its shard reports being master and the agreed one no longer
+/// does.
 pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: &Topology, is_settled: bool) {
     if !topology.has_shards() {
         return;
@@ -102,10 +103,10 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
     }
 }
 
-/// Checks that each node of a cluster belongs to a shard.
+/// Checks that every node in a sharded cluster belongs to a shard.
 ///
 /// # Errors
-/// Identifies a node that doesn't, with the remedy.
+/// A message that identifies the first unassigned node and includes `remedy`.
 pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
     let outside = topology.members.iter().find(|(_, member)| member.shard.is_none());
     let Some((node, _)) = outside.filter(|_| topology.has_shards()) else { return Ok(()) };
@@ -113,7 +114,7 @@ pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
 }
 
 impl Agent {
-    /// Returns all nodes that have a server, this one first.
+    /// Returns all nodes that run a server, starting with this one.
     pub(super) fn stores(&self) -> Vec<ClusterNode> {
         let config = self.config();
         let own = config.node.store.clone().map(|store| (self.node.clone(), store));
@@ -143,15 +144,16 @@ impl Agent {
         cluster(&**driver)?.check_health(&nodes, limits).await
     }
 
-    /// Waits until this node's server is a replica in its shard.
+    /// Makes this node's server a replica of its shard's master, and waits for that to take effect.
     pub(super) async fn join_shard(&self, driver: &dyn Store, master: &PeerName) -> Result<(), StepError> {
         let Some(store) = self.store_of(master).filter(|_| *master != self.node) else { return Ok(()) };
         Ok(cluster(driver)?.replicate(&store).await?)
     }
 }
 
-/// Returns the nodes to ask for their views of the cluster. Each answer lists all nodes, so in a large cluster these are the own
-/// shard, and those whose names follow the own one, up to [`SMALL_NODES_MAX`] together. Every node is thus asked by some.
+/// Selects the nodes to query for their view of the cluster. Each reply lists every node, so a large cluster is only sampled:
+/// this node's shard, then the nodes that follow this one in name order, up to [`SMALL_NODES_MAX`] in total. This way, every node
+/// is still queried by some sidecar.
 fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> Vec<ClusterNode> {
     if topology.is_large() {
         let shard = topology.shard_of(own);

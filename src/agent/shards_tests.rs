@@ -7,7 +7,7 @@ fn shard(master: &str, replica: &str) -> Shard {
     Shard { master: master.into(), replicas: vec![replica.into()] }
 }
 
-/// Returns reports of four nodes in two shards. The named ones are masters.
+/// Returns reports for four nodes in two shards, with the nodes in `masters` as the masters.
 fn reports(masters: &[&str]) -> Vec<ReceivedReport> {
     let report = |node: &str| {
         let is_master = masters.contains(&node);

@@ -1,7 +1,8 @@
-//! Checks that a release would start on this node, while the server still runs.
+//! Verifies that a release would start on this node, before the running server is stopped.
 //!
-//! The hook `check_start` tries it. Without that hook, the sidecar looks for options that the old release doesn't know in the
-//! files that the server names: a newer server adds them when it rewrites its config, which a manager requests at each failover.
+//! The `check_start` hook does this if it is configured. Otherwise, the sidecar scans the server's config files for options that
+//! the old release doesn't support. A newer server adds such options when it rewrites its config, which a manager triggers on
+//! every failover.
 
 use futures_util::future::OptionFuture;
 use segue_api::code::Code;
@@ -21,7 +22,7 @@ use super::{
 };
 
 impl Agent {
-    /// Checks before the upgrade that both releases would start.
+    /// Checks during preflight that both the old and the new release would start on this node.
     pub(super) async fn check_both_start(
         &self,
         context: &StepContext,
@@ -42,8 +43,8 @@ impl Agent {
         self.run_start_check(context, Generation::Old, run).await
     }
 
-    /// Prepares the end of a server that still runs: on the way up, remembers what belongs to it; in a rollback, checks that
-    /// the old release would start in its place.
+    /// Prepares to stop the running server. In an upgrade, this records the server's settings and users. In a rollback, it checks
+    /// that the old release would start.
     pub(super) async fn prepare_stop(
         &self,
         context: &StepContext,
@@ -90,7 +91,7 @@ impl Agent {
         })
     }
 
-    /// Has `[upgrade.host]` prove that a release would start.
+    /// Runs an `[upgrade.host]` task that verifies that a release would start.
     async fn try_on_host(
         &self,
         task: Task,
@@ -114,7 +115,7 @@ impl Agent {
         })
     }
 
-    /// Looks for options that a release doesn't know in the files that the server has loaded.
+    /// Scans the config files that the server has loaded for options that `release` doesn't support.
     async fn check_files(
         &self,
         context: &StepContext,

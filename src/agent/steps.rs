@@ -1,7 +1,7 @@
-//! Steps that run a hook, and steps that wait until the server is in sync.
+//! Steps that run a hook, and steps that wait for the server to be in sync.
 //!
-//! A step is tried until it is done, fails, or reaches its deadline. Each try starts from the server's actual status, so a
-//! sidecar that was restarted can continue.
+//! A step is retried until it succeeds, fails or reaches its deadline. Each try starts from the server's actual status, so a
+//! restarted sidecar can pick up where it left off.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -29,37 +29,37 @@ use segue_upgrade::{
 
 use super::{Agent, is_release};
 
-/// Time between a hook's limit and the deadline of its step, so that the hook's output can still be reported.
+/// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
-/// Number of failed polls in a row, at least a second apart, after which the start hook runs again. The server may have
-/// gone down, or may never have come up.
+/// Number of consecutive failed polls, at least a second apart, after which the start hook is run again. The server may have
+/// crashed or never come up.
 const POLLS_BEFORE_RESTART: u32 = 15;
 
-/// Time after a hook within which the managers that it restarted are back.
+/// How long to wait for managers (such as Sentinels) to come back after a hook has restarted them.
 const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The state of one attempt at a step, across its tries.
+/// State that persists across the tries that make up one attempt at a step.
 pub struct StepRun<'a> {
     pub action: &'a Action,
-    /// The step under way: the action's own, or an earlier one that is repeated first.
+    /// The step being executed: either the action's step, or an earlier one that has to be repeated first.
     pub step: Step,
-    /// True if this process has just completed the step before the action's.
+    /// Whether this process has just completed the step that precedes the action's step.
     pub follows_last_step: bool,
-    /// True once it is known which steps have to be repeated.
+    /// Set once the server has been inspected to find out which earlier steps must be repeated.
     pub is_examined: bool,
-    /// Output of the hooks that is not reported yet.
+    /// Hook output that has not been reported yet.
     pub output: Vec<String>,
     /// True once the step's hook has succeeded.
     hook_done: bool,
     /// True once [`Agent::prepare_stop`] has succeeded.
     stop_prepared: bool,
-    /// The run of the server that is being stopped.
+    /// The run ID of the server process that is being stopped, used to detect a restart.
     stopped_run: Option<String>,
-    /// True once the restarted server has got its settings back.
+    /// Set once the restarted server's settings have been restored.
     has_settings: bool,
-    /// Number of polls in a row that the server didn't answer.
+    /// Number of consecutive polls that the server failed to answer.
     failed_polls: u32,
-    /// Number of tries that have paused writes without moving the master's role.
+    /// Number of tries that paused writes without completing the failover.
     pub failover_requests: u32,
 }
 
@@ -80,13 +80,13 @@ impl<'a> StepRun<'a> {
         }
     }
 
-    /// Continues with another step of the same action.
+    /// Moves on to `step` within the same action.
     pub const fn begin(&mut self, step: Step) {
         (self.step, self.hook_done) = (step, false);
     }
 }
 
-/// Everything that a step on a node with a server needs. Each try gets a new one.
+/// The dependencies of a step on a node that runs a server. A fresh context is built for each try.
 pub struct StepContext {
     pub driver: Arc<dyn Store>,
     pub upgrade: Upgrade,
@@ -220,7 +220,7 @@ impl Agent {
         }
     }
 
-    /// Waits until this node's server is linked with the agreed master and in sync with it.
+    /// Waits until this node's server is connected to the agreed master and has caught up with it.
     pub(super) async fn catch_up(
         &self,
         context: &StepContext,
@@ -278,7 +278,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Checks that this node's server runs the expected release, and that the other sidecars know it.
+    /// Checks that this node's server runs the expected release, and that the agreed state records this.
     pub(super) async fn confirm_release(
         &self,
         context: &StepContext,
@@ -307,8 +307,9 @@ impl Agent {
         }
     }
 
-    /// Waits in a rollback until those who could replace a master that dies are all there again: the hooks may have replaced
-    /// them with the server. On the way up, a gate does that. A rollback must not fail because of them.
+    /// During a rollback, waits for all managers (such as Sentinels) to come back, since the hooks may have restarted them along
+    /// with the server. The wait is bounded, because a rollback must not fail on their account. During an upgrade, a gate does
+    /// this instead.
     fn await_managers(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let Some(hook_ended_at) = self.hook_ended_at() else { return Ok(()) };
         if self.target_generation(&context.transaction) == Generation::New {
@@ -345,7 +346,8 @@ impl Agent {
         }
     }
 
-    /// Returns a generation's release. If the upgrade stays within one, the old release has the patch that this node ran.
+    /// Returns the release that `generation` stands for. In a patch-level upgrade, the old release is narrowed down to the exact
+    /// patch version that this node was running.
     fn exact_release(&self, context: &StepContext, generation: Generation) -> Release {
         let Transaction { from, to, .. } = &context.transaction;
         let is_ambiguous = generation == Generation::Old && from.patch().is_none() && *from == to.short();
@@ -354,8 +356,7 @@ impl Agent {
         ran.flatten().unwrap_or_else(|| release_of(&context.transaction, generation).clone())
     }
 
-    /// Returns the status of the server that the start hook started. Runs the hook again if the server doesn't answer for
-    /// long.
+    /// Returns the server's status after the start hook has run. Reruns the hook if the server stays unreachable for too long.
     async fn check_started(
         &self,
         context: &StepContext,
@@ -378,7 +379,7 @@ impl Agent {
         }
     }
 
-    /// Waits until the server is a replica, unless it is the agreed master. The role logic demotes it.
+    /// Waits until the server is a replica, unless it is the agreed master. The demotion itself is done by the role loop.
     async fn check_replica(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
         match context.transaction.topology.master_of(&self.node) {
             None => Err(StepError::not_yet("the sidecars have not agreed on a master yet")),
@@ -392,7 +393,7 @@ impl Agent {
         }
     }
 
-    /// Runs the step's hook, unless it has succeeded in an earlier try.
+    /// Runs the step's hook, unless it already succeeded in an earlier try.
     pub(super) async fn run_once(
         &self,
         hook: &Hook,
@@ -426,7 +427,7 @@ impl Agent {
         self.run_hook_for(self.target_generation(&context.transaction), hook, context, run).await
     }
 
-    /// Runs a hook with the placeholders of a node that is on its way to this generation.
+    /// Runs a hook, filling in its placeholders for a node that is switching to `generation`.
     pub(super) async fn run_hook_for(
         &self,
         generation: Generation,
@@ -452,7 +453,7 @@ impl Agent {
         ended.map_err(StepError::Failed)
     }
 
-    /// Has `[upgrade.host]` carry out a task for a node that is on its way to this generation.
+    /// Runs a built-in `[upgrade.host]` task for a node that is switching to `generation`.
     pub(super) async fn run_task(
         &self,
         task: Task,
@@ -487,7 +488,8 @@ impl Agent {
         }
     }
 
-    /// Returns the time limit of a hook that begins now. It grows with the action's deadline, unless the operator has fixed it.
+    /// Returns a closure that computes the timeout for a hook starting now. The timeout grows when the action's deadline is
+    /// extended, unless the operator has configured a fixed limit.
     fn hook_limit<'a>(
         &'a self,
         context: &'a StepContext,
@@ -532,18 +534,19 @@ impl Agent {
         }
     }
 
-    /// Returns whether this node's server is a master that keeps its role while it is upgraded.
+    /// Returns whether this node's server is a master that is upgraded in place, without a switchover.
     fn keeps_role(&self, context: &StepContext) -> bool {
         let StepContext { transaction, .. } = context;
         transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)
     }
 
-    /// Returns the time since an action that is no gate was requested.
+    /// Returns the time elapsed since the action was requested. Not valid for gates, which have a different timeout.
     fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
         context.transaction.strategy.step_time_max.saturating_sub(self.time_left(action).unwrap_or_default())
     }
 
-    /// Delays a stop until the step has taken `time_max`. Then the journal notes that the stop went on regardless.
+    /// Postpones stopping the server because of `why`, until the step has been running for `time_max`. After that, the stop
+    /// proceeds with a note in the journal.
     pub(super) fn delay_stop(
         &self,
         why: Cause,
@@ -560,20 +563,21 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns whether at least half of an action's time is left.
+    /// Returns whether at least half of the action's time limit remains.
     fn is_early(&self, action: &Action, context: &StepContext) -> bool {
         let half = context.transaction.strategy.step_time_max / 2;
         self.time_left(action).is_some_and(|left| left >= half)
     }
 
-    /// Returns the generation that this node is on its way to, or else runs.
+    /// Returns the generation that this node is switching to, or its current one if no change is in progress.
     pub(super) fn target_generation(&self, transaction: &Transaction) -> Generation {
         let node = transaction.nodes.get(&self.node);
         node.map_or(Generation::Old, |node| node.progress.map_or(node.generation, |progress| progress.to))
     }
 }
 
-/// Returns the value of `{data}`: whether the data on disk, which the other generation wrote, is kept or moved away.
+/// Returns the value of the `{data}` placeholder, which specifies whether the data files written by the other generation are kept
+/// or moved aside.
 fn data_action(
     driver: &dyn Store,
     protocol: &dyn Protocol,

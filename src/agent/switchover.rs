@@ -1,4 +1,4 @@
-//! The step that moves the master's role from this node's server to another node's.
+//! The switchover step, which moves the master role from this node's server to another node's.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Number of times that a step may ask a cluster in vain to move a role. Elections of two shards can collide once or twice.
+/// Maximum number of unsuccessful cluster failover requests per step. Retries are needed because elections in two shards can
+/// collide once or twice.
 const FAILOVER_REQUESTS_MAX: u32 = 3;
 
 impl Agent {
@@ -72,7 +73,7 @@ impl Agent {
         }
     }
 
-    /// Checks that this node's server could replicate from another node at this address.
+    /// Checks that this node's server could reach `peer` at the `dial` address in order to replicate from it.
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
         let node = self.node.clone();
@@ -84,7 +85,7 @@ impl Agent {
         })
     }
 
-    /// Tells all sidecars for how long writes were paused, if that is the longest time and all of them know such an entry.
+    /// Records a write pause in the agreed state if it is the longest so far and the mesh's format level supports that entry.
     pub(super) async fn record_pause(&self, pause: Duration) {
         let state = self.state();
         let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
@@ -95,7 +96,7 @@ impl Agent {
     }
 }
 
-/// This sidecar's authority over one attempt at a switchover.
+/// Drives one switchover attempt, and gives the driver access to the lease and the agreed state.
 struct Mover<'a> {
     agent: &'a Agent,
     context: &'a StepContext,
@@ -107,13 +108,13 @@ struct Mover<'a> {
 
 #[derive(Default)]
 struct Attempt {
-    /// Number of terms that this attempt has begun.
+    /// Number of terms by which this attempt has advanced the agreed state.
     terms: u64,
-    /// The start of the lease: the host's uptime when the roles were last observed and then confirmed.
+    /// The start of the lease, as the host's uptime at the last observation of the roles that the mesh confirmed.
     observed_at: Option<Duration>,
-    /// Pauses of writes that the driver has measured.
+    /// Durations of the write pauses that the driver measured.
     pauses: Vec<Duration>,
-    /// What the last of them has meant for clients.
+    /// The impact of the most recent pause on clients.
     impact: Option<ClientImpact>,
 }
 
@@ -140,8 +141,8 @@ impl Mover<'_> {
         driver.switch_over(switchover, self).await
     }
 
-    /// Returns whether the switchover can begin, or be completed. In any other situation, a sidecar is correcting the roles, and the
-    /// driver would interrupt it by closing its sessions.
+    /// Returns whether the current roles allow the switchover to start or finish. If they don't, a sidecar is correcting them,
+    /// and the driver would interrupt that by closing its sessions.
     async fn are_roles_as_expected(
         &self,
         Switchover { to, dial, .. }: &Switchover,
@@ -166,8 +167,8 @@ impl Mover<'_> {
         Ok(must_finish || driver.status_of(to).await?.is_master)
     }
 
-    /// Renews the lease if nobody else claims the role and the sidecars confirm the term, by a claim or by the
-    /// beginning of the switchover to this process.
+    /// Renews the lease, provided that no other server claims to be master and the mesh confirms the term. The confirmation is a
+    /// claim on the action or, if `successor_run` is set, the entry that begins the switchover to that server process.
     async fn renew(&self, successor_run: Option<Option<String>>) -> bool {
         let Self { agent, context, action, target, .. } = self;
         let view = agent.observe(&*context.driver, None).await.ok();
@@ -209,7 +210,8 @@ impl Agreement for Mover<'_> {
 
 #[async_trait]
 impl SwitchoverControl for Mover<'_> {
-    /// Permits a move without a commit point. Unless a cluster arbitrates, records its target, which may be master from now on.
+    /// Checks that a switchover without a commit point may proceed. Outside a sharded cluster, this also records the successor on
+    /// disk, since it may become master at any time from now on.
     async fn still_wanted(&self) -> bool {
         let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
         if transaction.topology.has_shards() {

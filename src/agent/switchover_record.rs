@@ -1,6 +1,7 @@
-//! Remembers the successor of an unfenced switchover, which the agreed state learns only afterwards.
+//! Persists the successor of an unfenced switchover, which the agreed state records only after the fact.
 //!
-//! Without it, an old master that restarts meanwhile would keep its role, and the successor's writes would be lost.
+//! Without this record, an old master that restarted during the switchover would stay master, and the successor's writes would be
+//! lost.
 
 use std::{io, path::Path};
 
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "upgrade-given.json";
 
-/// The newest switchover from this node's server, in memory and in the state directory.
+/// Tracks the latest switchover away from this node's server, in memory and in the state directory.
 pub struct SwitchoverRecord {
     dir: Box<Path>,
     newest: Mutex<Option<Record>>,
@@ -22,7 +23,7 @@ pub struct SwitchoverRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     transaction: u64,
-    /// Number of moves of the master in the transaction before this one.
+    /// Number of master changes in the transaction before this switchover.
     moves: u64,
     to: PeerName,
     /// [`StoreStatus::run_id`] of this node's server.
@@ -31,7 +32,7 @@ struct Record {
 }
 
 impl SwitchoverRecord {
-    /// Reads the record from the state directory. An unreadable file is logged and counts as none.
+    /// Loads the record from the state directory. An unreadable file is logged and treated as missing.
     pub fn open(dir: &Path) -> Self {
         let advice = "it is not known whether this node gave the master's role away before the sidecar was restarted: if two \
                       stores are masters now, let this node's follow the other";
@@ -39,7 +40,7 @@ impl SwitchoverRecord {
         Self { dir: dir.into(), newest: Mutex::new(newest) }
     }
 
-    /// Records that the role is about to move to `to`. The record is on disk when this returns.
+    /// Durably records that the master role is about to move to `to`.
     pub fn record(&self, running: &Transaction, to: &PeerName, own: &StoreStatus) -> io::Result<()> {
         let moves = running.topology.master_moves;
         let run_id = own.run_id.clone();
@@ -52,7 +53,8 @@ impl SwitchoverRecord {
         Ok(())
     }
 
-    /// Deletes the record if the server has restarted as a replica. It is master again only by a later decision.
+    /// Deletes the record if the server has restarted as a replica. After that, it can become master only through a newer
+    /// decision.
     pub fn observe(&self, own: &StoreStatus) {
         let is_void =
             |record: &mut Record| !own.is_master && own.run_id.is_some() && own.run_id != record.run_id;
@@ -63,8 +65,9 @@ impl SwitchoverRecord {
         }
     }
 
-    /// Returns the node that may have taken the role from `own`, if this node's server has been demoted or restarted since the
-    /// switchover began. A master that was not restarted has rightly taken the role back, and no other node has it then.
+    /// Returns the node that may have taken over from `own` as master, if this node's server has been demoted or restarted since
+    /// the switchover began. If the server is master and was not restarted, it has legitimately reclaimed the role, and the
+    /// result is `None`.
     pub fn successor(&self, running: &Transaction, own: &PeerName, now: &StoreStatus) -> Option<PeerName> {
         let Record { transaction, moves, to, run_id } = self.newest.lock().clone()?;
         let is_valid = (transaction, moves) == (running.id, running.topology.master_moves);

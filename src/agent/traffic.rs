@@ -1,4 +1,5 @@
-//! The part of a node's report that describes what passes its sidecar. The status and the upgrade's report combine those of all nodes.
+//! The traffic section of a node's report, which describes the connections through its sidecar. The upgrade status and the
+//! upgrade report aggregate these across all nodes.
 
 use std::{
     collections::BTreeMap,
@@ -21,13 +22,13 @@ use super::{
 };
 
 const FILE: &str = "tally.json";
-/// Key of the replicas that the sidecar can't identify.
+/// The map key for replicas that the sidecar can't identify.
 const UNNAMED: &str = "";
 
-/// The tally of the latest upgrade, which outlives a restart.
+/// This node's statistics for the latest upgrade, persisted across sidecar restarts.
 pub struct TallyRecord {
     dir: PathBuf,
-    /// The tally, and the relay's totals when it was last updated.
+    /// The current tally, and the relay's connection counters as of its last update.
     latest: Mutex<(Option<Tally>, [u64; 2])>,
 }
 
@@ -40,7 +41,8 @@ impl TallyRecord {
         Self { dir: dir.to_owned(), latest: Mutex::new((tally, [0; 2])) }
     }
 
-    /// `running` has the ID of the upgrade and the server's version, if it answers.
+    /// Adds the growth of the relay's `totals` to the tally, and returns the tally. `running` holds the ID of the running
+    /// upgrade, if any, and the server's version if it is reachable.
     fn update(&self, running: Option<(u64, Option<String>)>, totals: [u64; 2]) -> Option<Tally> {
         let (tally, counted) = &mut *self.latest.lock();
         let [carried, closed] = std::mem::replace(counted, totals);
@@ -101,7 +103,8 @@ pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
     nodes.iter_mut().for_each(|node| node.replication = replication(&node.id));
 }
 
-/// Either sidecar may carry a link, and either may translate it.
+/// Determines the state of a replica's link from the reports of both its own sidecar and its master's, since either one may relay
+/// or translate the link.
 fn link_state(replica: &str, own: &Traffic, of_source: Option<&Traffic>) -> LinkState {
     let translates = [Some(own), of_source]
         .into_iter()

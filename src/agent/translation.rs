@@ -1,7 +1,7 @@
-//! Applies the translation that is agreed for all nodes.
+//! Applies the translation settings that have been agreed for all nodes.
 //!
-//! Every sidecar measures the time of a change that ends by itself. The first one that finds it over informs the others, so
-//! that a sidecar that was cut off does not begin with it late.
+//! Each sidecar runs its own timer for a temporary change. The first one to see it expire notifies the others, so that a sidecar
+//! that was partitioned doesn't apply the change late.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,20 +12,20 @@ use segue_upgrade::state::{Entry, State};
 
 use super::Agent;
 
-/// End of the author's name in the records of a node about a change of all nodes.
+/// Suffix appended to the author in a node's local audit log to mark a mesh-wide change.
 const FOR_ALL: &str = " (for all nodes)";
 
-/// The changes that this node has applied.
+/// Tracks which mesh-wide translation changes this node has applied.
 #[derive(Default)]
 pub struct AgreedTranslation {
     newest: Option<TranslationAuditEntry>,
     lasting: Option<TranslationAuditEntry>,
-    /// The newest change if it ends by itself, with that time since the host has started.
+    /// The latest change, if it is temporary, with its expiry as time since boot.
     temporary: Option<(TranslationAuditEntry, Duration)>,
 }
 
 impl AgreedTranslation {
-    /// Applies what is new in the agreed state, and informs the others if a change is over.
+    /// Applies any new translation change in the agreed state, and notifies the other sidecars when a temporary change expires.
     pub async fn follow(&mut self, agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
         let newest = state.translations.front();
         if self.newest.as_ref() != newest {
@@ -67,7 +67,7 @@ impl AgreedTranslation {
     }
 }
 
-/// Returns the ends of the settings that hold for a while on this node.
+/// Returns the expiries of the temporary settings that are active on this node.
 fn running(relay: &RelayContext) -> Vec<SettingEnd> {
     let status = relay.translation();
     [status.mode_ends, status.loss_ends].into_iter().flatten().collect()
@@ -89,7 +89,8 @@ fn change(agreed: &TranslationAuditEntry) -> TranslationChange {
     }
 }
 
-/// Sets what holds until the next change. A change from before this process started leaves in force what holds for a while.
+/// Applies a permanent change. If the change predates this process (`is_new` is false), any active temporary setting stays in
+/// effect.
 fn set_lasting(relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry, is_new: bool) {
     let current = relay.translation();
     let holds_for_a_while = current.mode_ends.is_some() || current.loss_ends.is_some();
@@ -101,7 +102,7 @@ fn set_lasting(relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry, is_new
     }
 }
 
-/// Begins with a change that ends by itself.
+/// Applies a temporary change. It is skipped if it predates this process, because its remaining time is then unknown.
 fn begin(agent: &Agent, relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry) {
     if agent.is_current() {
         log(agreed, relay.set_translation(change(agreed)).err());

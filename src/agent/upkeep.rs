@@ -1,4 +1,5 @@
-//! Enlarges the server's backlog while other nodes restart, and writes its role to its files when the roles have settled.
+//! Enlarges the server's replication backlog while other nodes restart, and persists its role to its config files once the roles
+//! are stable.
 
 use std::{
     sync::Arc,
@@ -12,14 +13,15 @@ use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::{Agent, PERIOD, node_report::NodeReport, old_store::OldStore};
 
-/// Pause after the server's files could not be written.
+/// Delay before retrying after the server's config files could not be written.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
-/// The recent peak of the rate at which the replication stream grows.
+/// Estimates the recent peak growth rate of the replication stream.
 #[derive(Default)]
 struct WriteRate {
     bytes_per_s: u64,
-    /// The rate of the last sample. A peak has to last for two, because a replica that catches up jumps ahead.
+    /// The rate in the previous sample. A peak must last for two samples to count, because a replica's offset jumps while it
+    /// catches up.
     last_bytes_per_s: Option<u64>,
     /// The time, replication ID and offset of the last sample.
     last: Option<(Instant, String, u64)>,
@@ -110,11 +112,11 @@ fn has_host(config: &Config) -> bool {
     config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some())
 }
 
-/// Writes the role of a node's server to its files, and removes what this transaction, or any for 0, has kept for a
-/// rollback.
+/// Persists the server's role to its config files, and deletes the data that `transaction` kept for a rollback. A `transaction`
+/// of 0 means any transaction.
 ///
 /// # Errors
-/// The reason, for an operator.
+/// A message for the operator.
 pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> Result<(), String> {
     upkeep.release_backlog().await.map_err(|error| error.to_string())?;
     match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
@@ -135,7 +137,8 @@ impl Agent {
         self.driver.as_ref()?.setup().upkeep()
     }
 
-    /// Any node may become master, so each keeps a backlog for the others' restarts.
+    /// Enlarges the replication backlog while nodes are being restarted, and restores it afterwards. Every node does this,
+    /// because any of them may become master.
     async fn size_backlog(
         &self,
         upkeep: &dyn Upkeep,
@@ -163,7 +166,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Writes the server's role to its files, unless that has been done for the end of this transaction.
+    /// Persists the server's role to its config files. Does nothing if the final cleanup for this transaction has already run.
     pub(super) async fn persist_role(&self, transaction: &Transaction, is_final: bool) -> Result<(), String> {
         let config = self.config();
         let is_open =

@@ -1,11 +1,11 @@
-//! What the agreed state and the mechanism that replicates it know about each other.
+//! The interface between the agreed state and the consensus backend that replicates it.
 
 use std::fmt;
 
 use segue_core::PeerName;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A state that changes only by entries. The same entries in the same order give the same state on every node.
+/// A deterministic replicated state machine. Applying the same entries in the same order yields the same state on every node.
 pub trait StateMachine:
     Clone + Default + Serialize + DeserializeOwned + fmt::Debug + Send + Sync + 'static
 {
@@ -14,28 +14,29 @@ pub trait StateMachine:
 
     fn apply(&mut self, entry: Self::Entry) -> Self::Response;
 
-    /// Returns whether all members can read the state from a log in an etcd.
+    /// Returns whether all members support reading the state from a log of entries in etcd.
     fn allows_log(&self) -> bool {
         false
     }
 
-    /// Returns whether all members need the next change at once. Otherwise, those of a large cluster may get it seconds later.
+    /// Returns whether the next change must reach all members immediately. If not, members of a large cluster may receive it a
+    /// few seconds late.
     fn is_urgent(&self) -> bool {
         true
     }
 }
 
-/// The group as this node sees it.
+/// This node's view of the consensus group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ConsensusStatus {
-    /// `raft` or `etcd`.
+    /// The consensus backend: `raft` or `etcd`.
     pub backend: &'static str,
-    /// True while this node leads and a majority has recently confirmed it.
+    /// Whether this node is the leader and a majority has recently confirmed that.
     pub leads: bool,
-    /// The leader, if this node knows one.
+    /// The current leader, if known.
     pub leader: Option<PeerName>,
     pub members: Vec<MemberStatus>,
-    /// The reason why this node takes no part, such as a full disk. With raft, only a new start brings it back.
+    /// The reason why this node has dropped out of the group, such as a full disk. With Raft, it has to be restarted to rejoin.
     pub failed: Option<String>,
 }
 
@@ -43,6 +44,6 @@ pub struct ConsensusStatus {
 pub struct MemberStatus {
     pub name: PeerName,
     pub votes: bool,
-    /// True if the member answered recently.
+    /// Whether the member has responded recently.
     pub reachable: bool,
 }

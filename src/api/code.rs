@@ -1,4 +1,4 @@
-//! The codes of the causes that hold up an upgrade. `docs/troubleshooting.md` is generated from this table.
+//! Cause codes, which identify what is blocking an upgrade. `docs/troubleshooting.md` is generated from this table.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! codes {
     ($($name:ident = $label:literal: $meaning:literal => $remedy:literal,)*) => {
-        /// Identifies a cause for scripts and for the manual. A released label never changes.
+        /// A stable identifier of what is blocking an upgrade, for use in scripts and the manual. Labels never change once
+        /// released.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Code {
             $(#[doc = $meaning] #[serde(rename = $label)] $name,)*
-            /// A code of a later release.
+            /// A code that was introduced by a later Segue release.
             #[serde(other, rename = "unknown")]
             Unknown,
         }
@@ -27,7 +28,7 @@ macro_rules! codes {
                 }
             }
 
-            /// Returns the meaning and the general remedy, in Markdown.
+            /// Returns what the code means and its general remedy, both in Markdown.
             #[must_use]
             pub const fn explanation(self) -> (&'static str, &'static str) {
                 match self {
@@ -88,13 +89,13 @@ codes! {
     WrongRole = "wrong-role": "The server's role has changed since the upgrade began." => "Start again.",
 }
 
-/// The codes that belong to the reasons of a transaction. A reason that is not listed has no code.
+/// The cause codes for the free-text reasons in a transaction. Not every reason has a code.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Codes {
-    /// Why the transaction was last paused, or has failed.
+    /// The code for why the transaction was last paused, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt: Option<Code>,
-    /// Why a node's step is waiting, or why the node is blocked.
+    /// For each node, the code for why its step is waiting or why it is blocked.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<PeerName, Code>,
 }

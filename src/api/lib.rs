@@ -1,9 +1,9 @@
-//! JSON types of the admin API: `/v1/status`, `/v1/losses`, `/v1/translation` and `/v1/audit`. [`upgrade`] has those of `/v1/upgrade`,
-//! and [`tap`] the lines of `/v1/tap`.
+//! JSON types for the admin API routes `/v1/status`, `/v1/losses`, `/v1/translation` and `/v1/audit`. The types for `/v1/upgrade`
+//! are in [`upgrade`], and those for `/v1/tap` are in [`tap`].
 //!
-//! Scripts rely on the names of fields and variants.
+//! Field and variant names are a stable interface that scripts rely on.
 //!
-//! Internal crate. It may depend on `segue-core` and serde. It does no I/O, because the planner uses it.
+//! Internal crate. It may depend on `segue-core` and serde. It must not do I/O, because the planner uses it.
 
 #![cfg_attr(
     not(test),
@@ -27,27 +27,27 @@ pub struct Status {
     pub node: NodeStatus,
     pub config: ConfigStatus,
     pub translation: TranslationStatus,
-    /// `strip` or `translate`.
+    /// How the second connection of a dual-channel sync is handled: `strip` or `translate`.
     #[serde(default)]
     pub second_connection: String,
     pub links: Vec<LinkStatus>,
     #[serde(default)]
     pub limits: Vec<LimitStatus>,
-    /// The newest refused links, newest first, at most [`REFUSALS_KEPT_MAX`].
+    /// The most recently refused links, newest first. Limited to [`REFUSALS_KEPT_MAX`] entries.
     pub refusals: Vec<RefusalStatus>,
-    /// Certificates that the sidecar uses.
+    /// Expiry information for the certificates that the sidecar uses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateStatus>,
 }
 
-/// End of the certificates in a file.
+/// The expiry of the certificates in one file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateStatus {
-    /// Table of the config that names the file: `tls` or `mesh`.
+    /// The config table that specifies the file: `tls` or `mesh`.
     pub table: String,
-    /// Key of that table: `certificate_file` or `ca_file`.
+    /// The config key that specifies the file: `certificate_file` or `ca_file`.
     pub key: String,
-    /// Time from which on other sidecars and servers refuse it, in seconds since the epoch.
+    /// Expiry time in seconds since the Unix epoch. After it, other sidecars and servers reject the certificate.
     pub ends_at_unix_s: i64,
 }
 
@@ -66,27 +66,27 @@ pub struct NodeStatus {
     pub uptime_s: u64,
 }
 
-/// State of the config; also the response of `PUT /v1/config/reload`.
+/// The status of the loaded config. This is also the response to `PUT /v1/config/reload`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigStatus {
-    /// Time at which the config in use was read, in seconds since the epoch.
+    /// When the active config was loaded, in seconds since the Unix epoch.
     pub loaded_at_unix_s: u64,
     /// Error of the last reload, if it failed.
     pub last_error: Option<String>,
-    /// Settings of the config in use that work, but need attention.
+    /// Warnings about settings in the active config that are valid but need attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// A release, and the way in which it was learned.
+/// A server's release, and how the sidecar determined it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownRelease {
     pub release: String,
     pub learned: ReleaseSource,
-    /// Known release as which the server counts, because this Segue does not know its own.
+    /// The known release that the server is treated as, if this version of Segue doesn't recognize its actual release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_for: Option<String>,
-    /// Release that the server itself reports, if the config sets another one.
+    /// The release that the server reports, if the config overrides it with a different one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reported: Option<String>,
 }
@@ -96,7 +96,7 @@ pub struct KnownRelease {
 pub enum ReleaseSource {
     /// Announced by the server on the link (`REPLCONF version`).
     Wire,
-    /// Requested by the sidecar (`INFO server`).
+    /// Queried by the sidecar (`INFO server`).
     Probe,
     /// Set by `release` in the config.
     Config,
@@ -117,30 +117,31 @@ impl ReleaseSource {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkStatus {
     pub id: u64,
-    /// Address at which the link was accepted: `listen` of its table.
+    /// The local address that accepted the link, as configured by `listen`.
     pub listen: String,
     pub dialer: EndStatus,
     pub listener: EndStatus,
     /// True if the link connects the cluster buses of the two servers.
     pub bus: bool,
-    /// `handshake`, `client`, `same` or `rewrite`. Refused links are listed in [`Status::refusals`].
+    /// How the link is handled: `handshake` (not yet classified), `client`, `same` (passed through) or `rewrite` (translated).
+    /// Refused links are listed in [`Status::refusals`].
     pub verdict: String,
-    /// Release whose format the receiving server gets.
+    /// The release whose format is sent to the receiving server.
     pub target: Option<String>,
-    /// Release that an upgrade pins links to, if this link can't be pinned to it because the receiving server and that
-    /// release have no common format.
+    /// The release that an upgrade has pinned links to, if this link can't honor the pin because the receiving server shares no
+    /// format with that release.
     #[serde(default)]
     pub unspoken: Option<String>,
     pub bytes_from_dialer: u64,
     pub bytes_from_listener: u64,
     pub messages_rewritten: u64,
     pub losses: u64,
-    /// Bytes by which the receiving server's offset is ahead of the sender's.
+    /// Number of bytes by which the receiver's replication offset is ahead of the sender's.
     pub offset_shift_bytes: i64,
-    /// True if the replica has its own replication ID, because its offset differs from its master's or may do so.
+    /// Whether the replica has been given a separate replication ID because its offset does or may differ from its master's.
     #[serde(default)]
     pub own_offsets: bool,
-    /// Bytes that were read and not sent on yet.
+    /// Number of bytes that have been read but not yet forwarded.
     pub held_bytes: u64,
     /// Seconds since the link was accepted.
     pub age_s: u64,
@@ -148,60 +149,61 @@ pub struct LinkStatus {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EndStatus {
-    /// Id of the node, if it is known.
+    /// The ID of the node at this end, if known.
     pub peer: Option<String>,
     pub address: String,
     pub release: Option<KnownRelease>,
-    /// Version of TLS, such as `TLSv1.3`, if this end uses it.
+    /// The TLS version, such as `TLSv1.3`, if this end uses TLS.
     pub tls: Option<String>,
-    /// Databases and modules that only the other server has: `databases 1 to 15`, `module bf 20802`.
+    /// Databases and modules that the other server has and this one lacks, such as `databases 1 to 15` or `module bf 20802`.
     #[serde(default)]
     pub lacks: Vec<String>,
-    /// Reason why this server did not report the names of its commands when it was asked last. Until it does, they count as
-    /// the original ones.
+    /// The reason why the last query for this server's command names failed. Until one succeeds, the sidecar assumes that no
+    /// command has been renamed.
     #[serde(default)]
     pub names_unknown: Option<String>,
-    /// Capabilities that this server did not report: `databases`, `modules`. There, the releases alone decide what
-    /// passes.
+    /// Capabilities that this server did not report: `databases`, `modules` or both. For these, only the releases determine what
+    /// is forwarded.
     #[serde(default)]
     pub capabilities_unknown: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitStatus {
-    /// Key in `[limits]`, or `open_files` for the limit that the system sets.
+    /// The key in `[limits]`, or `open_files` for the operating system's file descriptor limit.
     pub limit: String,
     pub max: u64,
-    /// Present use; `None` for time limits.
+    /// Current usage, or `None` for timeouts.
     pub used: Option<u64>,
-    /// Number of times that the limit was reached since the start.
+    /// Number of times that the limit has been hit since the sidecar started.
     pub hits: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RefusalStatus {
-    /// Seconds since the epoch.
+    /// When the link was refused, in seconds since the Unix epoch.
     pub at_unix_s: u64,
     pub listen: String,
     pub peer: Option<String>,
-    /// Stable label, as in `segue_refusals_total{reason}`.
+    /// A stable identifier, matching the `reason` label of `segue_refusals_total`.
     pub reason: String,
-    /// Complete reason, for an operator.
+    /// A full, human-readable explanation.
     pub detail: String,
-    /// Number of equal refusals, of which this is the newest. 0 from a sidecar that lists each of them.
+    /// Number of identical refusals that this entry represents. The other fields describe the latest one. It is 0 from older
+    /// sidecars, which list each refusal separately.
     #[serde(default)]
     pub count: u64,
 }
 
-/// Response of `GET /v1/losses`: content that was omitted since the start.
+/// Response of `GET /v1/losses`, which lists the content dropped in translation since the sidecar started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LossesStatus {
     pub total: u64,
-    /// Counts by kind and peer.
+    /// Loss counts, grouped by kind and peer.
     pub counts: Vec<LossCount>,
-    /// The newest losses, newest first, at most [`LOSSES_KEPT_MAX`].
+    /// The most recent losses, newest first. Limited to [`LOSSES_KEPT_MAX`] entries.
     pub recent: Vec<LossStatus>,
-    /// Content that was sent, and that the mode `shadow:RELEASE` would have omitted.
+    /// The losses that a translation would have caused in `shadow:RELEASE` mode. This content was actually forwarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow: Option<Box<LossesStatus>>,
 }
@@ -211,7 +213,7 @@ pub const LOSSES_KEPT_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LossCount {
     pub kind: String,
-    /// `data` or `bookkeeping`.
+    /// The severity of the loss: `data` if it is visible to clients, otherwise `bookkeeping`.
     pub grade: String,
     pub peer: Option<String>,
     pub count: u64,
@@ -219,7 +221,7 @@ pub struct LossCount {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LossStatus {
-    /// Seconds since the epoch.
+    /// When the loss occurred, in seconds since the Unix epoch.
     pub at_unix_s: u64,
     pub kind: String,
     pub grade: String,
@@ -232,33 +234,33 @@ pub struct LossStatus {
 /// Response of `GET /v1/translation`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TranslationStatus {
-    /// `auto`, `off`, a release name, or such a name behind `shadow:`.
+    /// The translation mode: `auto`, `off`, a release name, or `shadow:` followed by a release name.
     pub mode: String,
-    /// `refuse` or `degrade`.
+    /// The loss policy: `refuse` or `degrade`.
     pub loss: String,
-    /// End of the mode, if it holds for a while only.
+    /// Expiry of `mode`, if it is temporary.
     #[serde(default)]
     pub mode_ends: Option<SettingEnd>,
-    /// The same for `loss`.
+    /// Expiry of `loss`, if it is temporary.
     #[serde(default)]
     pub loss_ends: Option<SettingEnd>,
-    /// Rules of the translator that are switched off.
+    /// Translation rules that are disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_rules: Vec<String>,
-    /// End of `without_rules`, if they are switched off for a while only.
+    /// Expiry of `without_rules`, if the rules are only disabled temporarily.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_end: Option<SettingEnd>,
-    /// Peers that have settings of their own, which count before those of the node.
+    /// Per-peer settings, which override the node's settings.
     #[serde(default)]
     pub peers: Vec<PeerTranslation>,
-    /// Release that an upgrade pins the links to until it is finalized.
+    /// The release that an upgrade has pinned the links to until it is finalized.
     #[serde(default)]
     pub spoken: Option<PinStatus>,
-    /// Changes since the start, newest first, at most [`CHANGES_KEPT_MAX`].
+    /// Changes since the sidecar started, newest first. Limited to [`CHANGES_KEPT_MAX`] entries.
     pub changes: Vec<TranslationAuditEntry>,
 }
 
-/// Settings in force for one peer.
+/// The translation settings in effect for one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerTranslation {
     pub peer: String,
@@ -272,30 +274,30 @@ pub struct PeerTranslation {
     pub rules_end: Option<SettingEnd>,
 }
 
-/// End of a setting that holds for a while.
+/// Expiry of a temporary setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingEnd {
-    /// Seconds until then.
+    /// Seconds until the setting expires.
     pub in_s: u64,
-    /// Value from then on.
+    /// The value that applies after the expiry.
     pub then: String,
-    /// Author of the change that ends.
+    /// The author of the temporary change.
     pub who: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinStatus {
     pub release: String,
-    /// Upgrade that pins the links, such as `upgrade transaction 3`.
+    /// The upgrade that pinned the links, such as `upgrade transaction 3`.
     pub who: String,
-    /// False unless `mode` is `auto`, because a mode set by an operator takes precedence.
+    /// Whether the pin is in effect. It applies only if `mode` is `auto`, because a mode set by an operator takes precedence.
     pub in_force: bool,
-    /// True if the sidecar has no mesh, and so does not learn that the upgrade has ended. The operator then removes the
+    /// Set if the sidecar has no mesh and therefore can't find out when the upgrade finishes. The operator must then remove the
     /// pin by setting the mode to `auto`.
     #[serde(default)]
     pub orphaned: bool,
-    /// First content that this release can't hold. Upgraded nodes exchange it, so the links are no longer pinned, and a
-    /// rollback would lose it.
+    /// The first content seen that the pinned release can't represent. If set, upgraded nodes have exchanged such content, so the
+    /// pin has been lifted and a rollback would lose data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exceeded_by: Option<String>,
 }
@@ -304,33 +306,33 @@ pub const CHANGES_KEPT_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TranslationAuditEntry {
-    /// Seconds since the epoch.
+    /// When the change was made, in seconds since the Unix epoch.
     pub at_unix_s: u64,
     pub who: String,
     pub reason: Option<String>,
     pub forced: bool,
     pub mode: String,
     pub loss: String,
-    /// Peer that the change concerns, if it does not concern the whole node.
+    /// The peer that the change applies to, or `None` if it applies to the whole node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
-    /// Rules of the translator that are switched off since then.
+    /// Translation rules that are disabled as of this change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_rules: Vec<String>,
-    /// Seconds for which the change holds, if it ends by itself.
+    /// Duration of a temporary change, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
-    /// True if a change of all nodes has ended by itself.
+    /// Whether a temporary mesh-wide change has expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub over: bool,
 }
 
-/// Response of `GET /v1/audit`: who changed the translation of this node, and the upgrade.
+/// Response of `GET /v1/audit`, which lists this node's translation changes and the upgrade commands, with their authors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditStatus {
-    /// Newest first, at most [`AUDIT_SHOWN_MAX`].
+    /// The audit entries, newest first. Limited to [`AUDIT_SHOWN_MAX`].
     pub entries: Vec<AuditEntry>,
-    /// True if there are older ones.
+    /// Whether older entries were omitted.
     pub has_more: bool,
 }
 
@@ -338,7 +340,7 @@ pub const AUDIT_SHOWN_MAX: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// Seconds since the epoch.
+    /// When the change was made, in seconds since the Unix epoch.
     pub at_unix_s: u64,
     pub who: String,
     pub what: String,
@@ -346,7 +348,7 @@ pub struct AuditEntry {
     pub forced: bool,
 }
 
-/// Mode of a [`TranslationChange`] by which a peer follows the settings of the node again.
+/// The [`TranslationChange`] mode that clears a peer's overrides, so that it inherits the node's settings again.
 pub const INHERIT: &str = "inherit";
 
 /// Body of `PUT /v1/translation`. Absent fields leave their settings unchanged.
@@ -359,13 +361,13 @@ pub struct TranslationChange {
     pub reason: Option<String>,
     #[serde(default)]
     pub force: bool,
-    /// Seconds after which the change ends by itself.
+    /// Makes the change temporary, reverting it after this many seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
-    /// Rules of the translator to switch off. All others are on, so an empty list switches every rule on.
+    /// The translation rules to disable. All others are enabled, so an empty list enables every rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without_rules: Option<Vec<String>>,
-    /// Peer that the change concerns, as the status names it. Without one, it concerns the whole node.
+    /// The peer to apply the change to, by the name shown in the status. If absent, the change applies to the whole node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
 }

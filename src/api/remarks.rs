@@ -1,8 +1,8 @@
-//! Fields that the plan and the report have gained in JSON after their Rust types were released.
+//! JSON fields that were added to the plan and the report after their Rust types were released.
 
 use serde::{Deserialize, Serialize};
 
-/// A released type, with the added fields beside its own.
+/// Wraps a released response type, and serializes the additional fields alongside its own.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Remarked<T> {
     #[serde(flatten)]
@@ -14,16 +14,16 @@ pub struct Remarked<T> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Remarks {
-    /// True if the master restarts in place, so that clients can't be served meanwhile.
+    /// Whether the master is restarted in place, which causes downtime for clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restarts_master: bool,
-    /// The expected length of that, from the data size.
+    /// The expected downtime for restarting the master, estimated from its data size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub downtime_ms: Option<u64>,
-    /// What the upgrade leaves as it is.
+    /// Notes about components that the upgrade doesn't cover, such as Sentinels on separate hosts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// The upgrades before the one in a report, oldest first.
+    /// The upgrades that preceded the reported one, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierUpgrade>,
 }
@@ -34,9 +34,9 @@ pub struct EarlierUpgrade {
     pub from: String,
     pub to: String,
     pub phase: String,
-    /// Why it failed or was rolled back.
+    /// Why the upgrade failed or was rolled back.
     pub reason: Option<String>,
-    /// Absent once the journal has dropped that line, as is the end.
+    /// When the upgrade started. Like `ended_at_ms`, it is absent once the corresponding journal line has been dropped.
     pub started_at_ms: Option<u64>,
     pub ended_at_ms: Option<u64>,
 }

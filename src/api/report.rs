@@ -1,10 +1,11 @@
-//! JSON types of `GET /v1/upgrade/report` and of the hook `event`. Times are in milliseconds, and points in time count from the epoch.
+//! JSON types for `GET /v1/upgrade/report` and the `event` hook. Durations are in milliseconds, and timestamps are in
+//! milliseconds since the Unix epoch.
 
 use serde::{Deserialize, Serialize};
 
 use super::upgrade::JournalLine;
 
-/// The record of the latest upgrade.
+/// The report on the latest upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub id: u64,
@@ -19,9 +20,9 @@ pub struct Report {
     pub nodes: Vec<NodeRecord>,
     pub longest_pause_ms: Option<u64>,
     pub losses: u64,
-    /// The part of `losses` that only a rollback causes.
+    /// The portion of `losses` that occurs only in a rollback.
     pub rollback_only: u64,
-    /// Node and place of each snapshot from before the upgrade.
+    /// The node and location of each pre-upgrade snapshot.
     pub snapshots: Vec<String>,
     /// The journal of this upgrade, oldest line first. In a large cluster, the first lines may have been dropped.
     pub journal: Vec<JournalLine>,
@@ -38,12 +39,12 @@ pub struct OperatorCommand {
 pub struct NodeRecord {
     pub id: String,
     pub store: Option<String>,
-    /// The release that the server reports now.
+    /// The release that the server currently reports.
     pub release: Option<String>,
     pub sidecar: String,
     /// The steps that have succeeded, in order.
     pub steps: Vec<StepRecord>,
-    /// Absent if the node's sidecar has not reported it.
+    /// The node's statistics, or `None` if its sidecar has not reported them.
     pub tally: Option<Tally>,
 }
 
@@ -53,17 +54,17 @@ pub struct StepRecord {
     pub took_ms: u64,
 }
 
-/// Facts about one upgrade that only a node's own sidecar knows.
+/// Per-node statistics for one upgrade, collected by the node's own sidecar.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     pub transaction: u64,
     /// The exact version of the server when the upgrade began, such as `redis-7.0.15`.
     pub version_before: Option<String>,
-    /// The same when it was last seen during the upgrade.
+    /// The exact version of the server when it was last seen during the upgrade.
     pub version_after: Option<String>,
-    /// Number of client connections that its links to the master have carried across a switchover.
+    /// Number of client connections that this sidecar's master links kept open across a switchover.
     pub carried: u64,
-    /// Number of those that they have closed instead.
+    /// Number of client connections that this sidecar's master links had to close at a switchover.
     pub closed: u64,
 }
 
@@ -74,10 +75,10 @@ pub struct Event {
     pub id: u64,
     pub from: String,
     pub to: String,
-    /// The node that has caused a pause.
+    /// The node that caused the upgrade to pause.
     pub node: Option<String>,
     pub reason: Option<String>,
-    /// A summary, in the field that the webhooks of chat services display.
+    /// A human-readable summary. The field is named `text` because that is what chat webhooks display.
     pub text: String,
 }
 

@@ -1,48 +1,49 @@
-//! The strategy of an upgrade: order, batches, waits and limits, as the operator chooses them.
+//! The operator's upgrade strategy: node order, batch size, waiting periods and limits.
 
 use std::time::Duration;
 
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-/// Largest number of nodes that may be upgraded at the same time.
+/// Maximum number of nodes that may be upgraded concurrently.
 pub const BATCH_MAX: usize = 64;
-/// Largest number of attempts that a step may be configured to have.
+/// Upper bound for the configurable number of attempts per step.
 pub const ATTEMPTS_MAX: u32 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStrategy {
     pub order: Order,
-    /// Replicas to upgrade first, in this order. The others follow by number.
+    /// Replicas to upgrade first, in this order. The rest follow in order of their node numbers.
     pub first: Vec<PeerName>,
     /// Number of nodes upgraded at the same time. The master is always upgraded alone.
     pub batch: usize,
-    /// Number of upgraded nodes after which the upgrade waits for `canary_soak`.
+    /// Number of canary nodes. Once they are upgraded, the upgrade waits for `canary_soak`.
     pub canary: usize,
     pub canary_soak: Duration,
-    /// Waits for the operator before the master is upgraded.
+    /// Whether to wait for the operator's go-ahead before upgrading the master.
     pub hold_before_master: bool,
-    /// Time for which all nodes must have run the new release before the upgrade may be finalized.
+    /// How long all nodes must have run the new release before the upgrade can be finalized.
     pub soak: Duration,
     pub finalize: Finalize,
     pub on_failure: OnFailure,
-    /// Largest number of attempts at a step, the first one included.
+    /// Maximum number of attempts per step, including the first.
     pub attempts_max: u32,
-    /// Time limit of a step that runs on a node.
+    /// Timeout for a step that runs on a node.
     pub step_time_max: Duration,
-    /// Time limit of a gate, and of a node that catches up. The upgrade pauses when it is exceeded.
+    /// Timeout for a health gate, and for a node to catch up. The upgrade pauses when it expires.
     pub gate_time_max: Duration,
-    /// Present if no other node can take over from the master.
+    /// Settings for restarting the master in place. Set only if no other node can take over from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub master_restart: Option<MasterRestart>,
 }
 
-/// The way in which a master is upgraded that keeps its role.
+/// Settings for upgrading a master in place, without a switchover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MasterRestart {
-    /// Longest time for which it may be away. After it, the old release starts again.
+    /// Maximum downtime of the master. If it is exceeded, the old release is started again.
     pub time_max: Duration,
-    /// True if the old release can't read what the new one has stored, so that a master that has served can't go back.
+    /// Whether the old release is unable to read the new release's data files. If so, the master can't be rolled back once it has
+    /// served clients.
     pub is_one_way: bool,
 }
 
@@ -56,13 +57,13 @@ pub enum Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Finalize {
-    /// The operator finalizes.
+    /// The operator finalizes the upgrade manually.
     Manual,
-    /// The upgrade finalizes itself after all nodes have run the new release for this long.
+    /// The upgrade is finalized automatically once all nodes have run the new release for this long.
     After(Duration),
 }
 
-/// Reaction of the upgrade to a node that had to be rolled back.
+/// What the upgrade does after a node has failed and had to be rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnFailure {

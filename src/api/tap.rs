@@ -1,13 +1,13 @@
-//! Lines of `GET /v1/tap`.
+//! The JSON lines streamed by `GET /v1/tap`.
 
 use serde::{Deserialize, Serialize};
 
-/// A line of the response. Empty lines between them show that the sidecar is alive.
+/// One line of the tap stream. The sidecar also sends blank lines as keepalives.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum TapLine {
     Message(TappedMessage),
-    /// Messages are missing here, because the client read too slowly.
+    /// Marks a gap where messages were dropped because the client read too slowly.
     Dropped {
         dropped: u64,
     },
@@ -17,19 +17,19 @@ pub enum TapLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TappedMessage {
     pub at_unix_ms: u64,
-    /// ID of the link, as in the status.
+    /// The link's ID, as shown in the status.
     pub link: u64,
     pub peer: Option<String>,
-    /// Names of the rules that applied, in their order.
+    /// Names of the translation rules that were applied, in order.
     pub rules: Vec<String>,
-    /// Words of the message.
+    /// The original message, split into the command and its arguments.
     pub original: Vec<String>,
-    /// Messages that were sent in its place; none if it was omitted.
+    /// The messages that were sent instead of the original. Empty if it was dropped.
     pub sent: Vec<Vec<String>>,
     pub losses: Vec<TappedLoss>,
 }
 
-/// Content of a message that was omitted.
+/// Content that was dropped from a message during translation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TappedLoss {
     pub kind: String,

@@ -1,48 +1,49 @@
-//! JSON types of `/v1/upgrade`. All times are in milliseconds, and points in time count from the epoch.
+//! JSON types for `/v1/upgrade`. Durations are in milliseconds, and timestamps are in milliseconds since the Unix epoch.
 
 use serde::{Deserialize, Serialize};
 
 use super::{TranslationAuditEntry, code::Codes};
 
-/// Response of `GET /v1/upgrade`: the upgrade as this node knows it.
+/// Response of `GET /v1/upgrade`: the upgrade's status as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UpgradeStatus {
-    /// Id of the node that answers.
+    /// The ID of the responding node.
     pub node: String,
-    /// Time of the response.
+    /// When the response was generated.
     pub at_ms: u64,
     pub mesh: MeshStatus,
-    /// Format level of the agreed state. It rises at the start of an upgrade, once all sidecars know the next one.
+    /// The format level of the agreed state. It is raised when an upgrade starts, provided that all sidecars support the higher
+    /// level.
     #[serde(default)]
     pub format_level: u32,
     pub nodes: Vec<UpgradeNode>,
-    /// The latest upgrade, even if it is over.
+    /// The latest upgrade, whether running or finished.
     pub transaction: Option<TransactionStatus>,
-    /// Managers that also decide which server is master, as this node sees them.
+    /// The managers (such as Sentinels) that this node has discovered and that can also choose the master.
     #[serde(default)]
     pub managers: Vec<String>,
     /// Earlier upgrades, newest first.
     pub history: Vec<PastTransactionStatus>,
-    /// Newest lines first, at most [`JOURNAL_SHOWN_MAX`].
+    /// The upgrade journal, newest line first. Limited to [`JOURNAL_SHOWN_MAX`] lines.
     pub journal: Vec<JournalLine>,
-    /// Changes of the translation of all nodes, newest first.
+    /// Mesh-wide translation changes, newest first.
     pub translations: Vec<TranslationAuditEntry>,
-    /// The last `segue rehearse` on the node that answers.
+    /// The result of the last `segue rehearse` on the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalStatus>,
 }
 
-/// Result of `segue rehearse`: what an older release would hold of this node's data.
+/// The result of `segue rehearse`, which tests how much of this node's data an older release would preserve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RehearsalStatus {
     pub at_ms: u64,
-    /// Release that was rehearsed, as `--to` named it.
+    /// The release that was rehearsed, as specified with `--to`.
     pub release: String,
-    /// Number of compared keys.
+    /// Number of keys compared.
     pub keys: u64,
-    /// Number of keys that differed although no loss explains it.
+    /// Number of keys that differed for no known reason.
     pub differences: u64,
-    /// Number of losses of content that a user would miss.
+    /// Number of losses that would be visible to users.
     pub losses: u64,
 }
 
@@ -50,11 +51,11 @@ pub const JOURNAL_SHOWN_MAX: usize = 200;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshStatus {
-    /// `raft` or `etcd`.
+    /// The consensus backend: `raft` or `etcd`.
     pub backend: String,
     pub leader: Option<String>,
     pub members: Vec<MeshMemberStatus>,
-    /// Reason why this node takes no part any more. The other fields have their last known values.
+    /// The reason why this node has dropped out of the mesh. If set, the other fields hold their last known values.
     pub failed: Option<String>,
 }
 
@@ -77,37 +78,37 @@ pub struct UpgradeNode {
     pub reachable: bool,
     /// Lag behind the master's stream, if it is known.
     pub behind_bytes: Option<u64>,
-    /// Number of the node's shard, in a cluster that has several.
+    /// The number of the node's shard, in a sharded cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<u32>,
     /// Version of the node's sidecar.
     pub sidecar: String,
     /// Progress of the node in the current upgrade.
     pub part: Option<NodeProgressStatus>,
-    /// Id of the node that the server replicates from, if its sidecar knows that address.
+    /// The ID of the node that the server replicates from, if its sidecar recognizes that address.
     #[serde(default)]
     pub follows: Option<String>,
-    /// Problems that the node's sidecar has found itself, at most [`PROBLEMS_MAX`].
+    /// Problems detected locally by the node's sidecar. Limited to [`PROBLEMS_MAX`] entries.
     #[serde(default)]
     pub problems: Vec<NodeProblem>,
-    /// The last `segue rehearse` on the node, as it has reported it.
+    /// The result of the last `segue rehearse` on the node, from its status report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<RehearsalStatus>,
-    /// The node's latest report on its replication. Absent if its sidecar is silent, or too old for that.
+    /// The replication status from the node's latest report. Absent if its sidecar is unreachable or too old to report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Replication>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
-    /// Time of the report, by the node's clock. Outside an upgrade, a node reports every 10 s.
+    /// When the report was made, according to the node's clock. Outside an upgrade, nodes report every 10 s.
     pub at_ms: u64,
-    /// Position in the replication stream. A master's grows with its writes.
+    /// The server's replication offset. On a master, it grows with each write.
     pub offset: u64,
     pub lag_bytes: Option<u64>,
-    /// The node that it replicates from.
+    /// The node that this server replicates from.
     pub source: Option<String>,
-    /// State of the link to that node. Absent for a master.
+    /// The state of the link to `source`. Absent for a master.
     pub link: Option<LinkState>,
 }
 
@@ -116,7 +117,7 @@ pub struct Replication {
 pub enum LinkState {
     Translated,
     PassedThrough,
-    /// The link passes no sidecar.
+    /// The link doesn't go through any sidecar.
     Bypassing,
     Down,
     #[serde(other)]
@@ -125,33 +126,33 @@ pub enum LinkState {
 
 pub const PROBLEMS_MAX: usize = 8;
 
-/// A problem that only the sidecar of one node can see.
+/// A problem that a node's sidecar has detected locally.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProblem {
-    /// Label as in `segue_refusals_total{reason}` for a refused link, or one of the constants here.
+    /// For a refused link, the `reason` label of `segue_refusals_total`. Otherwise, one of this type's associated constants.
     pub reason: String,
     pub peer: Option<String>,
-    /// Complete reason, for an operator.
+    /// A full, human-readable explanation.
     pub detail: String,
 }
 
 impl NodeProblem {
-    /// The node's server would replicate from this peer past all sidecars.
+    /// The peer has no `dial` address, so replication from it would bypass the sidecars.
     pub const MISSING_DIAL: &str = "missing-dial";
-    /// Something else keeps changing the master of the node's server.
+    /// An external process keeps reconfiguring which master the node's server replicates from.
     pub const FOREIGN_ORDERS: &str = "foreign-orders";
-    /// No server is master, and that of this peer has to answer before another one is promoted.
+    /// There is no master. If `peer` is set, its server has to respond before another one can be promoted.
     pub const NO_MASTER: &str = "no-master";
-    /// The node's server has become master, and the hook `master_moved` has not succeeded since.
+    /// The node's server has become master, but the `master_moved` hook has not succeeded yet.
     pub const CLIENTS_MISLED: &str = "clients-misled";
-    /// Somebody else has changed the release of the node's server during the upgrade.
+    /// The release of the node's server was changed outside Segue during the upgrade.
     #[doc(hidden)]
     pub const CHANGED_OUTSIDE: &str = "changed-outside";
     /// A server outside the deployment replicates from the node's server. `peer` is its address.
     #[doc(hidden)]
     pub const OUTSIDE_REPLICA: &str = "outside-replica";
 
-    /// Returns whether the operator should know of this although it holds nothing up.
+    /// Returns whether this is only an informational notice, which doesn't block the upgrade.
     #[doc(hidden)]
     #[must_use]
     pub fn is_notice(&self) -> bool {
@@ -170,11 +171,11 @@ pub enum NodeRole {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProgressStatus {
-    /// `old` or `new`: the release that all sidecars last learned for the node.
+    /// The generation that the node runs according to the agreed state: `old` or `new`.
     pub generation: String,
-    /// Generation that the node is changing to, if it is changing.
+    /// The generation that the node is switching to, if a change is in progress.
     pub heading: Option<String>,
-    /// Steps of that change, in order.
+    /// The steps of the node's current upgrade or rollback, in order.
     pub steps: Vec<StepStatus>,
     /// Reason why the node can't continue.
     pub blocked: Option<String>,
@@ -191,7 +192,7 @@ pub struct StepStatus {
 #[serde(rename_all = "kebab-case")]
 pub enum StepState {
     Done,
-    /// Requested, and not ended yet.
+    /// The step has been requested but has not finished.
     Pending,
     Ahead,
 }
@@ -201,45 +202,45 @@ pub struct TransactionStatus {
     pub id: u64,
     pub from: String,
     pub to: String,
-    /// Stable label, as in `segue_upgrade_transaction{phase}`.
+    /// A stable identifier, matching the `phase` label of `segue_upgrade_transaction`.
     pub phase: String,
-    /// Reason why the upgrade failed or is rolled back.
+    /// Why the upgrade failed or is being rolled back.
     pub reason: Option<String>,
     pub over: bool,
     pub started_at_ms: u64,
-    /// Nodes in the order of their upgrade. Those of one batch are upgraded at the same time.
+    /// The nodes in upgrade order, grouped into batches. Nodes in the same batch are upgraded concurrently.
     pub batches: Vec<Vec<String>>,
     pub paused: Option<PauseStatus>,
     pub pending: Vec<PendingStatus>,
-    /// Number of losses since the start: content that was omitted for older nodes, which a rollback does not restore, and
-    /// content that a rollback would lose.
+    /// Number of losses since the upgrade started. This includes content dropped for older nodes, which a rollback does not
+    /// restore, and content that a rollback would lose.
     pub losses: u64,
-    /// The part of `losses` that only a rollback causes, because upgraded nodes have the content.
+    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
     #[serde(default)]
     pub rollback_only: u64,
-    /// Longest time for which clients could not write: because a sidecar has moved the master's role, or has tried to, or because
-    /// a master was down. The latter is measured by reports, which come every second. A move during which the sidecar was
-    /// interrupted is missing.
+    /// The longest period during which clients could not write, due to a switchover, an attempted switchover or a master outage.
+    /// Outages are measured from reports that arrive once a second. A switchover during which the sidecar was interrupted is not
+    /// counted.
     #[serde(default)]
     pub longest_pause_ms: Option<u64>,
-    /// Node and place of each snapshot from before the upgrade, in the words of the hook `save_snapshot`. There is one for
-    /// each shard.
+    /// The node and location of each pre-upgrade snapshot, as printed by the `save_snapshot` hook. There is one per shard.
     #[serde(default)]
     pub snapshots: Vec<String>,
-    /// The first of `snapshots`.
+    /// The first entry of `snapshots`.
     #[serde(default)]
     pub snapshot: Option<String>,
-    /// End of the present waiting time: after the canaries, after the last node, or until the automatic `finalize`.
+    /// When the current waiting period expires: the soak after the canaries, the soak after the last node, or the delay before an
+    /// automatic `finalize`.
     pub until_ms: Option<u64>,
     pub steps_done: u64,
     pub steps_ahead: u64,
-    /// Estimated time until the upgrade ends or needs the operator, from the measured times of earlier steps.
+    /// Estimated time until the upgrade finishes or needs the operator, based on the measured durations of earlier steps.
     pub left_ms: Option<u64>,
-    /// True if a step ahead was never measured, so that its time is missing in `left_ms`.
+    /// Whether `left_ms` is only a lower bound, because some remaining step has never been timed.
     pub left_is_at_least: bool,
-    /// Next step, for an operator.
+    /// A human-readable description of the next step.
     pub next: Option<String>,
-    /// Codes of the reasons in this status. Absent if the upgrade began below format level 9.
+    /// Cause codes for the reasons given in this status. Absent if the upgrade started below format level 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub codes: Option<Codes>,
 }
@@ -247,17 +248,17 @@ pub struct TransactionStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseStatus {
     pub node: Option<String>,
-    /// Stable label: `operator`, `barrier`, `gate`, `failed`, `taken-back`.
+    /// A stable identifier for the cause of the pause: `operator`, `barrier`, `gate`, `failed` or `taken-back`.
     pub cause: String,
     pub why: String,
-    /// Remedy, for an operator.
+    /// What the operator should do about the pause.
     pub advice: String,
 }
 
-/// A step that was requested from a node and has not ended.
+/// A step that has been requested from a node and has not finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingStatus {
-    /// Transaction, step and attempt.
+    /// The action ID, made up of the transaction, step and attempt numbers.
     pub id: String,
     pub node: String,
     pub step: String,
@@ -289,7 +290,7 @@ pub struct JournalLine {
 }
 
 impl JournalLine {
-    /// End of the text that records a failover which no step has asked for.
+    /// The suffix of a journal line that records an unplanned failover.
     #[doc(hidden)]
     pub const UNPLANNED_FAILOVER: &str = "without a planned switchover, which can lose the last writes";
 }
@@ -300,24 +301,25 @@ pub struct PlanStatus {
     pub from: String,
     pub to: String,
     pub batches: Vec<Vec<String>>,
-    /// The masters of several shards are separated by commas.
+    /// The master node. In a sharded cluster, this is a comma-separated list of all masters.
     pub master: String,
-    /// The shards of a cluster. Absent if all nodes are one replication set.
+    /// The cluster's shards. Absent if all nodes form a single replication group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shards: Vec<PlannedShard>,
-    /// Managers, as in [`UpgradeStatus::managers`].
+    /// The discovered managers, such as Sentinels. See [`UpgradeStatus::managers`].
     #[serde(default)]
     pub managers: Vec<String>,
-    /// Nodes of which one is upgraded at a time although a batch has room for more, because a manager runs on the host of each.
+    /// Nodes that each host a manager (such as a Sentinel), and are therefore upgraded one at a time even though the batch size
+    /// allows more.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apart: Vec<String>,
-    /// Modules that the servers have and that the release `to` does not bring by itself, with their versions: `bf 20802`.
+    /// Modules that the servers have loaded and that the target release doesn't bundle, with their versions, such as `bf 20802`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub modules: Vec<String>,
-    /// Master after whose upgrade no rollback is possible, because the old release can't read its data.
+    /// The master whose upgrade is the point of no return, because the old release can't read its data afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_return_after: Option<String>,
-    /// Time for which each node is expected to be away, estimated from its data size.
+    /// The expected downtime of each node, estimated from its data size.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub absences_ms: std::collections::BTreeMap<String, u64>,
     pub steps: Vec<PlannedStep>,
@@ -328,19 +330,20 @@ pub struct PlannedShard {
     pub shard: u32,
     pub master: String,
     pub replicas: Vec<String>,
-    /// True if no node could take over while one of the shard is upgraded, because it has a single replica.
+    /// Whether the shard has only one replica, leaving it without a failover candidate while either node is upgraded.
     pub lacks_spare: bool,
-    /// Expected duration of that for each of its nodes, from the measured times of earlier steps.
+    /// How long the shard is expected to be without a failover candidate per node upgraded, based on the measured durations of
+    /// earlier steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_spare_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedStep {
-    /// `None` for a step that concerns all nodes.
+    /// The node that the step runs on, or `None` if it applies to all nodes.
     pub node: Option<String>,
-    /// Label as in [`StepStatus::step`], or `rest`, `soak`, `hold` or `decide`.
+    /// The step's label: one of those in [`StepStatus::step`], or `rest`, `soak`, `hold` or `decide`.
     pub step: String,
-    /// Description, for an operator.
+    /// A human-readable description of the step.
     pub does: String,
 }

@@ -1,4 +1,4 @@
-//! Acts as a server's user. Root must not follow paths that this user controls.
+//! Performs operations as the server's user, because root must not follow paths that this user controls.
 
 use std::{
     fs::{self, Metadata},
@@ -26,17 +26,17 @@ pub struct Account {
 }
 
 impl Account {
-    /// Returns the account of this process.
+    /// Returns the effective user and groups of the current process.
     #[must_use]
     pub fn own() -> Self {
         let groups = rustix::process::getgroups().unwrap_or_default().into_iter().map(Gid::as_raw).collect();
         Self { uid: geteuid().as_raw(), gid: rustix::process::getegid().as_raw(), groups }
     }
 
-    /// Looks up a user and a group by name or number.
+    /// Looks up a user and a group by name or numeric ID.
     ///
     /// # Errors
-    /// One of them doesn't exist.
+    /// The user or the group doesn't exist.
     pub fn named(user: &str, group: &str) -> Result<Self> {
         let uid = accounts::uid(user);
         let gid = accounts::gid(group);
@@ -47,10 +47,11 @@ impl Account {
         })
     }
 
-    /// Runs `work` on a thread with this user's rights, which the processes that it starts inherit. Only root changes its user.
+    /// Runs `work` on a thread that has dropped privileges to this account. Processes spawned by `work` inherit those
+    /// credentials. Unless the caller is root, the user is left unchanged.
     ///
     /// # Errors
-    /// The error of `work`.
+    /// Switching the user fails, or `work` returns an error.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let switch = || {
             let uid = Uid::from_raw(self.uid);
@@ -69,7 +70,8 @@ impl Account {
             .unwrap_or_else(|_| Err(anyhow!("a thread panicked")))
     }
 
-    /// Replaces the content of a file as this user. With `is_trusted`, root writes a file that only root controls.
+    /// Replaces a file's contents as this user. If `is_trusted` is set and the file's entire path is writable only by root, it is
+    /// written as root instead.
     ///
     /// # Errors
     /// The file can't be written.
@@ -91,12 +93,13 @@ impl Account {
     /// Checks that this user may append to a file.
     ///
     /// # Errors
-    /// It is read-only.
+    /// The file is not writable.
     pub fn check_append(&self, file: &Path) -> Result<()> {
         self.write(file, false, |real| Ok(access(real, Access::WRITE_OK)?))
     }
 
-    /// Calls `write` with the real path of a file, as the user who is to write it.
+    /// Calls `write` with the file's canonical path. It runs as this user, or as root if `is_trusted` is set and only root can
+    /// modify the path.
     fn write(
         &self,
         file: &Path,
@@ -116,8 +119,8 @@ impl Account {
     }
 }
 
-/// Replaces a file atomically and keeps its owner and mode. Where its directory is read-only or the file is a mount point, it is
-/// overwritten instead.
+/// Replaces a file atomically, preserving its owner and mode. Falls back to overwriting it in place if its directory is read-only
+/// or the file is a mount point.
 fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
     let directory = file.parent().unwrap_or(Path::new("/"));
     let old = fs::metadata(file).ok();

@@ -1,16 +1,16 @@
-//! Runs the host's tools, and explains their failures.
+//! Runs system tools and turns their failures into readable errors.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use segue_base::tool::{self, ToolError};
 
-/// Number of lines that explain a failure.
+/// Number of trailing output lines to include in an error message.
 const TAIL_LINES: usize = 5;
-/// Characters of each such line that are kept.
+/// Maximum number of characters per output line in an error message.
 const LINE_CHARS_MAX: usize = 300;
 
-/// Returns a command whose output is meant for parsing, and that asks no questions.
+/// Builds a non-interactive command whose output is suitable for parsing.
 #[must_use]
 pub fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut command = tool::command(program);
@@ -21,7 +21,7 @@ pub fn tool(program: &str, arguments: &[&str]) -> Command {
 /// Runs a command and returns its standard output.
 ///
 /// # Errors
-/// It can't be started or fails. The message has the end of its output.
+/// The command can't be started or fails. The message includes the last lines of its output.
 pub fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     match tool::run(command, None) {
@@ -31,7 +31,7 @@ pub fn run(command: &mut Command) -> Result<String> {
     }
 }
 
-/// Joins the last lines of a text that aren't empty.
+/// Joins the last few non-empty lines of `text` into a single line.
 #[must_use]
 pub fn tail(text: &str) -> String {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty()).rev().take(TAIL_LINES);

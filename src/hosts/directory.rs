@@ -1,11 +1,11 @@
-//! Finds the binaries of a release on a host with a directory per release.
+//! Locates a release's binaries on hosts that install each release in its own directory.
 
 use std::path::PathBuf;
 
 use segue_config::host::VERSION;
 
-/// Returns the files that may be the binary of a product's version such as `8.0`. In the template, the name of any of the
-/// `relatives` may also stand for that of the product.
+/// Expands a path template into the existing files that may be `product`'s binary for a version such as `8.0`. Where the template
+/// mentions one of the related products in `relatives`, `product` is tried in its place too.
 #[must_use]
 pub fn candidates(template: &str, product: &str, relatives: &[&str], version: &str) -> Vec<PathBuf> {
     let mut patterns = vec![String::new()];

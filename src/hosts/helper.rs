@@ -1,8 +1,8 @@
-//! The protocol between a sidecar and `segue host`, the process that carries out one step on its host.
+//! The protocol between a sidecar and `segue host`, the helper process that executes one step on its host.
 //!
-//! The sidecar writes a [`Request`] as one line of JSON, and reads [`Event`]s. It abandons the step by closing the connection.
-//! A request names no file, binary or command: the helper, which may run as root, takes those from its own config file and from
-//! the running server.
+//! The sidecar sends a [`Request`] as a single line of JSON and reads [`Event`]s back. It cancels the step by closing the
+//! connection. A request never specifies a file, binary or command, because the helper may run as root. The helper takes those
+//! from its own config file and from the running server.
 
 use std::{
     io::{self, BufRead, Read, Write},
@@ -24,11 +24,12 @@ use tokio::{
     process::Command,
 };
 
-/// State directory of `segue-host@.service`. The sidecar's user must not control what root reads.
+/// The state directory of `segue-host@.service`. It is separate because root must not read files that the sidecar's user
+/// controls.
 pub const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
-/// Size up to which a request is read.
+/// Maximum size of a request.
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
-/// Shortest and longest time between two checks of a condition that a step waits for.
+/// Minimum interval for polling a condition that a step is waiting for. [`POLL_PERIOD_MAX`] is the maximum.
 const POLL_PERIOD_MIN: Duration = Duration::from_millis(20);
 const POLL_PERIOD_MAX: Duration = Duration::from_millis(500);
 const NO_RESULT: &str =
@@ -37,14 +38,14 @@ const NO_RESULT: &str =
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     pub task: Task,
-    /// 0 outside an upgrade, in which case nothing is recorded.
+    /// The ID of the upgrade transaction, or 0 outside an upgrade, in which case nothing is recorded.
     pub transaction: u64,
-    /// The release that the upgrade comes from. Segue 0.3 doesn't send it.
+    /// The release being upgraded from. Segue 0.3 doesn't send this field.
     #[serde(default)]
     pub from: Option<String>,
-    /// The release that the upgrade leads to.
+    /// The release being upgraded to.
     pub to: Option<String>,
-    /// True if the node is on its way to the old release.
+    /// Whether the node is being rolled back to the old release.
     pub is_rollback: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,
@@ -53,19 +54,19 @@ pub struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Task {
-    /// Proves that both releases are available and start with the node's settings.
+    /// Verifies that both releases are available and start with the node's settings.
     Check,
-    /// Keeps a snapshot from before the upgrade.
+    /// Saves a pre-upgrade snapshot.
     Snapshot,
-    /// Records what the running server has, and proves that the next release starts with it.
+    /// Records the running server's configuration, and verifies that the next release starts with it.
     Prepare,
     Stop,
     SetAside,
     Install,
     Start,
-    /// Writes the server's role to its files.
+    /// Persists the server's role to its config files.
     PersistRole,
-    /// Does the same, and removes what the upgrade has kept for a rollback.
+    /// Persists the server's role, and deletes what the upgrade kept for a rollback.
     Finish,
 }
 
@@ -79,13 +80,13 @@ pub enum Event {
 }
 
 impl Request {
-    /// Returns a request that belongs to no upgrade.
+    /// Creates a request that is not part of any upgrade.
     #[must_use]
     pub const fn outside_upgrade(task: Task, to: Option<String>) -> Self {
         Self { task, transaction: 0, from: None, to, is_rollback: false, master: None }
     }
 
-    /// Has a helper carry out the request, and passes on its notes and activity.
+    /// Sends the request to a helper and waits for the result, passing notes and progress events to `report`.
     ///
     /// # Errors
     /// The helper can't be reached, or the task has failed.
@@ -143,7 +144,7 @@ impl Request {
     }
 }
 
-/// The helper's side of the connection.
+/// The helper's end of the connection, used to send events to the sidecar and to detect cancellation.
 #[derive(Clone)]
 pub struct Reporter {
     send: fn(&Event),
@@ -156,7 +157,7 @@ impl Reporter {
         Self { send, is_abandoned: Arc::default(), began_at: Instant::now() }
     }
 
-    /// Returns a reporter that prints notes as text, for a hook.
+    /// Creates a reporter that prints notes as plain text, for use when running as a hook.
     #[must_use]
     pub fn plain() -> Self {
         let send = |event: &Event| {
@@ -167,8 +168,8 @@ impl Reporter {
         Self::new(send)
     }
 
-    /// Reads the request from standard input, and detaches this process from the sidecar, whose session and capabilities a
-    /// server must not inherit.
+    /// Reads the request from standard input. Also starts a new session and drops ambient capabilities, so that a server started
+    /// by this process inherits neither from the sidecar.
     pub fn accept() -> (Self, Result<Request>) {
         let _is_leader = rustix::process::setsid();
         let _has_none = rustix::thread::clear_ambient_capability_set();
@@ -199,20 +200,20 @@ impl Reporter {
         (self.send)(&result.map_or_else(|error| Event::Failed(format!("{error:#}")), |()| Event::Done));
     }
 
-    /// Waits between two checks of a condition, for a hundredth of the time so far. The checks compete with the server for the
-    /// processor.
+    /// Sleeps between two polls of a condition. The delay is 1% of the elapsed time, within fixed bounds, because polling
+    /// competes with the server for CPU.
     ///
     /// # Errors
-    /// The sidecar has abandoned the step.
+    /// The sidecar has cancelled the step.
     pub async fn pause(&self) -> Result<()> {
         tokio::time::sleep((self.began_at.elapsed() / 100).clamp(POLL_PERIOD_MIN, POLL_PERIOD_MAX)).await;
         self.check()
     }
 
-    /// Checks that the step is still wanted.
+    /// Checks that the step has not been cancelled.
     ///
     /// # Errors
-    /// The sidecar has abandoned it.
+    /// The sidecar has closed the connection.
     pub fn check(&self) -> Result<()> {
         ensure!(!self.is_abandoned.load(Relaxed), "the step was abandoned");
         Ok(())

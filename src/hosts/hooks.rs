@@ -9,8 +9,8 @@ use segue_config::{
 };
 use segue_store::cause::Cause;
 
-/// Runs a hook and returns the last lines of its output with the result. A hook of the same `name` that an earlier sidecar left
-/// running is stopped first.
+/// Runs a hook, and returns the last lines of its output along with the result. If a previous sidecar process left a hook with
+/// the same `name` running, that one is stopped first.
 pub async fn run(
     name: &str,
     hook: &Hook,
@@ -25,10 +25,11 @@ pub async fn run(
     (result.output, failure.map_or(Ok(()), Err))
 }
 
-/// Checks that a hook's program exists and is executable. One whose path names a release may not be installed yet.
+/// Checks that a hook's binary exists and is executable. The check is skipped if its path contains a release placeholder, because
+/// that release may not be installed yet.
 ///
 /// # Errors
-/// The reason, for an operator.
+/// A message for the operator.
 pub fn check_hook(hook: &Hook, config: &Config, search_path: Option<&OsStr>) -> Result<(), String> {
     let program = hook.program();
     if program.placeholders().any(Placeholder::is_release) {
@@ -40,10 +41,10 @@ pub fn check_hook(hook: &Hook, config: &Config, search_path: Option<&OsStr>) -> 
     )
 }
 
-/// Checks that a program exists and is executable. One without a path is looked up in `search_path`.
+/// Checks that a binary exists and is executable. A name without a slash is looked up in `search_path`.
 ///
 /// # Errors
-/// The reason, for an operator.
+/// A message for the operator.
 pub fn check_program(name: &str, search_path: Option<&OsStr>) -> Result<(), String> {
     if name.contains('/') {
         return is_program(Path::new(name));

@@ -1,17 +1,17 @@
 //! Stops, replaces and starts server processes.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | [`hooks`] | the operator's own commands |
-//! | [`helper`] | the process that carries out the steps of `[upgrade.host]`, and its protocol |
-//! | [`process`], [`account`] | a running process as `/proc` shows it, and the user that it runs as |
-//! | [`properties`] | its umask, limits and priority |
+//! | [`hooks`] | operator-defined commands |
+//! | [`helper`] | the helper process that executes the `[upgrade.host]` steps, and its protocol |
+//! | [`process`], [`account`] | inspecting a running process through `/proc`, and acting as its user |
+//! | [`properties`] | a process's umask, resource limits and priority |
 //! | [`supervisor`] | supervisors other than systemd |
-//! | [`service`], [`systemd`] | stopping and starting, with or without a unit |
-//! | [`packages`], [`directory`] | the sources of a release |
-//! | [`root_hooks`] | the operator's commands that run as root |
+//! | [`service`], [`systemd`] | stopping and starting a server, with or without a systemd unit |
+//! | [`packages`], [`directory`] | obtaining a release's binaries |
+//! | [`root_hooks`] | operator-defined commands that run as root |
 //!
-//! Internal crate. It may depend on `store` and the crates below it, but on no server family.
+//! Internal crate. It may depend on `store` and the crates below it, but not on any server family.
 
 pub mod account;
 pub mod command;

@@ -1,4 +1,4 @@
-//! A running process, as `/proc` shows it.
+//! Inspects running processes through `/proc`.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::account::Account;
 
-/// A process. Its start time distinguishes it from a later one with the same ID.
+/// Identifies a process by its PID and start time, which guards against PID reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     pub pid: i32,
@@ -35,7 +35,7 @@ impl Process {
         entries.filter_map(|entry| Self::of(entry.file_name().to_str()?.parse().ok()?))
     }
 
-    /// Returns a process that listens on a TCP port of this network namespace. `hint` is the ID of the likely one.
+    /// Finds a process that is listening on a TCP port in this network namespace. `hint` is a PID to check first.
     #[must_use]
     pub fn listening(port: u16, hint: Option<i32>) -> Option<Self> {
         let mut sockets = listeners();
@@ -63,7 +63,7 @@ impl Process {
         Self::of(self.status("PPid")?.parse().ok()?)
     }
 
-    /// Returns a field of its `status` file.
+    /// Returns the value of a field in `/proc/PID/status`.
     pub(crate) fn status(self, name: &str) -> Option<String> {
         let status = self.read("status");
         Some(status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim().to_owned())
@@ -86,13 +86,13 @@ impl Process {
         String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
     }
 
-    /// Returns the target of `cwd`, `exe` or `fd/N`.
+    /// Reads a symlink in the process's `/proc` directory, such as `cwd`, `exe` or `fd/N`.
     #[must_use]
     pub fn link(self, name: &str) -> Option<PathBuf> {
         fs::read_link(self.path(name)).ok()
     }
 
-    /// Identifies the file that the process would run after a restart, by its device and inode.
+    /// Returns the device and inode of the binary that the process would run if it were restarted.
     #[must_use]
     pub fn program(self) -> Option<(u64, u64)> {
         let running = self.link("exe")?;
@@ -101,19 +101,19 @@ impl Process {
         Some((file.dev(), file.ino()))
     }
 
-    /// Returns the command line, or the title that has replaced it.
+    /// Returns the command line, or the process title if that has overwritten it.
     #[must_use]
     pub fn title(self) -> String {
         self.read("cmdline").replace('\0', " ")
     }
 
-    /// Returns the words of the command line.
+    /// Returns the command line, split into arguments.
     #[must_use]
     pub fn words(self) -> Vec<String> {
         self.read("cmdline").split_terminator('\0').map(str::to_owned).collect()
     }
 
-    /// Returns the environment. It is empty if the process has overwritten it with its title.
+    /// Returns the process's environment variables. The result is empty if the process title has overwritten them.
     #[must_use]
     pub fn environment(self) -> BTreeMap<String, String> {
         let text = self.read("environ");
@@ -135,7 +135,7 @@ impl Process {
         Ok(Account { uid: effective("Uid")?, gid: effective("Gid")?, groups: numbers("Groups") })
     }
 
-    /// Returns the hard limit of open files.
+    /// Returns the process's hard limit on open files.
     #[must_use]
     pub fn files_max(self) -> Option<u64> {
         let limits = self.read("limits");
@@ -148,7 +148,7 @@ impl Process {
             .ok()
     }
 
-    /// Returns the name of the system service whose control group has the process.
+    /// Returns the name of the systemd service whose cgroup contains the process.
     #[must_use]
     pub fn service(self) -> Option<String> {
         let groups = self.read("cgroup");
@@ -159,7 +159,7 @@ impl Process {
             .map(str::to_owned)
     }
 
-    /// Returns the position in a file that the process has open, and the file's size.
+    /// Returns the current offset and the size of the first open file that matches `is_wanted`.
     pub fn position(self, is_wanted: impl Fn(&Path) -> bool) -> Option<(u64, u64)> {
         let (number, _) = self.files().find(|(_, file)| is_wanted(file))?;
         let info = self.read(&format!("fdinfo/{number}"));
@@ -167,7 +167,7 @@ impl Process {
         Some((position, fs::metadata(self.path(&format!("fd/{number}"))).ok()?.len()))
     }
 
-    /// Returns the number and the target of each open file.
+    /// Returns the descriptor number and path of each open file.
     fn files(self) -> impl Iterator<Item = (String, PathBuf)> {
         let entries = fs::read_dir(self.path("fd")).into_iter().flatten().flatten();
         entries.filter_map(|entry| {
@@ -176,13 +176,13 @@ impl Process {
     }
 }
 
-/// Returns whether anything listens on a TCP port.
+/// Returns whether any socket is listening on this TCP port.
 #[must_use]
 pub fn is_listened_on(port: u16) -> bool {
     listeners().values().any(|own| own.port() == port)
 }
 
-/// Returns an address of each listening socket, by the name that the socket has among a process's files.
+/// Returns a connectable address for each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.
 fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
     const LISTEN: &str = "0A";
     let listener = |line: &str| {
@@ -208,7 +208,7 @@ fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
     tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
 }
 
-/// Returns the memory that this host can still give to processes.
+/// Returns the host's available memory (`MemAvailable`), in bytes.
 #[must_use]
 pub fn available_bytes() -> Option<u64> {
     let info = fs::read_to_string("/proc/meminfo").ok()?;

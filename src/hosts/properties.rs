@@ -1,4 +1,5 @@
-//! What a process inherits from its parent besides its user, environment and files. A restart without a unit has to pass that on.
+//! Inheritable process attributes: umask, resource limits, nice value, CPU affinity and OOM score. A server that is restarted
+//! without a systemd unit must be given the same ones again.
 
 use std::{collections::BTreeMap, fs, thread};
 
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{account::Account, process::Process};
 
-/// The resources by their names in `/proc/PID/limits`.
+/// Maps the resource names in `/proc/PID/limits` to their rlimit constants.
 const RESOURCES: [(&str, Resource); 16] = [
     ("cpu time", Resource::Cpu),
     ("file size", Resource::Fsize),
@@ -33,7 +34,7 @@ const RESOURCES: [(&str, Resource); 16] = [
 ];
 const OWN_OOM_SCORE: &str = "/proc/self/oom_score_adj";
 
-/// `None` stands for unlimited.
+/// The soft and hard values of a resource limit. `None` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Limit {
     soft: Option<u64>,
@@ -46,7 +47,7 @@ pub struct Properties {
     limits: BTreeMap<String, Limit>,
     nice: Option<i32>,
     processors: Vec<usize>,
-    /// Absent if the process sets it relative to the one that it inherits.
+    /// The process's `oom_score_adj`. `None` if the server sets it itself, relative to the value that it inherits.
     pub oom_score: Option<i32>,
 }
 
@@ -68,7 +69,7 @@ impl Properties {
         Process::of(process::getpid().as_raw_pid()).map(Self::of)
     }
 
-    /// Lists the properties that this process lacks the privilege to pass on.
+    /// Lists the attributes that the current process is not privileged enough to pass on to a child.
     #[must_use]
     pub fn out_of_reach(&self) -> Vec<String> {
         let Some(own) = Self::own().filter(|_| Account::own().uid != 0) else { return Vec::new() };
@@ -89,10 +90,10 @@ impl Properties {
         lost
     }
 
-    /// Runs `start` with these properties, as far as this process may have them, so that its children inherit them.
+    /// Applies these attributes as far as privileges allow and runs `start`, so that any processes it spawns inherit them.
     ///
     /// # Errors
-    /// The error of `start`.
+    /// Returns the error from `start`.
     pub fn pass_on<T: Send>(&self, start: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let before = Self::own();
         // The priority and the processors belong to a thread, and a lower priority can't be undone.

@@ -1,4 +1,4 @@
-//! Runs the operator's hooks as root through `segue-hook@.service`, and passes their output on. See `run-as-root.sh`.
+//! Runs the operator's hooks as root through `segue-hook@.service`, and relays their output. See `run-as-root.sh`.
 
 use std::{
     fs::{self, File},
@@ -12,17 +12,18 @@ use segue_base::atomic_file;
 
 use crate::command::{run, tool};
 
-/// Number of a hook's last lines that the caller gets.
+/// Number of trailing lines of a hook's output that are relayed to the caller.
 const LINES_MAX: usize = 20;
 
 fn unit_of(words: &str) -> Result<String> {
     Ok(format!("segue-hook@{}.service", run(&mut tool("systemd-escape", &["--", words]))?.trim()))
 }
 
-/// Starts the unit for a hook and its arguments, prints the hook's last lines, and returns whether it has succeeded.
+/// Starts the systemd unit for the hook command line in `words`, prints the last lines of its output, and returns whether it
+/// succeeded.
 ///
 /// # Errors
-/// systemd's tools can't be run.
+/// `systemctl` or `systemd-escape` can't be run.
 pub fn start(outputs: &Path, words: &str) -> Result<bool> {
     let unit = unit_of(words)?;
     let written = || fs::metadata(outputs.join(&unit)).and_then(|file| file.modified()).ok();
@@ -40,10 +41,11 @@ pub fn start(outputs: &Path, words: &str) -> Result<bool> {
     Ok(ended.status.success())
 }
 
-/// Runs a hook of the directory `hooks` inside its unit, and returns whether it has succeeded.
+/// Runs a hook from the `hooks` directory, and returns whether it succeeded. This is the part that executes inside the systemd
+/// unit.
 ///
 /// # Errors
-/// The name is not that of a file in the directory, or it can't be run.
+/// The hook's name is not a plain file name, or its output file can't be written.
 pub fn run_in_unit(outputs: &Path, hooks: &Path, words: &str) -> Result<bool> {
     let mut arguments = words.split_whitespace();
     let name = arguments.next().unwrap_or_default();

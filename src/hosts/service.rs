@@ -1,4 +1,4 @@
-//! Stops a server and starts it again in the way that it was started: by its unit, or directly.
+//! Stops a server and restarts it the same way it was originally started, either through its systemd unit or directly.
 
 use std::{
     collections::BTreeMap,
@@ -16,26 +16,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{account::Account, command::tail, process::Process, properties::Properties, systemd::Unit};
 
-/// What a process needs to start again.
+/// Everything needed to restart a server process the way it was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub account: Account,
     pub unit: Option<Unit>,
-    /// The TCP port by which its process is found.
+    /// The TCP port that the server listens on, used to find its process.
     pub port: u16,
-    /// The file that its standard output goes to.
+    /// The file that the server's standard output is redirected to.
     output: Option<PathBuf>,
     environment: BTreeMap<String, String>,
     files_max: Option<u64>,
-    /// Absent under a unit, which sets them itself.
+    /// The process attributes to restore on restart. `None` under a systemd unit, because systemd sets them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub properties: Option<Properties>,
 }
 
-/// A start that is under way.
+/// A handle to a server that is starting up.
 pub enum Launch {
     Unit(Unit),
-    /// The file has the standard error of the process.
+    /// The server was spawned directly. The file captures its standard error.
     Direct(File),
 }
 
@@ -47,7 +47,7 @@ pub enum LaunchState {
 }
 
 impl Service {
-    /// Describes a process that listens on this port.
+    /// Captures what is needed to restart `process`, which listens on `port`.
     ///
     /// # Errors
     /// The process has exited.
@@ -66,10 +66,10 @@ impl Service {
         })
     }
 
-    /// Checks that this process may stop and start the service.
+    /// Checks that the current process is allowed to stop and start the service.
     ///
     /// # Errors
-    /// It lacks the rights.
+    /// The current user lacks the necessary privileges.
     pub fn check_rights(&self) -> Result<()> {
         let Self { account, unit, .. } = self;
         let own = Account::own().uid;
@@ -85,7 +85,8 @@ impl Service {
         Ok(())
     }
 
-    /// Gives this process the server's limit of open files, which a server that it starts inherits and derives settings from.
+    /// Sets this process's open file limit to the server's. A server spawned from here inherits that limit and derives settings
+    /// from it.
     pub fn adopt_limits(&self) {
         if let Some(max) = self.files_max {
             let _denied =
@@ -93,10 +94,10 @@ impl Service {
         }
     }
 
-    /// Asks the service to stop, without waiting for it.
+    /// Initiates a shutdown of the service without waiting for it to complete.
     ///
     /// # Errors
-    /// The request is refused.
+    /// systemd rejects the request, or the process can't be signaled.
     pub fn request_stop(&self, process: Option<Process>) -> Result<()> {
         match &self.unit {
             Some(unit) => unit.relax(&[]).and_then(|()| unit.control(&["stop", "--no-block"])),
@@ -104,10 +105,10 @@ impl Service {
         }
     }
 
-    /// Returns whether the process has exited, and its unit has finished stopping.
+    /// Returns whether the process has exited and its unit, if any, has finished stopping.
     ///
     /// # Errors
-    /// systemd doesn't answer.
+    /// systemd can't be queried.
     pub fn has_stopped(&self, process: Option<Process>) -> Result<bool> {
         match &self.unit {
             _ if process.is_some_and(Process::runs) => Ok(false),
@@ -116,10 +117,11 @@ impl Service {
         }
     }
 
-    /// Starts the service without waiting for it. A unit has its own command line, so only `more` applies to it.
+    /// Starts the service without waiting for it to come up. A systemd unit defines its own command line, so only the extra
+    /// arguments in `more` apply in that case.
     ///
     /// # Errors
-    /// It can't be started.
+    /// The service can't be started.
     pub fn launch(&self, program: &Path, arguments: &[&Path], more: &[&str], cwd: &Path) -> Result<Launch> {
         if let Some(unit) = &self.unit {
             unit.relax(more)?;
@@ -150,7 +152,7 @@ impl Service {
         Ok(Launch::Direct(errors))
     }
 
-    /// Returns the file that a server without a log file writes to.
+    /// Returns the file that captures the server's standard output, which is where it logs if no log file is configured.
     #[must_use]
     pub fn output(&self) -> Option<&Path> {
         self.output.as_deref()
@@ -158,10 +160,10 @@ impl Service {
 }
 
 impl Launch {
-    /// Returns how far the start has come. Without a unit, a process counts as started for as long as it runs.
+    /// Returns the current state of the launch. Without a systemd unit, the process counts as started as long as it is running.
     ///
     /// # Errors
-    /// systemd doesn't answer.
+    /// systemd can't be queried.
     pub fn state(&self) -> Result<LaunchState> {
         let Self::Unit(unit) = self else {
             loop {
@@ -183,7 +185,7 @@ impl Launch {
         })
     }
 
-    /// Gives up a failed start, and returns the end of what the process has written outside its log.
+    /// Cleans up after a failed launch, and returns the last lines of the process's standard error or systemd journal.
     #[must_use]
     pub fn abandon(self) -> String {
         match self {

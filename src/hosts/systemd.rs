@@ -1,4 +1,4 @@
-//! The systemd unit of a server.
+//! Inspects and controls a server's systemd unit.
 
 use std::{
     fs,
@@ -18,15 +18,16 @@ use crate::{
 
 const PERSISTENT: &str = "/etc/systemd/system";
 const RUNTIME: &str = "/run/systemd/system";
-/// Drop-in that selects the binary of another release. It is sorted last, and stays for as long as that release does.
+/// The drop-in that points the unit at another release's binary. Its name makes it sort last, and it stays in place for as long
+/// as that release is in use.
 const RELEASE: &str = "zz-release.conf";
-/// Drop-in that applies only while Segue stops or starts the unit.
+/// The temporary drop-in that exists only while Segue is stopping or starting the unit.
 const TRANSIENT: &str = "zzz-segue.conf";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unit(pub String);
 
-/// An `ExecStart=` as it is written: its prefixes, the binary, and the rest.
+/// An `ExecStart=` line, split verbatim into its special prefixes, the binary and the arguments.
 #[derive(Debug, PartialEq, Eq)]
 struct Start {
     prefixes: String,
@@ -34,28 +35,29 @@ struct Start {
     arguments: String,
 }
 
-/// Runs `systemctl`.
+/// Runs `systemctl` and returns its standard output.
 ///
 /// # Errors
-/// It fails.
+/// `systemctl` can't be run or exits with an error.
 pub fn systemctl(arguments: &[&str]) -> Result<String> {
     run(&mut tool("systemctl", arguments))
 }
 
-/// A service as systemd has loaded it.
+/// A service unit that systemd has loaded.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Loaded {
     pub unit: Unit,
-    /// Its command line.
+    /// The unit's command line, split into arguments.
     pub words: Vec<String>,
-    /// True if it is running, or would start at the next boot.
+    /// Whether the service is running or is enabled to start at boot.
     pub is_in_use: bool,
 }
 
-/// Lists the services that systemd has loaded, and the `known` ones. It unloads one that is stopped and disabled.
+/// Lists all loaded services plus the `known` ones, which are requested explicitly because systemd unloads units that are stopped
+/// and disabled.
 ///
 /// # Errors
-/// systemd doesn't answer.
+/// systemd can't be queried.
 pub fn services(known: &[Unit]) -> Result<Vec<Loaded>> {
     if !Path::new(RUNTIME).is_dir() {
         return Ok(Vec::new());
@@ -65,7 +67,7 @@ pub fn services(known: &[Unit]) -> Result<Vec<Loaded>> {
     Ok(parse_services(&run(show.arg("*.service").args(known.iter().map(|unit| &unit.0)))?))
 }
 
-/// Returns the binaries at which [`Unit::set_program`] has pointed any unit, whether or not systemd has loaded it.
+/// Returns every binary that [`Unit::set_program`] has configured for a unit, whether or not systemd has that unit loaded.
 #[must_use]
 pub fn selected_programs() -> Vec<PathBuf> {
     let drop_ins = glob::glob(&format!("{PERSISTENT}/*.service.d/{RELEASE}")).into_iter().flatten().flatten();
@@ -87,24 +89,24 @@ fn parse_services(shown: &str) -> Vec<Loaded> {
     shown.split("\n\n").filter_map(parse).collect()
 }
 
-/// Returns the words of the property `ExecStart`.
+/// Extracts the argument list from an `ExecStart` value printed by `systemctl show`.
 fn words_of(start: &str) -> Vec<String> {
     let words = start.split_once("argv[]=").and_then(|(_, rest)| rest.split(" ; ignore_errors=").next());
     words.unwrap_or_default().split(' ').map(str::to_owned).collect()
 }
 
 impl Unit {
-    /// Returns the unit whose main process this is.
+    /// Returns the systemd unit whose main process is `process`, if any.
     #[must_use]
     pub fn of(process: Process) -> Option<Self> {
         let unit = Self(process.service().filter(|_| Path::new(RUNTIME).is_dir())?);
         (unit.property("MainPID").ok()? == process.pid.to_string()).then_some(unit)
     }
 
-    /// Returns a property, as `systemctl show` prints it.
+    /// Returns the value of a unit property, as printed by `systemctl show`.
     ///
     /// # Errors
-    /// systemd doesn't answer.
+    /// systemd can't be queried.
     pub fn property(&self, name: &str) -> Result<String> {
         Ok(systemctl(&["show", "--value", "--property", name, "--", &self.0])?.trim().to_owned())
     }
@@ -112,7 +114,7 @@ impl Unit {
     /// Runs a `systemctl` command on the unit.
     ///
     /// # Errors
-    /// It fails.
+    /// `systemctl` can't be run or exits with an error.
     pub fn control(&self, command: &[&str]) -> Result<()> {
         systemctl(&[command, &["--", &self.0]].concat()).map(drop)
     }
@@ -120,20 +122,20 @@ impl Unit {
     /// Returns whether the unit is neither running nor masked.
     ///
     /// # Errors
-    /// systemd doesn't answer.
+    /// systemd can't be queried.
     pub fn is_idle(&self) -> Result<bool> {
         Ok(self.property("MainPID")? == "0" && self.property("LoadState")? != "masked")
     }
 
-    /// Returns the words of the command line, with variables unexpanded.
+    /// Returns the unit's command line split into arguments, with variables unexpanded.
     ///
     /// # Errors
-    /// systemd doesn't answer.
+    /// systemd can't be queried.
     pub fn words(&self) -> Result<Vec<String>> {
         Ok(words_of(&self.property("ExecStart")?))
     }
 
-    /// Returns the user that the unit starts its process as.
+    /// Returns the account that the unit runs its process as.
     ///
     /// # Errors
     /// The user doesn't exist.
@@ -146,14 +148,14 @@ impl Unit {
         )
     }
 
-    /// Returns whether a package has installed the unit's file.
+    /// Returns whether the unit file was installed by a package.
     #[must_use]
     pub fn is_packaged(&self) -> bool {
         self.property("FragmentPath")
             .is_ok_and(|path| path.starts_with("/usr/lib/") || path.starts_with("/lib/"))
     }
 
-    /// Returns the operator's drop-ins that are specific to this unit or its template.
+    /// Returns the drop-ins under `/etc` that apply specifically to this unit or its template.
     #[must_use]
     pub fn drop_ins(&self) -> Vec<PathBuf> {
         let paths = self.property("DropInPaths").unwrap_or_default();
@@ -171,7 +173,7 @@ impl Unit {
         )
     }
 
-    /// Makes the unit start this binary from now on, with the same arguments.
+    /// Permanently points the unit at `program`, keeping its arguments.
     ///
     /// # Errors
     /// The drop-in can't be written.
@@ -208,8 +210,8 @@ impl Unit {
         )
     }
 
-    /// Lifts the unit's time limits, so that systemd doesn't kill a server that saves or loads, and appends arguments to its
-    /// command line. [`Self::restore`] undoes both.
+    /// Temporarily disables the unit's start and stop timeouts, so that systemd doesn't kill a server that is saving or loading,
+    /// and appends `more` to its command line. [`Self::restore`] undoes both changes.
     ///
     /// # Errors
     /// The drop-in can't be written.
@@ -223,7 +225,7 @@ impl Unit {
         self.drop_in(RUNTIME, TRANSIENT, Some(&text))
     }
 
-    /// Removes what [`Self::relax`] has added.
+    /// Removes the temporary drop-in written by [`Self::relax`].
     ///
     /// # Errors
     /// The drop-in can't be removed.
@@ -236,7 +238,7 @@ impl Unit {
         last_start(&text, without).with_context(|| format!("{} has no ExecStart", self.0))
     }
 
-    /// Writes or removes a drop-in, and reloads systemd if that has changed anything.
+    /// Writes a drop-in, or removes it if `text` is `None`. Reloads systemd if anything changed.
     fn drop_in(&self, root: &str, name: &str, text: Option<&String>) -> Result<()> {
         let directory = Path::new(root).join(format!("{}.d", self.0));
         let file = directory.join(name);
@@ -253,12 +255,12 @@ impl Unit {
     }
 }
 
-/// Returns a path as it is written between quotes in a unit file.
+/// Escapes a path for use inside double quotes in a unit file.
 fn escaped(path: &Path) -> String {
     path.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('%', "%%")
 }
 
-/// Finds the effective `ExecStart=` in the output of `systemctl cat`, as if the drop-ins with these names didn't exist.
+/// Finds the effective `ExecStart=` in the output of `systemctl cat`, ignoring the drop-ins listed in `without`.
 fn last_start(text: &str, without: &[&str]) -> Option<Start> {
     let (mut is_skipped, mut last) = (false, None);
     let text = text.replace("\\\n", " ");

@@ -1,4 +1,4 @@
-//! Requests to a sidecar's admin API.
+//! An HTTP client for a sidecar's admin API.
 
 use std::{
     fmt, io,
@@ -35,7 +35,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// Value of `--admin`.
+/// The value of `--admin`: a TCP address or the path of a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminAddress {
     Tcp(StoreAddress),
@@ -59,10 +59,10 @@ impl fmt::Display for AdminAddress {
     }
 }
 
-/// Ways to the admin API of one sidecar.
+/// Connection details and credentials for one sidecar's admin API.
 #[derive(Clone, Debug)]
 pub struct Sidecar {
-    /// Unix socket that is tried first.
+    /// A Unix socket to try before falling back to `address`.
     socket: Option<PathBuf>,
     address: AdminAddress,
     token: Option<Secret>,
@@ -74,19 +74,19 @@ impl Sidecar {
         Self { socket: None, address, token, keys: None }
     }
 
-    /// Returns the ways that the sidecar's own config names.
+    /// Builds the connection details from the sidecar's own `[admin]` config.
     pub fn of_config(admin: AdminClient) -> Self {
         let AdminClient { listen, socket, token, keys } = admin;
         Self { socket: Some(socket), address: AdminAddress::Tcp(local_address(listen).into()), token, keys }
     }
 
-    /// Returns the same sidecar, for a client that doesn't know its token.
+    /// Returns a copy without the token, for unauthenticated requests.
     #[must_use]
     pub fn without_token(&self) -> Self {
         Self { token: None, ..self.clone() }
     }
 
-    /// Returns whether this is the sidecar's TCP address.
+    /// Returns whether `address` refers to this sidecar. `localhost` matches any loopback address.
     #[must_use]
     pub fn is_at(&self, address: &AdminAddress) -> bool {
         match (&self.address, address) {
@@ -118,7 +118,7 @@ pub async fn get(admin: &Sidecar, path: &str) -> Result<Value, Error> {
     request(admin, Method::GET, path, Vec::new()).await
 }
 
-/// Converts a response to its type in this version of Segue.
+/// Deserializes a JSON response into this Segue version's type for it.
 pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error> {
     serde_json::from_value(response).map_err(|e| {
         Error::failed(format_args!(
@@ -127,8 +127,7 @@ pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error
     })
 }
 
-/// Sends a request and returns the JSON of the response. If the sidecar reports an error, its message becomes the
-/// error's.
+/// Sends a request and returns the response's JSON body. If the sidecar reports an error, its message is returned as the error.
 pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>) -> Result<Value, Error> {
     let response = exchange(admin, method, path, body).await?;
     let status = response.status();
@@ -143,20 +142,20 @@ pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>)
     Err(refusal(admin, path, status, json.ok()))
 }
 
-/// Returns whether the sidecar would accept a change from this client. Every release checks the client before it rejects the empty
-/// body, so nothing changes.
+/// Returns whether this client is authorized to make changes. It probes with an empty change request, which is harmless: every
+/// release checks authorization first and then rejects the empty body.
 pub async fn may_change(admin: &Sidecar) -> Result<bool, Error> {
     let response = exchange(admin, Method::PUT, "/v1/translation", Vec::new()).await?;
     Ok(response.status() != StatusCode::UNAUTHORIZED)
 }
 
-/// Returns the error for a request that the sidecar has answered with an error.
+/// Converts an error response from the sidecar into an [`Error`].
 fn refusal(admin: &Sidecar, path: &str, status: StatusCode, json: Option<Value>) -> Error {
     let message = json.and_then(|json| Some(json.get("error")?.as_str()?.to_owned()));
     Error::failed(message.unwrap_or_else(|| format!("{admin} answered {path} with {status}")))
 }
 
-/// Waits for a part of a response, up to [`RESPONSE_TIME_MAX`].
+/// Awaits one phase of a response with a timeout of [`RESPONSE_TIME_MAX`].
 async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(RESPONSE_TIME_MAX, part).await.unwrap_or_else(|_| {
         Err(Error::failed(format_args!(
@@ -165,13 +164,13 @@ async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>
     })
 }
 
-/// The lines of a response that goes on until the client closes it.
+/// A line reader for a streaming response, which continues until the client disconnects.
 pub struct Lines {
     admin: Sidecar,
     lines: http::Lines,
 }
 
-/// Requests a response of JSON lines.
+/// Sends a `GET` request for a stream of newline-delimited JSON.
 pub async fn lines(admin: &Sidecar, path: &str) -> Result<Lines, Error> {
     let response = in_time(admin, send(admin, Method::GET, path, Vec::new())).await?;
     let status = response.status();
@@ -183,7 +182,7 @@ pub async fn lines(admin: &Sidecar, path: &str) -> Result<Lines, Error> {
 }
 
 impl Lines {
-    /// Returns the next line that is not empty, or `None` at the end.
+    /// Returns the next non-empty line, or `None` when the stream ends.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             // The sidecar sends empty lines to show that it is alive.
@@ -201,7 +200,7 @@ fn broken(admin: &Sidecar, error: &dyn fmt::Display) -> Error {
     Error::failed(format_args!("the connection to the sidecar at {admin} broke: {error}"))
 }
 
-/// Sends a request, and returns the whole response, whatever its status.
+/// Sends a request and returns the complete response, regardless of its status code.
 pub async fn exchange(
     admin: &Sidecar,
     method: Method,
@@ -232,7 +231,8 @@ async fn send(
     send_over(admin, connect(admin).await?, authorization, method, path, body).await
 }
 
-/// Returns the header that shows knowledge of the token. A listener without a challenge learns nothing about a generated one.
+/// Builds the `Authorization` header. A generated token is only ever proved by challenge-response, so nothing is sent to a
+/// listener that offers no challenge.
 async fn authorization(admin: &Sidecar) -> Result<Option<HeaderValue>, Error> {
     let Some(token) = &admin.token else { return Ok(None) };
     let value = if token::needs_challenge(token) {
@@ -276,10 +276,11 @@ async fn send_over(
     sender.send_request(request).await.map_err(|e| broken(&e))
 }
 
-/// A stream, and the name of its other end for the header `Host`.
+/// A connected stream, with the value to send in the `Host` header.
 type Connected = (String, Box<dyn Duplex>);
 
-/// Tries the socket of the sidecar's config, which is proof of identity in itself. Users without access to it can still use TCP.
+/// Tries the Unix socket from the sidecar's config, which needs no further authentication. Returns `None` on failure, so that
+/// users without access to the socket can fall back to TCP.
 async fn connect_to_own_socket(admin: &Sidecar) -> Option<Connected> {
     timeout(CONNECT_TIME_MAX, unix(admin.socket.as_ref()?)).await.ok()?.ok()
 }

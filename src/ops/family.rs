@@ -1,4 +1,4 @@
-//! The parts of a server family that the engines use.
+//! The interface that a server family provides to the operator commands.
 
 use std::sync::Arc;
 
@@ -8,15 +8,15 @@ use segue_store::{control::Store, driver::Probe, family::Wording};
 
 use crate::Error;
 
-/// Creates the driver of a node's server, or `None` for a witness.
+/// A function that creates the driver for a node's server. It returns `None` for a witness.
 type Connect = fn(&Config) -> Result<Option<Arc<dyn Store>>, Error>;
 
-/// Access to the servers of a config file, without a running sidecar.
+/// Direct access to the servers listed in a config file, without going through a running sidecar.
 pub struct Servers {
     pub protocol: Option<Arc<dyn Protocol>>,
     pub probe: Option<Arc<dyn Probe>>,
     pub driver: Connect,
-    /// Explains why a release can't be the target of an upgrade.
+    /// Returns an explanation if Segue doesn't recognize a release, which rules it out as an upgrade target.
     pub unknown_release: fn(&dyn Protocol, &Release) -> Option<String>,
     pub wording: Wording,
 }

@@ -1,11 +1,12 @@
-//! `segue leave`: links this node's server directly again, so that its sidecar can be removed.
+//! `segue leave`, which restores direct connections for this node's server so that its sidecar can be removed.
 //!
-//! 1. It checks that no upgrade is under way, and that all servers run one release.
-//! 2. It checks that nobody knows a server by the address of a sidecar.
-//! 3. A replica replicates from its master's server instead of a sidecar. If its link does not come up, it returns. In a cluster, the
-//!    servers tell each other their new addresses themselves. The server's role is written to its files.
-//! 4. New connections are no longer intercepted. Those of before pass the sidecar until it ends, so that no client waits.
-//! 5. Replicas and clients that still connect to the sidecar are named: they have to leave first.
+//! 1. Check that no upgrade is in progress and that all servers run the same release.
+//! 2. Check that nothing refers to a server by a sidecar's address.
+//! 3. Point a replica directly at its master instead of at a sidecar, and revert if the link doesn't come up. In a sharded
+//!    cluster, the servers propagate their new addresses themselves. Then persist the server's role to its config files.
+//! 4. Stop intercepting new connections. Existing ones keep going through the sidecar until it exits, so no client is
+//!    interrupted.
+//! 5. List any replicas and clients that still connect to the sidecar, since they have to be moved first.
 
 use std::{collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 
@@ -22,23 +23,24 @@ use crate::{
     escape_control,
 };
 
-/// Time for a replica to begin to replicate from its master directly. A full sync that has begun may take any time.
+/// Timeout for a replica to start replicating directly from its master. It doesn't apply while a full sync is being loaded.
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// Number of replicas or clients that are named one by one.
+/// Maximum number of replicas or clients to list by name in a message.
 const NAMES_SHOWN_MAX: usize = 16;
 
 pub struct Report {
-    /// Address of the sidecar through which the server replicated until now.
+    /// The sidecar address that the server replicated from before it was repointed, if any.
     pub left: Option<StoreAddress>,
-    /// True if other nodes of the cluster need this sidecar until all of them have left.
+    /// Whether the sidecar carries the cluster bus, in which case the other nodes need it until they have all left.
     pub has_bus: bool,
 }
 
-/// Links this node's server directly. `check_addresses` is the family's part of step 2.
+/// Restores direct connections for this node's server. `check_addresses` is the server family's check that nothing refers to a
+/// server by a sidecar's address.
 ///
 /// # Errors
-/// Segue is still needed, or the server could not be linked directly. It then replicates from its master as before.
+/// Segue is still needed, or the direct link could not be established. In that case, the server keeps replicating as before.
 pub async fn run(
     config: &Config,
     accepts_full_sync: bool,
@@ -75,10 +77,11 @@ pub async fn run(
     Ok(report)
 }
 
-/// Checks that this node no longer needs its sidecar, and changes nothing. Packages run it before they are removed.
+/// Checks that this node no longer needs its sidecar, without changing anything. The Segue packages run this before they are
+/// uninstalled.
 ///
 /// # Errors
-/// Segue is still needed. The message gives the reason, and the command that links the server directly.
+/// Segue is still needed. The message gives the reason and the `segue leave` command to run.
 pub async fn check(
     config: &Config,
     file: &Path,
@@ -123,7 +126,7 @@ async fn still_needed(config: &Config, servers: &Servers, progress: &Progress) -
     check_dependents(config, progress).await
 }
 
-/// Checks that the last upgrade is over. Until then, the sidecars would put the servers back on their links.
+/// Checks that the last upgrade has finished. While one is running, the sidecars would point the servers back at their links.
 async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     if config.mesh.is_none() && config.etcd.is_none() {
         return Ok(());
@@ -152,7 +155,7 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     )))
 }
 
-/// Checks that the servers understand each other without a translation.
+/// Checks that all servers run the same release, and so can replicate without translation.
 async fn check_releases(config: &Config, servers: &Servers, driver: &dyn Store) -> Result<(), Error> {
     let Some(protocol) = servers.protocol.as_deref() else { return Ok(()) };
     let own = driver.status().await.map_err(Error::failed)?;
@@ -184,7 +187,7 @@ fn understand_each_other(protocol: &dyn Protocol, one: &StoreStatus, other: &Sto
         })
 }
 
-/// Makes this node's server replicate from its master's server, if it replicates from a sidecar. Returns the address that it has left.
+/// If this node's server replicates through a sidecar, points it directly at its master. Returns the previous address.
 async fn leave_sidecars(
     config: &Config,
     driver: &dyn Store,
@@ -234,7 +237,7 @@ async fn leave_sidecars(
     Ok(Some(followed.clone()))
 }
 
-/// Waits until this node's server is linked with this master.
+/// Waits until this node's server has a working replication link to `master`.
 async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<(), String> {
     let mut until = Instant::now() + LINK_TIME_MAX;
     loop {
@@ -254,14 +257,15 @@ async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<
     }
 }
 
-/// Returns the links of this node's sidecar. One that doesn't run has none.
+/// Returns the open links of this node's sidecar, or an empty list if it isn't running.
 async fn open_links(config: &Config) -> Result<Vec<LinkStatus>, Error> {
     let admin = Sidecar::of_config(config.admin.clone().into());
     let Ok(response) = client::get(&admin, "/v1/status").await else { return Ok(Vec::new()) };
     Ok(typed::<Status>(response)?.links)
 }
 
-/// Checks that no client reaches another node's server by this node's address, because the role has not returned.
+/// Checks that no clients are being forwarded from this node's address to another node's server. That happens if the master role
+/// moved away and has not returned.
 async fn check_fixed_address(config: &Config) -> Result<(), Error> {
     let (Some(intercept), Some(own)) = (&config.intercept, &config.node.store) else { return Ok(()) };
     let links = open_links(config).await?;
@@ -284,8 +288,8 @@ async fn check_fixed_address(config: &Config) -> Result<(), Error> {
     )))
 }
 
-/// Checks that no replica or client connects through this node's sidecar any more. Those whose connections were intercepted
-/// are only named: they keep their address, and reach the server by it when they connect again.
+/// Checks that no replicas or clients still connect through this node's sidecar. Intercepted connections are only reported,
+/// because they already use the server's real address and will reach it directly when they reconnect.
 async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Error> {
     let links = open_links(config).await?;
     let Dependents { replicas, clients, buses, intercepted } = Dependents::of(config, &links);
@@ -320,7 +324,7 @@ async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Er
     if left.is_empty() { Ok(()) } else { Err(Error::failed(left.join("\n"))) }
 }
 
-/// Names of those who connect through this node's sidecar.
+/// The peers that are connected through this node's sidecar, grouped by type of connection.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Dependents {
     replicas: BTreeSet<String>,

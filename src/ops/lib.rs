@@ -1,6 +1,6 @@
-//! The engines of the operator's commands. They return a report or an [`Error`], and print nothing.
+//! The logic behind the operator commands. Each command's engine returns a report or an [`Error`], and never prints anything.
 //!
-//! Internal crate. It may depend on `agent`, `intercept` and the crates below them, but on no server family.
+//! Internal crate. It may depend on `agent`, `intercept` and the crates below them, but not on any server family.
 
 pub mod check;
 pub mod client;

@@ -1,18 +1,18 @@
-//! The progress and the errors that engines report.
+//! The progress events and errors that operator commands report.
 
 use std::{fmt::Display, io, path::Path, sync::Arc};
 
 use segue_config::ConfigError;
 
-/// Sink for the events of a running engine.
+/// A callback that receives progress events from a running command.
 pub type Progress = Arc<dyn Fn(Event) + Send + Sync>;
 
 pub enum Event {
-    /// Description of a step that has started or finished.
+    /// A description of a step that has started or finished.
     Step(String),
-    /// Problem that doesn't stop the engine.
+    /// A non-fatal problem.
     Warning(String),
-    /// The engine starts to read its input, whose length in bytes may be unknown.
+    /// The command has started reading its input. Holds the input's length in bytes, if known.
     ReadStarted(Option<u64>),
     /// Number of bytes read since the previous event.
     Read(u64),
@@ -29,7 +29,7 @@ pub enum Error {
     /// The operation failed or was refused.
     #[error("{0}")]
     Failed(String),
-    /// The operation stopped midway and left its output in this state.
+    /// The operation failed partway through. `state` describes what it left behind.
     #[error("{cause}; {state}")]
     Aborted { cause: String, state: &'static str },
 }

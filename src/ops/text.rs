@@ -1,6 +1,6 @@
-//! Text that comes from an operator, a server or a sidecar.
+//! Helpers for parsing and escaping text from operators, servers and sidecars.
 
-/// Splits a command at its spaces. Words with spaces are written as a JSON list.
+/// Splits a command line on whitespace. If any argument contains spaces, the command must be written as a JSON array instead.
 pub fn split_command(command: &str) -> Result<Vec<String>, String> {
     if command.trim_start().starts_with('[') {
         return serde_json::from_str(command)
@@ -9,7 +9,7 @@ pub fn split_command(command: &str) -> Result<Vec<String>, String> {
     Ok(command.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Escapes control characters. Text from a sidecar or a server may contain some, and a terminal would execute them.
+/// Escapes control characters, so that a terminal doesn't interpret any that appear in text from a sidecar or server.
 pub fn escape_control(text: &str) -> String {
     text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect()
 }

@@ -1,8 +1,8 @@
-//! The token of a sidecar's admin API, and the proof with which a command shows that it knows one.
+//! Admin API tokens, and the challenge-response scheme with which a command proves that it has one.
 //!
-//! While a sidecar is down, any user of its host can listen on its port. So commands never send a generated token. They fetch the
-//! listener's random challenge and send its HMAC, which no other listener accepts. A token that the operator chose is sent as it is,
-//! because a sidecar of Segue 0.3 may be checking it.
+//! While a sidecar is down, any user on its host can listen on its port. Commands therefore never send a generated token.
+//! Instead, they fetch the listener's random challenge and send its HMAC, which no other listener accepts. A token chosen by the
+//! operator is sent as is, because the sidecar may be running Segue 0.3, which has no challenges.
 
 use std::io;
 
@@ -10,27 +10,29 @@ use ring::hmac;
 use segue_config::{Secret, secret};
 use serde::{Deserialize, Serialize};
 
-/// Beginning of a token that is never sent. The token itself has to carry this mark, because an impostor would claim to be an old
-/// sidecar.
+/// The prefix that marks a token as one that must never be sent. The mark has to be part of the token, because an impostor could
+/// otherwise obtain the token by posing as an old sidecar.
 const UNSENT_PREFIX: &str = "sgt1_";
 
 /// The route that returns a [`Challenge`].
 pub const CHALLENGE_PATH: &str = "/v1/challenge";
 
-/// A random text that is valid for as long as its listener is open.
+/// A random nonce for challenge-response authentication. It is valid for the lifetime of the listener that issued it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Challenge {
     challenge: String,
 }
 
 impl Challenge {
+    /// Generates a random challenge.
+    ///
     /// # Errors
-    /// The kernel supplies no random bytes.
+    /// The kernel's random number generator fails.
     pub fn random() -> io::Result<Self> {
         Ok(Self { challenge: secret::random()?.reveal().to_owned() })
     }
 
-    /// Returns the value of the header `Authorization` for a client that knows this token.
+    /// Computes the `Authorization` header value that answers this challenge with `token`.
     #[must_use]
     pub fn answer(&self, token: &Secret) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, token.reveal().as_bytes());
@@ -40,21 +42,21 @@ impl Challenge {
     }
 }
 
-/// Generates a token that commands never send.
+/// Generates a random token that is only ever used for challenge-response, and never sent.
 ///
 /// # Errors
-/// The kernel supplies no random bytes.
+/// The kernel's random number generator fails.
 pub fn generate() -> io::Result<Secret> {
     Ok(Secret::new(format!("{UNSENT_PREFIX}{}", secret::random()?.reveal())))
 }
 
-/// Returns whether commands answer a [`Challenge`] instead of sending this token.
+/// Returns whether commands must answer a [`Challenge`] instead of sending this token.
 #[must_use]
 pub fn needs_challenge(token: &Secret) -> bool {
     token.reveal().starts_with(UNSENT_PREFIX)
 }
 
-/// Returns the content of a token's file.
+/// Formats a token as the contents of a token file.
 #[must_use]
 pub fn file_text(token: &Secret) -> String {
     format!("{}\n", token.reveal())
@@ -64,7 +66,8 @@ pub fn file_text(token: &Secret) -> String {
 mod tests {
     use super::*;
 
-    /// Commands and sidecars of different releases must agree on it. The digest is from Python's `hmac`.
+    /// Pins the response format, which commands and sidecars of different releases must agree on. The expected digest was
+    /// computed with Python's `hmac`.
     #[test]
     fn the_answer_is_the_hmac_sha256_of_the_challenge() {
         let challenge: Challenge = serde_json::from_str(r#"{"challenge":"abc"}"#).unwrap();

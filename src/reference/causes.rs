@@ -1,4 +1,4 @@
-//! `docs/troubleshooting.md`, from the cause codes, the advice of `segue status` and the alerts.
+//! Generates `docs/troubleshooting.md` from the cause codes, the advice that `segue status` prints, and the alert rules.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use crate::admin::advice::{self, Advice};
 
 const HEADERS: [&str; 3] = ["code", "meaning", "remedy"];
 
-/// Returns a remedy as a sentence. The command line prints it after a colon.
+/// Turns a remedy into a standalone sentence. Remedies are stored as fragments because the CLI prints them after a colon.
 fn sentence(remedy: &str) -> String {
     let verb = if remedy.starts_with("segue ") { "run " } else { "" };
     let remedy = format!("{verb}{remedy}.");

@@ -1,4 +1,4 @@
-//! `docs/commands.md`, from the definition of the command line.
+//! Generates `docs/commands.md` from the CLI definition.
 
 use clap::Command;
 

@@ -1,4 +1,4 @@
-//! `docs/configuration.md`. The tests compare its keys and defaults with the parser.
+//! Generates `docs/configuration.md`. Tests check its keys and defaults against the config parser.
 
 use std::collections::BTreeSet;
 
@@ -16,14 +16,14 @@ enum Preset {
     Unset,
     /// A TOML value that has the same effect as omitting the key.
     Is(&'static str),
-    /// A description, for a default that depends on something else.
+    /// A prose description of a default that depends on other settings.
     Like(&'static str),
 }
 
 struct Table {
     header: &'static str,
     about: &'static str,
-    /// Keys separated by spaces, with their default and meaning.
+    /// The table's rows: one or more space-separated key names, their default, and their meaning.
     keys: &'static [(&'static str, Preset, &'static str)],
 }
 
@@ -234,7 +234,7 @@ fn with_line(config: &str, header: &str, line: &str) -> Option<String> {
     config.contains(&header).then(|| config.replacen(&header, &format!("{header}{line}\n"), 1))
 }
 
-/// Returns the names that the parser lists when it rejects an unknown one.
+/// Returns the valid keys that the parser lists in its error for the unknown key in `text`.
 fn expected(ca: &TestCa, text: &str) -> Vec<String> {
     let error = parse(ca, text).unwrap_err().to_string();
     let (_, names) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));

@@ -1,4 +1,4 @@
-//! `docs/metrics.md`, from the metrics that the code registers.
+//! Generates `docs/metrics.md` from the registered metrics.
 
 use std::{collections::BTreeSet, fs};
 
@@ -13,8 +13,8 @@ use segue_upgrade::steps::{Generation, Step};
 use super::{COMMAND, is_writing, path, table};
 use crate::{registry, sidecar::metrics::ProcessMetrics};
 
-/// Names on which dashboards, alerts and scripts rely, a line each: metrics with their types and labels, and the values of
-/// `reason` and `kind`. Lines are only added.
+/// An append-only list of the names that dashboards, alerts and scripts rely on, one per line. It covers the metrics with their
+/// types and labels, and the values of the `reason` and `kind` labels.
 const NAMES: &str = "tests/compat/metrics.txt";
 
 const INTRODUCTION: &str = "# Metrics
@@ -136,7 +136,7 @@ fn row(collector: &dyn Collector) -> [String; 5] {
     [format!("`{name}`"), kind.into(), labels.join("; "), unit(name, help).into(), help.clone()]
 }
 
-/// Returns the values of a label that has no samples at first, or a link to the table that explains them.
+/// Returns the possible values of a label that starts out without samples, or a link to the table that documents them.
 fn fixed_values(metric: &str, label: &str) -> Vec<String> {
     let link = |text: &str, to: &str| vec![format!("[{text}]({to})")];
     let code = |values: &mut dyn Iterator<Item = &'static str>| -> Vec<String> {

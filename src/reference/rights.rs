@@ -1,4 +1,4 @@
-//! `docs/rights.md`. Tests with real servers create their user from this page.
+//! Generates `docs/rights.md`. The tests against real servers create their ACL user from that page.
 
 use segue_family_redis::rights::RIGHTS;
 

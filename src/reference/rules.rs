@@ -1,4 +1,4 @@
-//! `docs/rules.md`, from the tables of the Redis translator.
+//! Generates `docs/rules.md` from the Redis translator's tables.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The thread of the admin API, the metrics and the mesh, with its own runtime.
+//! The control thread, which runs the admin API, the metrics endpoint and the mesh on a dedicated runtime.
 
 use std::{
     io,
@@ -19,11 +19,12 @@ pub struct Control {
 }
 
 impl Control {
-    /// Starts the thread, which serves these listeners and takes part in the mesh until `stop`. `local` follows once this
-    /// process is the only sidecar, because its path leads to only one.
+    /// Spawns the control thread, which serves `listeners` and participates in the mesh until `stop` is cancelled. The admin Unix
+    /// socket arrives later through `local`, once any predecessor has handed over, because only one process can listen at its
+    /// path.
     ///
     /// # Errors
-    /// The thread can't be started.
+    /// The thread or its runtime can't be started.
     pub fn start(
         listeners: Vec<(TcpListener, Routes)>,
         local: oneshot::Receiver<UnixListener>,
@@ -60,7 +61,7 @@ impl Control {
         Ok(Self { thread })
     }
 
-    /// Waits for the end of the thread.
+    /// Waits for the control thread to exit.
     pub fn join(self) {
         if self.thread.join().is_err() {
             tracing::error!("the thread of the admin API panicked: please report this");

@@ -1,4 +1,4 @@
-//! The running sidecar, for the admin API and signals.
+//! The shared handle through which the admin API and the signal handlers access the running sidecar.
 
 use std::{
     io,
@@ -30,16 +30,16 @@ use crate::{
 
 pub struct SidecarHandle {
     pub relay: Arc<RelayContext>,
-    /// False once the sidecar closes its links.
+    /// Cleared when the sidecar begins to shut down and drain its links.
     pub accepting: AtomicBool,
     pub config_file: PathBuf,
-    /// The settings in force that the relay's config has no field for.
+    /// The active settings that are not part of the relay's `Config`.
     pub additions: ArcSwap<Additions>,
     pub set_log_level: SetLogLevel,
-    /// Allows one reload at a time, because signals and the admin API can request them.
+    /// Serializes config reloads, which both signals and the admin API can trigger.
     pub reloading: Mutex<()>,
     pub mesh: ArcSwap<MeshState>,
-    /// Counter of losses for upgrades, once this process takes part in the mesh.
+    /// The upgrade loss counters. Initialized once this process holds the node's mesh lock.
     pub losses: OnceLock<Arc<LossCounters>>,
     pub upgrade_metrics: UpgradeMetrics,
     pub mesh_metrics: Option<raft::Metrics>,
@@ -47,13 +47,14 @@ pub struct SidecarHandle {
     pub process_metrics: ProcessMetrics,
 }
 
-/// Participation in the mesh.
+/// The sidecar's mesh membership status.
 pub enum MeshState {
-    /// The config has no mesh.
+    /// No mesh is configured.
     Off,
-    /// The sidecar has not joined the mesh yet, for this reason.
+    /// The sidecar has not joined the mesh yet. Holds the reason.
     Joining(String),
-    /// The sidecar has joined. It stays in this state while it has left for a while, with the last known upgrade.
+    /// The sidecar has joined the mesh. It stays in this state if it drops out temporarily, so that the last known upgrade status
+    /// remains available.
     Joined(Arc<dyn UpgradeControl>),
 }
 
@@ -62,7 +63,7 @@ impl SidecarHandle {
         self.mesh.store(Arc::new(MeshState::Joined(control)));
     }
 
-    /// Records why the sidecar can't join. Has no effect after it has joined once, so that the last known state stays
+    /// Records why the sidecar can't join the mesh. This has no effect once it has joined, so that the last known state stays
     /// available.
     pub fn set_join_error(&self, error: String) {
         if let MeshState::Joining(_) = **self.mesh.load() {
@@ -70,10 +71,10 @@ impl SidecarHandle {
         }
     }
 
-    /// Reads the config file again, and applies all changes or none.
+    /// Reloads the config file, applying either all changes or none.
     ///
     /// # Errors
-    /// The file is invalid, or a change needs a restart. The status and the metrics report it as well.
+    /// The file is invalid, or a change requires a restart. The failure is also reported in the status and the metrics.
     pub fn reload(&self) -> Result<ConfigStatus, ChangeRefused> {
         let _only_one = self.reloading.lock();
         let outcome = self.apply_file();

@@ -1,4 +1,4 @@
-//! Joins the mesh, and runs the agent that carries out this node's steps of an upgrade.
+//! Joins the mesh, and runs the agent that executes this node's upgrade steps.
 
 use std::{
     convert::Infallible,
@@ -24,15 +24,15 @@ use tokio_util::sync::CancellationToken;
 use super::handle::SidecarHandle;
 use crate::registry;
 
-/// Directory of the mesh's log, in the state directory.
+/// The subdirectory of the state directory that holds the Raft log.
 const FOLDER: &str = "mesh";
-/// Lock file in the state directory. Only the process that has locked it takes part in the mesh.
+/// Lock file in the state directory. Only the process that holds the lock participates in the mesh.
 const LOCK_FILE: &str = "member.lock";
 const LOCK_PERIOD: Duration = Duration::from_millis(100);
-/// Interval between attempts to join, after a failed one or after the sidecar has left.
+/// Delay before trying to rejoin the mesh after a failed attempt or after dropping out.
 const JOIN_PERIOD: Duration = Duration::from_secs(5);
 
-/// System through which the sidecars agree.
+/// The consensus backend that the mesh uses.
 pub enum MeshBackend {
     Raft(Mesh, TcpListener),
     Etcd(Etcd),
@@ -43,12 +43,12 @@ pub struct MeshSupervisor {
     pub metrics: raft::Metrics,
     pub agent_metrics: agent::Metrics,
     pub search_path: Option<OsString>,
-    /// File of the running program.
+    /// The path of the running `segue` binary.
     pub program: PathBuf,
 }
 
 impl MeshSupervisor {
-    /// Takes part in the mesh until `stop`. Joins again after a failure, such as a full disk.
+    /// Participates in the mesh until `stop` is cancelled, and rejoins after a failure such as a full disk.
     pub async fn run(self, handle: Arc<SidecarHandle>, stop: CancellationToken) {
         let state_dir = handle.relay.config().state.dir.clone();
         let Some(_lock) = stop.run_until_cancelled(lock_node(&state_dir)).await else { return };
@@ -76,7 +76,7 @@ impl MeshSupervisor {
         }
     }
 
-    /// Tries to join until it succeeds.
+    /// Joins the mesh, retrying until it succeeds.
     async fn join(&self, handle: &SidecarHandle) -> Arc<dyn Consensus<State>> {
         loop {
             match self.start(handle).await {
@@ -93,7 +93,7 @@ impl MeshSupervisor {
         }
     }
 
-    /// Waits until the next attempt to join is due.
+    /// Waits until the next attempt to join is due, rejecting incoming mesh connections in the meantime.
     async fn stay_out(&self) {
         let due = tokio::time::Instant::now() + JOIN_PERIOD;
         if let MeshBackend::Raft(_, listener) = &self.backend
@@ -125,7 +125,8 @@ impl MeshSupervisor {
     }
 }
 
-/// Closes each connection at once. Left in the kernel's queue, it would keep another member waiting for an answer.
+/// Accepts incoming connections and closes them immediately. If they stayed in the accept queue, the other members would be left
+/// waiting for a reply.
 async fn turn_away(listener: &TcpListener) -> io::Result<Infallible> {
     let acceptor = Acceptor::new(listener.try_clone()?)?;
     loop {
@@ -133,7 +134,8 @@ async fn turn_away(listener: &TcpListener) -> io::Result<Infallible> {
     }
 }
 
-/// Waits until no other process of this node takes part in the mesh, so that no step runs twice at the same time.
+/// Acquires the node's mesh lock, waiting for any other sidecar process to release it. This ensures that two processes never run
+/// a step concurrently.
 async fn lock_node(state_dir: &Path) -> File {
     let log_throttle = LogThrottle::default();
     loop {
@@ -154,7 +156,7 @@ async fn lock_node(state_dir: &Path) -> File {
     }
 }
 
-/// Stops the agent once this sidecar has failed in the mesh. With an etcd, it returns by itself.
+/// Stops the agent if this sidecar drops out of a Raft mesh. The etcd backend is exempt because it recovers on its own.
 async fn cancel_on_failure(consensus: &dyn Consensus<State>, agent_stop: &CancellationToken) {
     let mut status = consensus.status();
     let failed = status.wait_for(|status| status.failed.is_some() && status.backend != etcd::BACKEND);

@@ -1,4 +1,4 @@
-//! Metrics of the process itself. Their names and labels never change.
+//! Prometheus metrics for the sidecar process. Metric names and labels are a stable interface.
 
 use std::{
     fs,
@@ -7,7 +7,7 @@ use std::{
 
 use prometheus::{Counter, IntCounter, IntGauge, Registry, core::Collector, proto::MetricFamily};
 
-/// Unit in which Linux counts the processor time of a process, on every architecture.
+/// Clock ticks per second in the CPU times that Linux reports (`USER_HZ`). This is the same on all architectures.
 const TICKS_PER_S: f64 = 100.0;
 
 pub struct ProcessMetrics {
@@ -20,8 +20,10 @@ pub struct ProcessMetrics {
 }
 
 impl ProcessMetrics {
+    /// Creates and registers the process metrics.
+    ///
     /// # Errors
-    /// Two metrics have the same name, which is a defect of this file.
+    /// Two metrics have the same name, which would be a bug in this module.
     pub fn new() -> Result<Self, prometheus::Error> {
         let metrics = Self {
             registry: Registry::new(),
@@ -49,7 +51,7 @@ impl ProcessMetrics {
         Ok(metrics)
     }
 
-    /// Returns all metrics of the process, also those without a sample.
+    /// Returns the collectors for all process metrics, including those that have no samples yet.
     pub(crate) fn collectors(&self) -> Vec<Box<dyn Collector>> {
         vec![
             Box::new(self.intercept_repairs.clone()),
@@ -60,7 +62,8 @@ impl ProcessMetrics {
         ]
     }
 
-    /// Reads the use of processor and memory, and returns all metrics. They stay as they are where `/proc` is missing.
+    /// Refreshes the CPU and memory usage, and returns all process metrics. If `/proc` is unavailable, those two keep their
+    /// previous values.
     pub fn gather(&self) -> Vec<MetricFamily> {
         if let Some(used) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(cpu_seconds) {
             self.cpu_seconds.inc_by((used - self.cpu_seconds.get()).max(0.0));
@@ -72,7 +75,7 @@ impl ProcessMetrics {
     }
 }
 
-/// Returns the processor time in the text of `/proc/<pid>/stat`.
+/// Parses the total user and system CPU time, in seconds, from the contents of `/proc/<pid>/stat`.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     // The program's name may contain blanks and parentheses.
     let (_, fields) = stat.rsplit_once(')')?;
@@ -80,7 +83,7 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     Some((f64::from(times.next()?) + f64::from(times.next()?)) / TICKS_PER_S)
 }
 
-/// Returns the resident memory in the text of `/proc/<pid>/status`.
+/// Parses the resident set size, in bytes, from the contents of `/proc/<pid>/status`.
 fn memory_bytes(status: &str) -> Option<i64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.trim().strip_suffix("kB")?.trim().parse::<i64>().ok()?.checked_mul(1024)

@@ -1,17 +1,17 @@
-//! Runs a sidecar. Links have threads of their own; the admin API, the metrics and the mesh share another one, so that
-//! links never wait for them.
+//! Runs a sidecar. Links run on their own threads. The admin API, the metrics endpoint and the mesh share a separate thread, so
+//! they never block a link.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | this file | start, main loop and end |
-//! | `handle` | the running sidecar for the admin API; reloads the config |
-//! | `control` | the thread of the admin API, the metrics and the mesh |
-//! | `mesh` | joins the mesh, and runs the agent for upgrades |
-//! | `metrics` | metrics of the process |
-//! | `takeover` | hands the listening sockets to the next process, so that no connection is refused |
-//! | `successor` | starts that process |
-//! | `signals` | signals of the operator |
-//! | `systemd` | notifies the service manager |
+//! | this module | startup, main loop and shutdown |
+//! | `handle` | the admin API's handle to the running sidecar, and config reloads |
+//! | `control` | the thread that runs the admin API, the metrics endpoint and the mesh |
+//! | `mesh` | joins the mesh and runs the upgrade agent |
+//! | `metrics` | process metrics |
+//! | `takeover` | hands the listening sockets to a successor process, so that no connection is refused |
+//! | `successor` | spawns the successor process |
+//! | `signals` | Unix signal handling |
+//! | `systemd` | service manager notifications |
 
 mod control;
 mod handle;
@@ -73,34 +73,34 @@ use takeover::{ControlSocket, Takeover};
 #[doc(hidden)]
 pub use crate::legacy::Start;
 
-/// Time limit for the remaining tasks after all links have ended.
+/// How long shutdown waits for the remaining tasks after all links have closed.
 const END_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Function that changes the log level.
+/// A callback that changes the log level at runtime.
 pub type SetLogLevel = Box<dyn Fn(tracing::Level) + Send + Sync>;
 
-/// Options of a sidecar's start.
+/// Options for starting a sidecar.
 pub struct SidecarOptions {
     pub config: Config,
-    /// File to read again on a reload.
+    /// The config file to reread on a reload.
     pub config_file: PathBuf,
     pub family: StoreFamily,
-    /// True to take over from the running sidecar with the same state directory.
+    /// Whether to take over from the running sidecar that uses the same state directory.
     pub takeover: bool,
-    /// Listening sockets that the service manager passed.
+    /// Listening sockets inherited from the service manager through socket activation.
     pub passed: Vec<TcpListener>,
     pub notifier: Notifier,
     pub program: Program,
-    /// Value of `PATH`, to find the programs of hooks.
+    /// The `PATH` used to look up hook executables.
     pub search_path: Option<OsString>,
     pub set_log_level: SetLogLevel,
 }
 
-/// Runs a sidecar until SIGTERM or SIGINT, or until a successor has taken over. Then saves the state of all links and
-/// closes them. After a takeover, it goes on serving the clients that are connected.
+/// Runs a sidecar until it receives SIGTERM or SIGINT or a successor takes over, and then saves the state of all links and closes
+/// them. After a takeover, it keeps serving the clients that are already connected.
 ///
 /// # Errors
-/// An address is in use, a passed socket matches no configured address, the state directory can't be created, or there is no
+/// An address is in use, an inherited socket matches no configured address, the state directory can't be created, or there is no
 /// sidecar to take over from.
 pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
     let options = options.into();
@@ -111,13 +111,14 @@ pub fn run(options: impl Into<SidecarOptions>) -> Result<(), Failure> {
 /// Where a sidecar's config comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// An operator has described the servers.
+    /// The config was written by an operator.
     Written,
-    /// The sidecar has guessed it from its pod, and steps aside where it turns out wrong.
+    /// The config was inferred from the sidecar's Kubernetes pod. Where it turns out to be wrong, the sidecar falls back to
+    /// passing traffic through.
     Derived,
 }
 
-/// Same as [`run`], with the additions that were read together with the config.
+/// Like [`run`], but takes the `additions` that were parsed along with the config, and the config's `origin`.
 pub(crate) fn run_with(options: SidecarOptions, additions: Additions, origin: Origin) -> Result<(), Failure> {
     let main = runtime::Builder::new_current_thread().enable_all().build();
     let main = main.map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?;
@@ -290,7 +291,7 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
     Ok(())
 }
 
-/// Tells the guard and the service manager, again and again, that links are being served.
+/// Sends periodic heartbeats to the guard process and the systemd watchdog for as long as the relay is responsive.
 async fn beat(
     relay: Arc<RelayContext>,
     run_lock: Option<RunLock>,
@@ -311,7 +312,7 @@ fn admin_socket(admin: &Admin) -> Result<UnixListener, String> {
     unix::listen(&admin.socket, group).map_err(|error| error.to_string())
 }
 
-/// Collects the listening sockets of the predecessor and of the service manager.
+/// Collects the listening sockets inherited from the predecessor process and from the service manager.
 fn inherited_sockets(
     predecessor: Option<&Path>,
     passed: Vec<TcpListener>,
@@ -327,8 +328,8 @@ fn inherited_sockets(
     Ok((takeover, Arc::new(Listeners::new(inherited).map_err(Failure::failed)?)))
 }
 
-/// Closes inherited sockets that the config does not use. Those of a predecessor come from an older config; those of the
-/// service manager are an error in its socket unit.
+/// Closes inherited sockets that the config doesn't use. After a takeover, these are just leftovers from an older config. If they
+/// came from the service manager, its socket unit is misconfigured and an error is returned.
 fn close_unclaimed(sockets: &Listeners, takeover: bool) -> Result<(), Failure> {
     let unclaimed: Vec<_> = sockets.close_unclaimed().iter().map(ToString::to_string).collect();
     if unclaimed.is_empty() {
@@ -348,7 +349,7 @@ fn close_unclaimed(sockets: &Listeners, takeover: bool) -> Result<(), Failure> {
     )))
 }
 
-/// Lets the predecessor end.
+/// Notifies the predecessor that this process is accepting connections, so that it can shut down.
 async fn complete_takeover(takeover: Takeover) {
     match tokio::task::spawn_blocking(|| takeover.ready()).await {
         Ok(Ok(())) => tracing::info!("taken over from the predecessor"),
@@ -357,14 +358,14 @@ async fn complete_takeover(takeover: Takeover) {
     }
 }
 
-/// Event that ends a sidecar.
+/// The event that causes a sidecar to shut down.
 enum End {
     Signal(&'static str),
-    /// A successor with this process id has taken over.
+    /// A successor with this PID has taken over.
     Replaced(i32),
 }
 
-/// Handles signals until one of them, or a successor, ends this process.
+/// Handles signals until a stop signal arrives or a successor takes over.
 async fn wait_for_end(
     signals: &mut Signals,
     successors: &mut mpsc::Receiver<i32>,

@@ -6,11 +6,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignalEvent {
-    /// SIGTERM or SIGINT, by name.
+    /// SIGTERM or SIGINT: shut down. Holds the signal's name.
     Stop(&'static str),
-    /// SIGHUP.
+    /// SIGHUP: reload the config.
     Reload,
-    /// SIGUSR2.
+    /// SIGUSR2: start a successor process that takes over.
     StartSuccessor,
 }
 
@@ -22,10 +22,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Registers the signals.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// The system refuses it.
+    /// A handler can't be registered.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,

@@ -1,5 +1,5 @@
-//! Starts the process that takes over on SIGUSR2. It has the same path and arguments as this one, so that a program file
-//! that was replaced meanwhile comes into use.
+//! Spawns the process that takes over on SIGUSR2. It is started with this process's path and arguments, so an updated binary at
+//! that path takes effect.
 
 use std::{ffi::OsString, path::PathBuf, process::Stdio};
 
@@ -9,16 +9,16 @@ use super::takeover::READY_TIME_MAX;
 
 const TAKEOVER: &str = "--takeover";
 
-/// Command line of this process.
+/// The command line of the current process.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub path: PathBuf,
-    /// Arguments without the program's name.
+    /// The arguments, excluding the program name.
     pub arguments: Vec<OsString>,
 }
 
-/// Starts the successor and waits until it fails, or kills it after [`READY_TIME_MAX`]. Once it has taken over, the caller
-/// cancels this function.
+/// Spawns the successor and waits for it to fail, killing it if it isn't ready within [`READY_TIME_MAX`]. On a successful
+/// takeover, the caller cancels this future.
 pub async fn start(program: Program) {
     let mut command = Command::new(&program.path);
     command.args(&program.arguments).stdin(Stdio::null());

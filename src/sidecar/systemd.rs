@@ -1,4 +1,4 @@
-//! Notifications for the service manager, as in sd_notify(3): datagrams with lines `NAME=value`.
+//! Service manager notifications as described in sd_notify(3), sent as datagrams of `NAME=value` lines.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -19,7 +19,7 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    /// Creates a notifier for the value of `NOTIFY_SOCKET`: a path, or `@` and an abstract name.
+    /// Creates a notifier from the value of `NOTIFY_SOCKET`, which is either a path or `@` followed by an abstract socket name.
     #[must_use]
     pub fn new(socket: Option<OsString>) -> Self {
         Self { socket }
@@ -29,7 +29,7 @@ impl Notifier {
         self.notify("READY=1");
     }
 
-    /// Resets the watchdog.
+    /// Resets the service manager's watchdog timer.
     pub fn alive(&self) {
         self.notify("WATCHDOG=1");
     }
@@ -38,7 +38,7 @@ impl Notifier {
         self.notify("STOPPING=1");
     }
 
-    /// Announces that another process is the service from now on.
+    /// Notifies the service manager that `pid` is now the service's main process.
     pub fn main_process(&self, pid: i32) {
         self.notify(&format!("MAINPID={pid}"));
     }

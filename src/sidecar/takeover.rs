@@ -1,4 +1,4 @@
-//! Takeover of the listening sockets by a successor, through a Unix socket in the state directory.
+//! The protocol for handing the listening sockets over to a successor process, through a Unix socket in the state directory.
 //!
 //! ```text
 //! successor → running    SEGUEHO1             request: 8 bytes, the protocol and its version
@@ -30,9 +30,9 @@ const SOCKET: &str = "control.sock";
 const REQUEST: &[u8; 8] = b"SEGUEHO1";
 const READY: u8 = b'R';
 const DRAINING: u8 = b'D';
-/// Time limit for a successor to accept connections after its start.
+/// How long a successor may take from startup until it accepts connections.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(30);
-/// Time limit for each message between the two processes.
+/// Timeout for each message between the running sidecar and its successor.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The successor's side of a takeover.
@@ -41,10 +41,10 @@ pub struct Takeover {
 }
 
 impl Takeover {
-    /// Requests the listening sockets of the running sidecar with this state directory.
+    /// Requests the listening sockets from the running sidecar that uses this state directory.
     ///
     /// # Errors
-    /// No sidecar is running, or it refuses.
+    /// No sidecar is running, or it rejects the request.
     pub fn begin(state_dir: &Path) -> io::Result<(Self, Vec<TcpListener>)> {
         let path = state_dir.join(SOCKET);
         let request = || {
@@ -64,24 +64,24 @@ impl Takeover {
         })
     }
 
-    /// Tells the running sidecar that this process accepts connections, and waits until it starts to end.
+    /// Notifies the running sidecar that this process is accepting connections, and waits for it to start draining.
     ///
     /// # Errors
-    /// It has already ended.
+    /// The running sidecar has already exited.
     pub fn ready(mut self) -> io::Result<()> {
         self.running.write_all(&[READY])?;
         read_byte(&self.running, DRAINING)
     }
 }
 
-/// The running sidecar's side: a socket at which successors find it.
+/// The running sidecar's side of a takeover: the Unix socket that successors connect to.
 pub struct ControlSocket {
     path: PathBuf,
     listener: UnixListener,
 }
 
 impl ControlSocket {
-    /// Creates the socket, and replaces that of the predecessor.
+    /// Binds the control socket, replacing the predecessor's if there is one.
     ///
     /// # Errors
     /// The socket can't be created, for example because its path is longer than 107 bytes.
@@ -91,7 +91,8 @@ impl ControlSocket {
         Ok(Self { path, listener })
     }
 
-    /// Serves one successor at a time, until one has taken over or `stop`. Sends its process id to `on_takeover`.
+    /// Handles takeover requests one at a time, until one succeeds or `stop` is cancelled. On success, sends the successor's PID
+    /// to `on_takeover`.
     pub async fn serve(
         self,
         sockets: Arc<Listeners>,
@@ -126,7 +127,7 @@ impl ControlSocket {
     }
 }
 
-/// Hands the sockets to a successor. Returns its process id once it accepts connections.
+/// Sends the listening sockets to a successor. Returns its PID once it is accepting connections.
 fn hand_over(
     successor: &UnixStream,
     sockets: &Listeners,
@@ -179,7 +180,7 @@ mod tests {
         (Arc::new(listeners), at)
     }
 
-    /// Runs the running sidecar's side on a thread. Returns the successor's socket, and the thread with its result.
+    /// Runs [`hand_over`] on a new thread. Returns the successor's end of the connection, and the thread's handle.
     fn start_hand_over(
         listeners: &Arc<Listeners>,
         ready_time_max: Duration,
@@ -253,7 +254,7 @@ mod tests {
         second.listener.accept().await.unwrap();
     }
 
-    /// A sidecar and its successor can be of different releases, so each of them must keep to these bytes.
+    /// Pins the wire format on both sides, because a sidecar and its successor may be different releases.
     #[test]
     fn both_sides_keep_to_the_recorded_bytes() {
         let (listeners, _) = listening();

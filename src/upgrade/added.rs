@@ -1,8 +1,9 @@
-//! Entries that are newer than [`Entry`].
+//! Log entries that were added after the [`Entry`] enum was released.
 //!
-//! Callers of the library match `Entry` exhaustively, and it is the entry type of every `Consensus<State>`, so it can't gain a
-//! variant. A new entry is a variant of [`AddedEntry`], and travels inside an [`Entry::Progressed`] for an action that can't exist.
-//! Propose one only at the format level that introduces it: an older sidecar has left the mesh by then.
+//! `Entry` can't gain a variant, because library users match on it exhaustively and it is the entry type of every
+//! `Consensus<State>`. New entries are therefore variants of [`AddedEntry`], and are tunneled inside an [`Entry::Progressed`]
+//! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
+//! no older sidecar is still a member.
 
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
@@ -12,28 +13,28 @@ use super::{
     steps::{ActionId, Timestamp},
 };
 
-/// Transactions are numbered from 1.
+/// The sentinel action ID that marks a wrapped entry. No real action has it, because transactions are numbered from 1.
 const NO_ACTION: ActionId = ActionId { transaction: 0, step: 0, attempt: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AddedEntry {
-    /// Drops a node that is gone for good; from format level 10 on.
+    /// Removes a permanently lost node. Requires format level 10.
     Forget { who: String, node: PeerName },
-    /// Reports the time of day that corresponds to the entry's agreed time; from format level 10 on.
+    /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
     Clock { time_of_day: Timestamp },
 }
 
 impl AddedEntry {
-    /// Returns the entry to propose.
+    /// Wraps this entry in an [`Entry`] so that it can be proposed.
     ///
     /// # Errors
-    /// The entry has no JSON form.
+    /// The entry can't be serialized to JSON.
     pub fn wrap(&self, at: Timestamp) -> serde_json::Result<Entry> {
         Ok(Entry::Progressed { at, id: NO_ACTION, text: serde_json::to_string(self)? })
     }
 
-    /// Returns `None` for a released entry.
+    /// Extracts the entry that [`Self::wrap`] wrapped, along with its timestamp. Returns `None` for an ordinary entry.
     #[must_use]
     pub fn inside(entry: &Entry) -> Option<(Self, Timestamp)> {
         match entry {

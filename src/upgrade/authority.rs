@@ -1,4 +1,4 @@
-//! The agreed record of who may change roles, and of the switchover that is under way.
+//! The agreed state that governs role changes: the current term, and the switchover in progress.
 
 use std::collections::BTreeMap;
 
@@ -10,31 +10,34 @@ use super::{
     transaction::Transaction,
 };
 
-/// Part of every transaction that began at [`format::FENCING`](super::format::FENCING) or later.
+/// A transaction's fencing state for role changes. It exists in unsharded transactions that began at format level
+/// [`format::FENCING`](super::format::FENCING) or later.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// Counts changes of this record and of the master. A sidecar may change a role only in the term that it has observed.
+    /// Incremented whenever this record or the master changes. A sidecar may change a role only within the term that it observed.
     pub term: u64,
-    /// The switchover that has begun, until it is committed or aborted.
+    /// The switchover in progress, from when it begins until it is committed or aborted.
     pub switchover: Option<ActionId>,
-    /// Successors that may have been promoted without accepting writes, until they are released.
+    /// Successors that may have been promoted but are still blocked from accepting writes. They stay here until they are
+    /// released.
     ///
-    /// Each has the run ID of its process, because only that one is known to have every write at the commit.
+    /// Each is stored with its server's run ID, because only that particular process is known to have every write at commit time.
     pub held: BTreeMap<PeerName, Option<String>>,
-    /// The manager's epoch when the latest switchover began. While that lasts, the manager has decided nothing since.
+    /// The manager's (Sentinel's) epoch when the latest switchover began. As long as its epoch is unchanged, the manager has made
+    /// no newer decision.
     pub manager_epoch: Option<u64>,
-    /// The successor of the latest attempt at a switchover, which a retry keeps.
+    /// The successor chosen for the latest switchover attempt. A retry uses the same one.
     pub(super) target: Option<PeerName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleChange {
-    /// Begins the switchover of an action.
+    /// Begins the switchover for `action`, and marks its successor as held.
     Begin { action: ActionId, run: Option<String>, manager_epoch: Option<u64> },
-    /// Makes a node the agreed master. That commits a switchover to this node, and aborts any other.
+    /// Makes a node the agreed master. This commits a switchover to that node, and aborts a switchover to any other.
     Appoint(PeerName),
-    /// Records that a node is not held. That aborts a switchover.
+    /// Records that a node is no longer held. This also aborts any uncommitted switchover.
     Release(PeerName),
 }
 
@@ -44,25 +47,25 @@ impl Transaction {
         self.authority.as_ref()
     }
 
-    /// Returns whether a node's server may be held.
+    /// Returns whether a node's server may be held, meaning promoted but still blocked from accepting writes.
     #[must_use]
     pub fn is_held(&self, node: &PeerName) -> bool {
         self.authority().is_some_and(|authority| authority.held.contains_key(node))
     }
 
-    /// Returns the pending action that moves the role, if there are no shards.
+    /// Returns the pending switchover action, if any. Only meaningful in an unsharded deployment.
     #[must_use]
     pub fn move_action(&self) -> Option<&Action> {
         self.unfinished().find(|action| action.new_master.is_some())
     }
 
-    /// Returns the number of decisions about the roles so far.
+    /// Returns the current term, which counts the role decisions made so far.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.authority().map_or(self.topology.master_moves, |authority| authority.term)
     }
 
-    /// Returns a value that changes whenever a decision about the roles may be outdated.
+    /// Returns a value that changes whenever an earlier role decision may have become stale.
     #[must_use]
     pub fn role_epoch(&self) -> (u64, u64, Option<ActionId>) {
         (
@@ -72,7 +75,7 @@ impl Transaction {
         )
     }
 
-    /// Applies a change that was decided in `term`. Returns false if it is outdated.
+    /// Applies a role change that was decided in `term`. Returns false if the change is stale.
     pub(super) fn change_role(&mut self, term: u64, change: RoleChange) -> bool {
         let action = self.move_action().cloned();
         let Some(authority) = self.authority.as_mut().filter(|authority| authority.term == term) else {
@@ -104,7 +107,7 @@ impl Transaction {
         true
     }
 
-    /// Outdates all decisions so far, and with them a switchover that is not committed.
+    /// Starts a new term, which invalidates all earlier role decisions and aborts any uncommitted switchover.
     pub(super) fn next_term(&mut self) {
         if let Some(authority) = &mut self.authority {
             (authority.term, authority.switchover) = (authority.term + 1, None);

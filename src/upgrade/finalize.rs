@@ -1,4 +1,4 @@
-//! Finalizes an upgrade: the links of one batch of nodes after another change to the new release.
+//! The finalize phase, which switches the nodes' links to the new release one batch at a time.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use super::{
 };
 
 impl Transaction {
-    /// Schedules the finalize step, for as many nodes at a time as a batch has, the master last. A node that doesn't answer
-    /// gets the step too, but the others don't wait for it.
+    /// Schedules the finalize step for up to `batch` nodes at a time, with masters last. An unreachable node is scheduled too,
+    /// but doesn't hold up the others.
     pub(super) fn finalize(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) {
         self.advance(index, now, actions);
         self.follow_releases(index);

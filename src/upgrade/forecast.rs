@@ -1,4 +1,4 @@
-//! Forecasts the rest of a transaction, by playing a copy of it to its end as if nothing failed.
+//! Predicts the rest of a transaction by simulating a copy of it to completion, assuming that nothing fails.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,7 +9,7 @@ use super::{
     transaction::{PauseCause, Phase, Transaction},
 };
 
-/// Largest number of items in a forecast. An upgrade has up to 11 for each node.
+/// Maximum number of items in a forecast. An upgrade produces up to 11 per node.
 pub const ITEMS_MAX: usize = 1 << 15;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,20 +22,20 @@ pub struct ForecastItem {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForecastEvent {
     Step(Action),
-    /// Wait after the canaries.
+    /// The waiting period after the canary nodes have been upgraded.
     Rest(Duration),
-    /// Wait with all nodes upgraded.
+    /// The soak period after all nodes have been upgraded.
     Soak(Duration),
-    /// Wait until the operator lets the master be upgraded.
+    /// A wait for the operator's go-ahead to upgrade the master.
     Hold,
-    /// Wait until the operator finalizes, or for this time.
+    /// A wait for the operator to finalize. Holds the delay if finalizing is automatic.
     Decide(Option<Duration>),
-    /// End of the transaction, in this phase.
+    /// The transaction finishes in the given phase.
     End(Phase),
 }
 
-/// Returns everything that is still to come, in order, the pending actions first. A paused transaction is treated as if it
-/// was resumed now. `duration` gives the time that a step takes. Waiting for the operator takes no time.
+/// Returns all remaining events in order, starting with the pending actions. A paused transaction is treated as if it were
+/// resumed now. `duration` estimates how long each step takes. Waits for the operator are assumed to take no time.
 #[must_use]
 pub fn forecast(
     transaction: &Transaction,
@@ -45,7 +45,7 @@ pub fn forecast(
     forecast_by(transaction, now, |action| duration(action.step))
 }
 
-/// Same as [`forecast`], for durations that depend on the node.
+/// Like [`forecast`], but `duration` receives the whole action, so estimates can vary by node.
 pub(super) fn forecast_by(
     transaction: &Transaction,
     now: Timestamp,
@@ -79,7 +79,7 @@ struct Simulation {
     transaction: Transaction,
     index: Index,
     now: Timestamp,
-    /// Actions that are being carried out, by the time of their end, then by their position in `items`.
+    /// The simulated actions in progress, ordered by end time and then by position in `items`.
     running: BTreeMap<(Timestamp, usize), ActionId>,
     items: Vec<ForecastItem>,
 }
@@ -98,7 +98,7 @@ impl Simulation {
         }
     }
 
-    /// Goes on to the next event. Returns false once the transaction is over.
+    /// Advances the simulation to the next event. Returns false once the transaction has finished.
     fn advance(&mut self, duration: &impl Fn(&Action) -> Duration) -> bool {
         let actions = if let Some(((end, _), id)) = self.running.pop_first() {
             self.now = end;
@@ -120,7 +120,7 @@ impl Simulation {
         true
     }
 
-    /// Returns the time until which the transaction waits by itself, if it does.
+    /// If the transaction is in a timed wait, adds it to the forecast and returns the time at which it expires.
     fn wait(&mut self) -> Option<Timestamp> {
         let left = |until: Timestamp| Duration::from_millis(until.0.saturating_sub(self.now.0));
         let (until, event) = match self.transaction.phase {

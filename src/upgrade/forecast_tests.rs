@@ -81,7 +81,7 @@ fn pending_actions_come_first_and_a_failed_transaction_has_no_steps() {
     assert!(matches!(&items[..], [ForecastItem { event: ForecastEvent::End(Phase::Failed { .. }), .. }]));
 }
 
-/// A forecast keeps its index from step to step, while every entry begins with a new one.
+/// A forecast reuses its index between steps, whereas each real entry builds a fresh one. Both must produce the same actions.
 #[test]
 fn a_forecast_has_the_actions_that_entries_lead_to() {
     let play = |transaction: &mut Transaction| {

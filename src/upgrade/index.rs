@@ -1,7 +1,7 @@
-//! Lists of nodes that save the planner a search through all of them.
+//! Cached node lists that spare the planner from scanning all nodes.
 //!
-//! They follow from the transaction, and are no part of the agreed state. Every entry begins with a new index. A forecast
-//! keeps one for as long as steps succeed, so that a step costs the same in a cluster of any size.
+//! The lists are derived from the transaction and are not part of the agreed state. A fresh index is built for each log entry. A
+//! forecast reuses one index for as long as steps succeed, so that the cost of a step doesn't depend on the cluster's size.
 
 use std::{
     cell::OnceCell,
@@ -14,12 +14,12 @@ use super::{topology::Topology, transaction::Transaction};
 
 #[derive(Default)]
 pub(super) struct Index {
-    /// Nodes that are in progress, sorted by name. A node that has finished stays until the next batch begins.
+    /// The nodes of the current batch, sorted by name. A node that has finished stays in the list until the next batch begins.
     pub batch: Vec<PeerName>,
-    /// Nodes that wait for their turn to be finalized or rolled back, in order. An empty queue is filled from the transaction.
+    /// The nodes waiting to be finalized or rolled back, in order. When empty, the queue is refilled from the transaction.
     pub queue: VecDeque<PeerName>,
     shards: OnceCell<BTreeMap<Option<u32>, Vec<PeerName>>>,
-    /// Number of nodes in each batch and those before it.
+    /// Cumulative node counts: for each batch, the number of nodes up to and including it.
     totals: OnceCell<Vec<usize>>,
 }
 
@@ -29,7 +29,7 @@ impl Index {
         Self { batch: in_progress.map(|(name, _)| name.clone()).collect(), ..Self::default() }
     }
 
-    /// Returns the nodes of a node's shard, sorted by name. Nodes without a shard are one replication set.
+    /// Returns all nodes in `node`'s shard, sorted by name. In an unsharded deployment, that is every node.
     pub fn shard_of(&self, node: &PeerName, topology: &Topology) -> &[PeerName] {
         self.shards.get_or_init(|| topology.shards()).get(&topology.shard_of(node)).map_or(&[], Vec::as_slice)
     }

@@ -1,4 +1,4 @@
-//! Names from earlier releases of the Rust API.
+//! Items kept for compatibility with earlier releases of the Rust API.
 
 use segue_core::{PeerName, Release};
 

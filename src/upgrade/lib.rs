@@ -1,36 +1,36 @@
-//! Plans the upgrade of a whole cluster, as one transaction.
+//! The upgrade planner, which models the upgrade of a whole cluster as one transaction.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | [`strategy`] | the operator's choices: order, batches, waits, limits |
-//! | [`topology`] | the nodes as last observed, and the election of a new master |
-//! | [`order`] | batches of nodes that are upgraded together |
-//! | [`steps`] | the steps of a node, and the actions that ask a node to do them |
-//! | [`transaction`] | the transaction's data: phase, progress of each node, pending actions |
-//! | [`plan`] | a pure function: transaction, event and time give the next actions |
-//! | [`roles`] | a pure function: agreed state, observations and time give the next change of a role |
-//! | [`authority`] | the agreed term and the switchover that is under way |
-//! | [`outage`] | the time for which no master accepted writes |
-//! | `observed` | makes the plan follow the releases that the servers run |
+//! | [`strategy`] | the operator's choices: order, batches, waiting periods and limits |
+//! | [`topology`] | the last observed state of the nodes, and the choice of a new master |
+//! | [`order`] | groups nodes into batches that are upgraded together |
+//! | [`steps`] | the steps of a node's upgrade, and the actions that request them |
+//! | [`transaction`] | the transaction's data: phase, per-node progress and pending actions |
+//! | [`plan`] | a pure function from a transaction, an event and the time to the next actions |
+//! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
+//! | [`authority`] | the agreed term and the switchover in progress |
+//! | [`outage`] | measures how long no master accepted writes |
+//! | `observed` | adapts the plan to the releases that the servers actually run |
 //! | [`members`] | nodes that join or leave a running transaction |
 //! | `rollback` | returns all nodes to their original release |
-//! | `finalize` | lets all links change to the new release |
-//! | `index` | lists of nodes that save the planner a search through all of them |
+//! | `finalize` | switches all links to the new release |
+//! | `index` | cached node lists that spare the planner from scanning all nodes |
 //! | `schedule` | chooses each node's next step |
-//! | [`options`] | deadlines that follow progress; chains, empty masters and the return of the master role |
-//! | `shards` | what a node of a cluster waits for while others are changed |
-//! | [`state`] | the state that all sidecars agree on: registry, transaction, journal |
-//! | [`added`] | entries that are newer than the released `Entry` |
-//! | [`format`] | levels of the state's format, for sidecars of different releases |
-//! | `stored` | the state as JSON, with its level |
-//! | [`request`] | an operator's request, checked against the cluster |
-//! | [`forecast`] | the remaining steps, if nothing fails |
-//! | [`status`] | the upgrade as the admin API shows it |
+//! | [`options`] | progress-based deadlines, replica chains, empty masters and returning the master role |
+//! | `shards` | coordinates nodes that are upgraded concurrently in a sharded cluster |
+//! | [`state`] | the state that all sidecars agree on: registry, transaction and journal |
+//! | [`added`] | log entries that were added after `Entry` was released |
+//! | [`format`] | format levels, which let sidecars of different releases share the state |
+//! | `stored` | the state's JSON serialization, including its level |
+//! | [`request`] | validates an operator's request against the cluster |
+//! | [`forecast`] | predicts the remaining steps, assuming that nothing fails |
+//! | [`status`] | builds the upgrade status for the admin API |
 //!
-//! Nothing here does I/O, reads a clock or draws a random number. Every sidecar must come to the same decision, and a
-//! simulation must replay exactly.
+//! This crate does no I/O, never reads a clock and uses no randomness, because every sidecar must reach the same decision and
+//! simulations must replay exactly.
 //!
-//! Internal crate. It may depend on `api` and `segue-core` only.
+//! Internal crate. It may depend only on `api` and `segue-core`.
 
 #![cfg_attr(
     not(test),

@@ -1,4 +1,4 @@
-//! Adds nodes to a running transaction, and drops those that are gone for good.
+//! Adds nodes to a running transaction, and removes permanently lost ones.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::{
     transaction::{NodeState, Pending, Transaction},
 };
 
-/// Returns the remedy for a node that doesn't answer.
+/// Returns the advice shown to operators for an unreachable node.
 #[must_use]
 pub fn start_or_forget(node: &str) -> String {
     format!(
@@ -18,7 +18,7 @@ pub fn start_or_forget(node: &str) -> String {
     )
 }
 
-/// Returns why a master can't be dropped.
+/// Returns the error message for an attempt to drop a node that is still the master.
 #[must_use]
 pub fn master_is_needed(node: &str) -> String {
     format!(
@@ -28,7 +28,7 @@ pub fn master_is_needed(node: &str) -> String {
 }
 
 impl Transaction {
-    /// Adds a replica as the last node. It counts as silent until the leader has observed it.
+    /// Adds a replica to the end of the upgrade order. It is considered unreachable until the leader has observed it.
     pub(super) fn add_node(&mut self, name: &PeerName, node: NodeState) {
         let view = NodeView {
             number: u32::try_from(self.nodes.len()).unwrap_or(u32::MAX),
@@ -44,14 +44,14 @@ impl Transaction {
         self.batches.push(vec![name.clone()]);
     }
 
-    /// Returns whether the cluster depends on a node as a master.
+    /// Returns whether `name` is a master that the cluster depends on. Masters that own no keys don't count.
     pub(super) fn needs_master(&self, name: &PeerName) -> bool {
         let is_empty = self.options().is_some_and(|options| options.empty_masters.contains(name));
         self.topology.is_master(name) && !is_empty
     }
 
-    /// Returns the server that all others replicate from in place of a lost master. The sidecars don't adopt it by themselves,
-    /// because the lost one might only be cut off.
+    /// Returns the de facto master that has replaced `lost`, if all other servers are replicating from it. The sidecars don't
+    /// adopt such a master automatically, because the lost one might only be partitioned.
     pub(super) fn acting_master(
         &self,
         lost: &PeerName,
@@ -65,7 +65,8 @@ impl Transaction {
         (is_followed && self.topology.answers(&master.node)).then(|| master.node.clone())
     }
 
-    /// Removes every trace of a node but its losses. Its batch may become empty, so that the others keep their numbers.
+    /// Removes a node from the transaction, keeping only its loss counts. An emptied batch is left in place so that the other
+    /// batches keep their indexes.
     pub(super) fn forget(&mut self, name: &PeerName) {
         self.nodes.remove(name);
         self.topology.members.remove(name);

@@ -1,7 +1,8 @@
-//! Makes the plan follow what the servers run, whoever has changed them. Transactions have this from format level 10 on.
+//! Adapts the plan to the releases that the servers actually run, even if they were changed outside Segue. This applies to
+//! transactions at format level 10 and later.
 //!
-//! Each sidecar registers its server's release whenever that changes. Once no step of the upgrade explains such a report, the node's
-//! generation follows it. A transaction reaches a result only while every node answers and runs the release of that result.
+//! Each sidecar registers its server's release whenever it changes. If no upgrade step accounts for the change, the node's
+//! generation is updated to match. A transaction completes only when every node is reachable and runs the expected release.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,32 +21,34 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Observed {
-    /// Nodes that ran the new release when the transaction began. A rollback leaves them on it.
+    /// Nodes that were already on the new release when the transaction began. A rollback doesn't downgrade them.
     began_upgraded: BTreeSet<PeerName>,
-    /// Replicas that were out of sync with such a master. Their upgrade may be the only way to sync them.
+    /// Replicas that were out of sync with an already upgraded master when the transaction began. Upgrading them may be the only
+    /// way to get them in sync.
     stranded: BTreeSet<PeerName>,
-    /// Releases that were registered, and that the plan has not taken up yet.
+    /// Newly registered releases that the plan has not processed yet.
     reported: BTreeMap<PeerName, NamedRelease>,
-    /// The release to which somebody else has last changed each node.
+    /// For each node that was changed outside Segue, the release that it was last changed to.
     changed_outside: BTreeMap<PeerName, NamedRelease>,
-    /// Time since when a result has been waiting for a node to answer.
+    /// When the transaction started waiting for an unreachable node to confirm its release.
     silent_since: Option<Timestamp>,
-    /// Time of day minus agreed time, which stands still while no sidecar runs.
+    /// The wall-clock time minus the agreed time. The two drift apart because the agreed clock stops while no sidecar is running.
     pub clock_lag_ms: i64,
-    /// Lines for the journal, which the state takes after each entry.
+    /// Pending journal lines, which the state drains after applying each entry.
     #[serde(skip)]
     pub news: Vec<(PeerName, String)>,
-    /// True in a forecast, in which every node answers.
+    /// Set on the copy used for a forecast, which assumes that every node is reachable.
     #[serde(skip)]
     is_forecast: bool,
 }
 
-/// A server's release in relation to the two of a transaction.
+/// How a server's release relates to the transaction's old and new releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Runs {
     Known(Generation),
     Other,
-    /// The two differ only in a patch level that the server's release doesn't show.
+    /// The old and new releases differ only in patch level, and the server's reported release is not precise enough to tell them
+    /// apart.
     Either,
 }
 
@@ -61,7 +64,7 @@ fn classify(release: &Release, from: &Release, to: &Release) -> Runs {
 }
 
 impl Observed {
-    /// Takes the releases at the start of a transaction from the registry.
+    /// Builds the initial state from the releases in the registry at the start of a transaction.
     pub fn at_start(
         registry: &BTreeMap<PeerName, NodeRecord>,
         (from, to): (&Release, &Release),
@@ -102,21 +105,22 @@ impl Observed {
 }
 
 impl Transaction {
-    /// Returns whether the plan follows the releases that the servers run.
+    /// Returns whether this transaction tracks the releases that the servers actually run, which requires format level 10.
     #[doc(hidden)]
     #[must_use]
     pub const fn follows_servers(&self) -> bool {
         self.observed.is_some()
     }
 
-    /// Returns the release to which somebody else has last changed a node.
+    /// Returns the release that a node was last changed to outside Segue, if any.
     #[doc(hidden)]
     #[must_use]
     pub fn changed_outside(&self, node: &PeerName) -> Option<&Release> {
         self.observed.as_ref()?.changed_outside.get(node).map(|NamedRelease(release)| release)
     }
 
-    /// Returns whether a replica has been unable to sync with its upgraded master since before the transaction. No gate waits for it.
+    /// Returns whether a replica has been unable to sync with its already upgraded master since before the transaction began.
+    /// Gates don't wait for such a replica.
     #[doc(hidden)]
     #[must_use]
     pub fn is_stranded(&self, node: &PeerName) -> bool {
@@ -126,7 +130,7 @@ impl Transaction {
             && !self.topology.is_master(node)
     }
 
-    /// Converts an agreed time to the time of day.
+    /// Converts a timestamp on the agreed clock to wall-clock time.
     #[doc(hidden)]
     #[must_use]
     pub fn time_of_day(&self, agreed: Timestamp) -> Timestamp {
@@ -134,12 +138,12 @@ impl Transaction {
         Timestamp(agreed.0.saturating_add_signed(lag_ms))
     }
 
-    /// Returns the generation to which a rollback returns a node.
+    /// Returns the node's generation at the start of the transaction, which is what a rollback restores.
     pub(super) fn original(&self, node: &PeerName) -> Generation {
         self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
     }
 
-    /// Returns whether a node's server is known to run another release than that of a generation.
+    /// Returns whether a node's server is known to run a release other than that of `generation`.
     pub(super) fn runs_other_than(&self, node: &PeerName, generation: Generation) -> bool {
         let Some(observed) = &self.observed else { return false };
         let runs = observed.reported.get(node).map(|reported| classify(&reported.0, &self.from, &self.to));
@@ -150,7 +154,7 @@ impl Transaction {
         }
     }
 
-    /// Notes a node's new record. The next entry with a time takes it up.
+    /// Queues any release change in a node's new registry record. It is processed with the next entry that carries a timestamp.
     pub(super) fn on_register(&mut self, record: &NodeRecord, before: Option<&NodeRecord>) {
         let is_news = !self.nodes.contains_key(&record.node)
             || before.is_none_or(|earlier| earlier.release != record.release);
@@ -160,7 +164,7 @@ impl Transaction {
         }
     }
 
-    /// Notes each master in a new topology that no step has asked for.
+    /// Adds a journal line for each master change in the `new` topology that no step requested.
     pub(super) fn note_failovers(&mut self, new: &Topology) {
         let Some(observed) = &mut self.observed else { return };
         let before = self.topology.masters();
@@ -175,7 +179,7 @@ impl Transaction {
         }
     }
 
-    /// Lets a copy for a forecast assume that every step succeeds, and every node answers.
+    /// Prepares a copy of the transaction for a forecast, by assuming that every step succeeds and every node is reachable.
     pub(super) fn assume_success(&mut self) {
         if let Some(observed) = &mut self.observed {
             observed.reported.clear();
@@ -183,7 +187,7 @@ impl Transaction {
         }
     }
 
-    /// Takes up the reported releases of all nodes that the upgrade is not changing itself.
+    /// Processes the queued release changes, except for those on nodes that the upgrade itself is currently changing.
     pub(super) fn follow_releases(&mut self, index: &mut Index) {
         let Self { observed: Some(observed), nodes, .. } = self else { return };
         let is_changing =
@@ -237,7 +241,8 @@ impl Transaction {
         }
     }
 
-    /// Pauses before a node is upgraded again, because whatever has changed it might undo that too. A rollback just continues.
+    /// Pauses the transaction before a node is upgraded again, because whatever changed the node's release might change it once
+    /// more. A rollback continues without pausing.
     fn reopen(&mut self, name: &PeerName, why: String) {
         match self.phase {
             Phase::Preflight | Phase::RollingBack { .. } => return,
@@ -250,7 +255,8 @@ impl Transaction {
         self.pause(Some(name.clone()), PauseCause::Failed, why);
     }
 
-    /// Begins the upgrade of a node that doesn't run the new release although its turn has passed. Returns false if there is none.
+    /// Starts upgrading a node that is still on the old release even though its batch has finished. Returns false if there is no
+    /// such node.
     pub(super) fn upgrade_straggler(
         &mut self,
         index: &mut Index,
@@ -267,14 +273,15 @@ impl Transaction {
         true
     }
 
-    /// Returns a node that doesn't answer, and that a result depends on.
+    /// Returns an unreachable node, if there is one, that keeps the transaction from confirming its outcome.
     pub(super) fn silent_node(&self) -> Option<&PeerName> {
         self.observed.as_ref().filter(|observed| !observed.is_forecast)?;
         let unfinalized = self.nodes.iter().filter(|(_, node)| !node.finalized);
         unfinalized.map(|(name, _)| name).find(|name| !self.topology.answers(name))
     }
 
-    /// Returns whether all nodes answer, so that their releases are known. Pauses if one stays silent for `gate_time_max`.
+    /// Returns whether all nodes are reachable, so that their releases can be confirmed. Pauses the transaction if one stays
+    /// unreachable for `gate_time_max`.
     pub(super) fn await_answers(&mut self, now: Timestamp) -> bool {
         let silent = self.silent_node().cloned();
         let Some(observed) = &mut self.observed else { return true };

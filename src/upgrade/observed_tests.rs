@@ -1,4 +1,5 @@
-//! Tests of a plan that follows the cluster: outside changes, a mixed start, members that come and go, and the time of day.
+//! Tests of how the plan tracks the actual cluster: external changes, starting from mixed releases, nodes joining and leaving,
+//! and wall-clock time.
 
 use segue_api::agreement::StateMachine;
 
@@ -19,7 +20,7 @@ const OLD: &str = "redis-7.0";
 const NEW: &str = "redis-8.0";
 const ROLLBACK: Command = Command::Rollback { accept_losses: false };
 
-/// A master n1 with its replicas.
+/// A test cluster consisting of the master n1 and its replicas.
 struct Cluster {
     state: State,
     topology: Topology,
@@ -73,7 +74,7 @@ impl Cluster {
         self.state.apply(Entry::Observe { at: self.now, changes });
     }
 
-    /// Lets all steps succeed, and returns the nodes that were restarted.
+    /// Completes all steps successfully, and returns the nodes that were restarted.
     fn restarted_nodes(&mut self) -> Vec<String> {
         let mut restarted = Vec::new();
         loop {

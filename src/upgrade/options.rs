@@ -1,5 +1,5 @@
-//! The parts of a transaction that exist from format level 9 on: deadlines that follow progress, and the shape of the cluster
-//! that the upgrade preserves.
+//! Transaction options, available from format level 9: deadlines that are extended by progress, and the replication topology that
+//! the upgrade preserves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,29 +17,29 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Options {
-    /// True if `step_time_max` counts from the last progress instead of the start of a step.
+    /// Whether `step_time_max` is measured from the last progress rather than from the start of the step.
     pub steps_follow_progress: bool,
-    /// The same for `gate_time_max`.
+    /// Whether `gate_time_max` is measured from the last progress rather than from the start of the gate.
     pub gates_follow_progress: bool,
-    /// Nodes that get the master role back at the end of the upgrade, and of its rollback.
+    /// Nodes that get the master role back at the end of the upgrade or rollback.
     pub return_to: BTreeSet<PeerName>,
-    /// Masters that own no keys, and are restarted in their role.
+    /// Masters that own no keys, and are therefore restarted in place without a failover.
     pub empty_masters: BTreeSet<PeerName>,
-    /// Replicas that replicate from another replica, each with that one.
+    /// Chained replicas, each mapped to the replica that it replicates from.
     pub sources: BTreeMap<PeerName, PeerName>,
-    /// Estimated time for which each node is away.
+    /// The estimated downtime of each node.
     pub absences_ms: BTreeMap<PeerName, u64>,
-    /// Progress of returning the roles in the current direction.
+    /// The progress of handing the master roles back to `return_to`. Reset when a rollback begins.
     pub returning: Option<Returning>,
-    /// Number of the last step that was done before the rollback began.
+    /// The sequence number of the last step that completed before the rollback began.
     pub turned_after: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Returning {
-    /// Nodes that have not had their turn.
+    /// Nodes that have not yet been given their master role back.
     left: BTreeSet<PeerName>,
-    /// End of the wait for those nodes to be in sync, or for the replicas to switch to the new master.
+    /// Deadline for the remaining nodes to get in sync or, if none remain, for the replicas to switch to the new master.
     until: Option<Timestamp>,
 }
 
@@ -61,27 +61,27 @@ impl Transaction {
         self.options.as_deref()
     }
 
-    /// Returns whether a node, if it is a master, keeps that role while it is restarted.
+    /// Returns whether `node`, if it is a master, is restarted in place instead of handing over its role.
     #[must_use]
     pub fn keeps_role(&self, node: &PeerName) -> bool {
         self.strategy.master_restart.is_some()
             || self.options().is_some_and(|options| options.empty_masters.contains(node))
     }
 
-    /// Returns the replica that a node replicated from when the upgrade began.
+    /// If `node` was a chained replica when the upgrade began, returns the replica that it replicated from.
     #[must_use]
     pub fn source_of(&self, node: &PeerName) -> Option<&PeerName> {
         self.options()?.sources.get(node).filter(|_| !self.topology.is_master(node))
     }
 
-    /// Returns the node that this one replicates from, or the node itself if it is the master.
+    /// Returns the node that `node` should replicate from, or `node` itself if it is the master.
     #[must_use]
     pub fn upstream_of(&self, node: &PeerName) -> Option<&PeerName> {
         let master = self.topology.master_of(node)?;
         Some(self.source_of(node).unwrap_or(master))
     }
 
-    /// Records that an action has advanced, and restarts its time limit unless the operator has fixed that.
+    /// Records that an action has made progress, and extends its deadline unless the operator configured a fixed timeout.
     pub(super) fn progress(&mut self, id: ActionId, text: String, now: Timestamp) {
         let follows_servers = self.follows_servers();
         let pending =
@@ -102,13 +102,13 @@ impl Transaction {
         pending.waits_for = Some(text);
     }
 
-    /// Returns the time until which [`Self::return_roles`] waits.
+    /// Returns the deadline that [`Self::return_roles`] is currently waiting for, if any.
     pub(super) fn returns_until(&self) -> Option<Timestamp> {
         self.options()?.returning.as_ref()?.until
     }
 
-    /// Moves the master roles back to [`Options::return_to`], one at a time, and returns true once that is over. Each node gets one
-    /// attempt, because the cluster is healthy either way.
+    /// Hands the master roles back to the nodes in [`Options::return_to`], one at a time, and returns true when finished. Each
+    /// node gets only one attempt, because the cluster is healthy either way.
     pub(super) fn return_roles(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         let Self { options: Some(options), topology, pending, strategy, .. } = self else { return true };
         if !pending.is_empty() {

@@ -9,7 +9,7 @@ use super::{
     topology::Topology,
 };
 
-/// Returns the batches in the order of the upgrade. The same topology and strategy always give the same batches.
+/// Returns the batches in upgrade order. The result is deterministic for a given topology and strategy.
 #[must_use]
 pub fn batches(topology: &Topology, strategy: &UpgradeStrategy) -> Vec<Vec<PeerName>> {
     let masters: Vec<_> = topology.masters().into_values().flatten().collect();
@@ -31,8 +31,9 @@ pub fn batches(topology: &Topology, strategy: &UpgradeStrategy) -> Vec<Vec<PeerN
     parts.into_iter().flat_map(|part| divide(part, strategy.batch.max(1), topology)).collect()
 }
 
-/// Nodes that are changed together. No batch has two nodes of one shard, nor two that host a part of a manager. These parts may
-/// be restarted with the servers, and only a majority of them can replace a master that dies.
+/// A set of nodes that are upgraded concurrently. A batch never contains two nodes from the same shard, or two nodes that host a
+/// manager process such as a Sentinel. Those processes may be restarted along with the servers, and a majority of them must stay
+/// up to fail over a dead master.
 #[derive(Default)]
 struct Batch {
     nodes: Vec<PeerName>,
@@ -40,7 +41,7 @@ struct Batch {
     hosts_manager: bool,
 }
 
-/// Properties of a node that keep it out of a batch.
+/// The properties of a node that determine which batches it can join.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
     shard: Option<u32>,
@@ -67,7 +68,7 @@ impl Batch {
     }
 }
 
-/// Divides nodes into batches of up to `size`. Each node joins the first batch that accepts it.
+/// Divides nodes into batches of up to `size`, placing each node in the first batch that can take it.
 fn divide(nodes: &[&PeerName], size: usize, topology: &Topology) -> Vec<Vec<PeerName>> {
     let mut batches: Vec<Batch> = Vec::new();
     // A batch that has refused a kind of node refuses it for good, and every stricter kind too. So no search begins anew.
@@ -93,7 +94,7 @@ fn divide(nodes: &[&PeerName], size: usize, topology: &Topology) -> Vec<Vec<Peer
     batches.into_iter().map(|batch| batch.nodes).collect()
 }
 
-/// Takes the first batch of up to `size` nodes out of a queue. The other nodes keep their order.
+/// Removes the next batch of up to `size` compatible nodes from `queue`. The remaining nodes keep their order.
 pub(super) fn take_batch(queue: &mut VecDeque<PeerName>, size: usize, topology: &Topology) -> Vec<PeerName> {
     let mut batch = Batch::default();
     let mut refused = Vec::new();

@@ -1,4 +1,4 @@
-//! Measures from one sidecar's polls for how long no master accepted writes.
+//! Measures how long no master accepted writes, based on one sidecar's polls.
 
 use std::time::Duration;
 
@@ -8,24 +8,27 @@ use super::roles::{TIMERS, View};
 pub struct Outage {
     /// Times of the first and the last poll that found no serving master.
     span: Option<(Duration, Duration)>,
-    /// True if the master was seen not to serve. One that is only silent may serve behind a partition.
+    /// Whether the master was actually observed not serving. A master that is merely unreachable may still be serving behind a
+    /// partition.
     is_certain: bool,
-    /// False if the last of those polls could have missed a new master.
+    /// Whether the last poll without a serving master queried all servers. If not, it may have missed a new master.
     is_complete: bool,
-    /// Run ID of the master that served last, and offset of a held one at the previous poll.
+    /// The run ID of the master that served most recently.
     served_by: Option<String>,
+    /// The replication offset of a held master at the previous poll. If it advances, that master has been released.
     offset: Option<u64>,
 }
 
 impl Outage {
-    /// Returns for how long no master has served so far.
+    /// Returns the duration of the current outage so far.
     #[must_use]
     pub fn length(&self) -> Duration {
         let span = self.span.filter(|_| self.is_certain);
         span.map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
     }
 
-    /// Adds a poll by a sidecar that is in contact with the mesh. Returns the length of an outage that has just ended.
+    /// Records a poll, and returns the duration of the outage if one has just ended. Call this only while the sidecar is in
+    /// contact with the mesh.
     pub fn observe(&mut self, view: &View, now: Duration) -> Option<Duration> {
         let topology = &view.transaction.topology;
         let agreed = topology.master_of(&view.node)?;

@@ -1,4 +1,4 @@
-//! Decides what happens next: a transaction, an event and the time give the next actions.
+//! The upgrade's state machine. Given a transaction, an event and the current time, it computes the next actions.
 //!
 //! ```text
 //! Preflight ─► Rolling ─► Soaking ─► Upgraded ─► Finalizing ─► Done
@@ -9,11 +9,11 @@
 //!                   RollingBack ─► RolledBack
 //! ```
 //!
-//! The reasons that this module records are part of the agreed state, so their wording is the same in every release.
+//! The reasons that this module records are part of the agreed state, so their wording must be identical in every release.
 //!
-//! The nodes of the current batch go through their steps one by one. A step that fails is tried again. After its last
-//! attempt the node returns to the old release, and the transaction pauses. A gate that times out pauses the transaction
-//! too. Time alone never lets the upgrade proceed, except at the end of a soak and with `finalize = "after …"`.
+//! Each node in the current batch runs its steps in sequence. A failed step is retried. After the last attempt, the node is
+//! rolled back to the old release and the transaction pauses. A gate that times out also pauses the transaction. Elapsed time
+//! alone never advances the upgrade, except at the end of a soak and with `finalize = "after …"`.
 
 use std::collections::BTreeMap;
 
@@ -40,12 +40,12 @@ pub use crate::legacy::plan::*;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Event {
-    /// The outcome of an action, or the reason why it still waits. An outcome that arrives late or twice is recognized by
-    /// its id and ignored.
+    /// The outcome of an action, or the reason why it is still waiting. Late and duplicate outcomes are detected by their ID and
+    /// ignored.
     Ended(ActionId, Outcome),
     /// A new topology, as observed by the leader.
     Seen(Topology),
-    /// The passing of time.
+    /// A clock tick, which lets deadlines and waiting periods expire.
     Tick,
 }
 
@@ -55,7 +55,7 @@ pub enum Event {
 pub enum Command {
     Pause,
     Resume,
-    /// Ends the transaction, if no node was touched yet.
+    /// Cancels the transaction. This is only possible before any node has been modified.
     Abort,
     Rollback {
         accept_losses: bool,
@@ -64,11 +64,11 @@ pub enum Command {
 }
 
 impl Command {
-    /// All that [`Self::label`] returns.
+    /// Every value that [`Self::label`] can return.
     pub const LABELS: [&'static str; 6] =
         ["pause", "resume", "abort", "rollback", "rollback, with its losses accepted", "finalize"];
 
-    /// Returns the command's name in the journal.
+    /// Returns the command's name as recorded in the journal.
     #[must_use]
     pub const fn label(&self) -> &'static str {
         match self {
@@ -82,8 +82,8 @@ impl Command {
     }
 }
 
-/// Reason why a command or a new transaction is rejected. The text of [`Rejected::Losses`] becomes part of the agreed
-/// state, as the reason of a pause, so it must not change.
+/// The reason why a command or a new transaction was rejected. The message of [`Rejected::Losses`] must not change, because it is
+/// stored in the agreed state as the reason for a pause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     #[error("some nodes were already changed, so the upgrade can't be aborted; use `segue upgrade rollback`")]
@@ -133,10 +133,10 @@ pub enum Rejected {
 }
 
 impl Transaction {
-    /// Begins a transaction on these nodes, and returns its first actions.
+    /// Begins a transaction on the nodes in `topology`, and returns it along with its first actions.
     ///
     /// # Errors
-    /// The master's role could not move: [`Rejected::NoMaster`], [`Rejected::NoSecondary`], and the same for shards.
+    /// A switchover would be impossible: [`Rejected::NoMaster`], [`Rejected::NoSecondary`], or their per-shard equivalents.
     pub fn begin(
         id: u64,
         releases: (Release, Release),
@@ -147,7 +147,7 @@ impl Transaction {
         Self::begin_with(id, releases, strategy, topology, (None, None), now)
     }
 
-    /// Same as [`Self::begin`], with the parts of later format levels.
+    /// Like [`Self::begin`], but also takes the options and observed releases that later format levels add.
     pub(super) fn begin_with(
         id: u64,
         (from, to): (Release, Release),
@@ -200,8 +200,7 @@ impl Transaction {
         Ok((transaction, actions))
     }
 
-    /// Applies an event, and returns the actions that follow from it. The transaction must be stored before any of them
-    /// is carried out.
+    /// Applies an event and returns the resulting actions. The transaction must be persisted before any of them is executed.
     pub fn handle(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         match event {
             Event::Ended(id, outcome) => self.on_action_end(id, outcome, &mut Index::default()),
@@ -213,17 +212,17 @@ impl Transaction {
         self.run(&mut Index::new(self), now)
     }
 
-    /// Does the same as [`Self::handle`] for an action that is done. `index` stays valid for the next call, unless the
-    /// transaction is changed in another way.
+    /// Like [`Self::handle`] for a successfully completed action, but reuses `index`. The index stays valid for the next call
+    /// unless the transaction is modified in some other way.
     pub(super) fn complete(&mut self, id: ActionId, index: &mut Index, now: Timestamp) -> Vec<Action> {
         self.on_action_end(id, Outcome::Done, index);
         self.run(index, now)
     }
 
-    /// Applies an operator's command, and returns the actions that follow from it.
+    /// Applies an operator's command and returns the resulting actions.
     ///
     /// # Errors
-    /// The command makes no sense now. Nothing has changed then.
+    /// The command is not valid in the current state, and has no effect.
     pub fn command(&mut self, command: Command, now: Timestamp) -> Result<Vec<Action>, Rejected> {
         if self.phase.is_over() {
             return Err(Rejected::Over(self.phase.label()));
@@ -287,7 +286,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Pauses the transaction. A transaction that is paused already keeps its first reason, which is the one to solve.
+    /// Pauses the transaction. If it is already paused, the original reason is kept, since that is the one to fix.
     pub(super) fn pause(&mut self, node: Option<PeerName>, cause: PauseCause, why: String) {
         if self.paused.is_none() {
             self.note_halt(node.as_ref());
@@ -295,7 +294,7 @@ impl Transaction {
         }
     }
 
-    /// Records the code of a node's latest reason to wait or to fail.
+    /// Records the cause code for why a node most recently had to wait or failed.
     pub(super) fn note_code(&mut self, node: &PeerName, code: Option<Code>) {
         let Some(codes) = &mut self.codes else { return };
         match code {
@@ -304,15 +303,15 @@ impl Transaction {
         };
     }
 
-    /// Records that the transaction pauses or fails for the latest reason of this node.
+    /// Records `node`'s latest cause code as the cause of the transaction's pause or failure.
     fn note_halt(&mut self, node: Option<&PeerName>) {
         if let Some(codes) = &mut self.codes {
             codes.halt = node.and_then(|node| codes.nodes.get(node)).copied();
         }
     }
 
-    /// Takes over an observed topology. A master that differs from the transaction's was made by somebody else. Its
-    /// predecessor has no role to move then, so a pending switchover is dropped, unless this was its commit.
+    /// Adopts an observed topology. If its master differs from the transaction's, the role has already moved, so the old master's
+    /// pending switchover is dropped, unless this change is that switchover's own commit.
     pub(super) fn on_topology(&mut self, mut topology: Topology) {
         topology.merge_losses(&self.topology);
         // The observation may be older than the removal of a node.
@@ -435,7 +434,8 @@ impl Transaction {
         }
     }
 
-    /// Ends the actions that are past their deadline. A gate pauses the transaction; any other step counts as failed.
+    /// Expires the actions that are past their deadline. An expired gate pauses the transaction, and any other expired step
+    /// counts as failed.
     fn time_out(&mut self, index: &mut Index, now: Timestamp) {
         let late: Vec<_> =
             self.pending.iter().filter(|pending| pending.action.deadline <= now).cloned().collect();
@@ -463,8 +463,8 @@ impl Transaction {
         self.time_out_elections(index, now);
     }
 
-    /// Pauses the transaction if no node could take over from a master for too long, or a node had to wait for another one
-    /// of its shard.
+    /// Pauses the transaction if a node has waited longer than `gate_time_max`, either for a replica that can take over as master
+    /// or for another node in its shard to come back.
     fn time_out_elections(&mut self, index: &Index, now: Timestamp) {
         let gate_time_max = self.strategy.gate_time_max;
         let is_late = |node: &NodeState| {
@@ -485,13 +485,14 @@ impl Transaction {
         self.pause(Some(name), PauseCause::Gate, why);
     }
 
-    /// Returns the master after whose upgrade no node can go back, because only the new release reads its data.
+    /// Returns the master whose upgrade rules out a rollback, because the old release can't read the data that it then writes.
     pub(super) fn one_way_master(&self) -> Option<&PeerName> {
         self.strategy.master_restart.filter(|restart| restart.is_one_way)?;
         self.topology.master()
     }
 
-    /// Returns whether a node is the master after whose upgrade no node can go back, and is being started for it.
+    /// Returns whether `node` is a master whose upgrade rules out a rollback and that is being started on the new release, so
+    /// that it may already be accepting writes.
     #[must_use]
     pub fn may_serve(&self, node: &PeerName) -> bool {
         let progress = self.nodes.get(node).and_then(|node| node.progress);
@@ -501,7 +502,8 @@ impl Transaction {
         is_starting && self.one_way_master() == Some(node)
     }
 
-    /// Returns why no node can go back, if a master serves or may serve whose data only the new release reads.
+    /// Returns the reason why a rollback is impossible, if a master is or may be serving with data that only the new release can
+    /// read.
     fn no_return(&self) -> Option<Rejected> {
         let name = self.one_way_master()?;
         let node = self.nodes.get(name)?;
@@ -593,7 +595,7 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Continues after the last batch, and returns true once all nodes run the new release in their final roles.
+    /// Performs the work that follows the last batch. Returns true once all nodes run the new release and have their final roles.
     fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         !self.upgrade_straggler(index, now, actions)
             && self.await_answers(now)
@@ -618,10 +620,11 @@ impl Transaction {
     }
 }
 
-/// Checks that another node could take over from each master, unless it `keeps_role`, or that the only one may be restarted.
+/// Checks that every master has a replica that could take over, except for masters for which `keeps_role` is true. If the
+/// strategy restarts the master in place, checks instead that there is exactly one master and no shards.
 ///
 /// # Errors
-/// An upgrade would stop the service.
+/// An upgrade would cause an outage.
 pub fn check_masters(
     topology: &Topology,
     strategy: &UpgradeStrategy,
@@ -652,7 +655,7 @@ pub fn check_masters(
     Ok(())
 }
 
-/// Says of each replica why it could not take over.
+/// Explains for each replica why it can't take over as master.
 fn unready(topology: &Topology) -> String {
     let secondaries = topology.members.iter().filter(|(_, member)| member.role == Role::Secondary);
     let found = secondaries.map(|(name, member)| {

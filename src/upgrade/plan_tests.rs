@@ -1,4 +1,4 @@
-//! Tests of what an operator sees of a transaction. `tests/sim` checks everything else.
+//! Tests of a transaction's operator-visible behavior. Everything else is covered by `tests/sim`.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::{
     Command, Event, Rejected,
 };
 
-/// A transaction with n1 as the master and n2 and n3 as its replicas, and the actions without an outcome.
+/// A test transaction with the master n1 and the replicas n2 and n3, along with its pending actions.
 struct Upgrade {
     transaction: Transaction,
     actions: Vec<Action>,
@@ -40,8 +40,8 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Ends actions with the outcomes that `outcome` gives, until none is left. Drops those without one. Returns the steps
-    /// that ended.
+    /// Finishes each pending action with the result of `outcome`, until none are left. Actions for which it returns `None` are
+    /// discarded. Returns the steps that finished.
     fn end_actions(&mut self, outcome: impl Fn(&Action) -> Option<Outcome>) -> Vec<String> {
         let mut ended = Vec::new();
         while !self.actions.is_empty() {
@@ -89,7 +89,7 @@ fn secondaries_go_first_and_the_master_moves_before_it_is_stopped() {
 
 const AWAY_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the strategy for a master that keeps its role, as no other node can take it.
+/// Returns a strategy that restarts the master in place, for when no other node can take over.
 fn restarting(is_one_way: bool) -> UpgradeStrategy {
     let restart = MasterRestart { time_max: AWAY_TIME_MAX, is_one_way };
     UpgradeStrategy { order: Order::MasterFirst, master_restart: Some(restart), ..UpgradeStrategy::default() }
@@ -136,7 +136,8 @@ fn a_master_that_does_not_come_back_in_time_returns_to_its_old_release_at_once()
     assert!(matches!(upgrade.transaction.phase, Phase::RolledBack { .. }));
 }
 
-/// Only its own sidecar knows whether clients have written to it.
+/// Only the master's own sidecar knows whether clients have written to it, so the master is not rolled back while that sidecar is
+/// unreachable.
 #[test]
 fn a_master_whose_sidecar_is_silent_is_not_taken_back_from_data_that_the_old_release_cant_read() {
     let silent = |is_one_way| {
@@ -155,7 +156,7 @@ fn a_master_whose_sidecar_is_silent_is_not_taken_back_from_data_that_the_old_rel
     assert_eq!(upgrade.all_done()[..3], ["n1 start", "n1 catch-up", "n1 notify"]);
 }
 
-/// A sidecar that was just started hears the Sentinel on its host only after the upgrade has begun.
+/// A newly started sidecar may not discover the Sentinel on its host until after the upgrade has begun.
 #[test]
 fn nodes_with_sentinels_go_one_by_one_although_their_batch_was_made_before() {
     let mut upgrade = Upgrade::new(UpgradeStrategy { batch: 2, ..UpgradeStrategy::default() });
@@ -202,7 +203,7 @@ fn the_barrier_holds_before_the_master() {
     assert_eq!(upgrade.command(Command::Resume), Err(Rejected::NotPaused));
 }
 
-/// An outdated observation doesn't change the master back.
+/// Also checks that a stale observation doesn't revert the master change.
 #[test]
 fn a_master_made_by_somebody_else_ends_a_pending_switchover() {
     let mut upgrade = Upgrade::new(UpgradeStrategy::default());
@@ -222,7 +223,7 @@ fn a_master_made_by_somebody_else_ends_a_pending_switchover() {
     assert_eq!(upgrade.transaction.phase, Phase::Upgraded { finalize_at: None });
 }
 
-/// A resume after another pause doesn't count.
+/// Resuming from an unrelated pause doesn't count as the go-ahead for upgrading the master.
 #[test]
 fn only_a_resume_at_the_barrier_opens_it() {
     let mut upgrade =
@@ -311,7 +312,7 @@ fn losses_prevent_an_automatic_rollback() {
     assert!(matches!(upgrade.transaction.phase, Phase::RolledBack { .. }));
 }
 
-/// A switchover that was given up may go through all the same.
+/// An abandoned switchover may still take effect later.
 #[test]
 fn a_node_that_became_master_late_moves_the_role_before_it_is_stopped() {
     let mut upgrade = Upgrade::new(UpgradeStrategy::default());

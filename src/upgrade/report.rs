@@ -1,4 +1,4 @@
-//! The record of an upgrade, and its events.
+//! Builds the upgrade report, and derives the events for the `event` hook.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use super::{
     transaction::{Phase, Transaction},
 };
 
-/// A node's last report can be older than its last restart, whereas its agreed release is always current.
+/// Corrects a tally's `version_after` using the node's agreed release. The node's last report may predate its last restart,
+/// whereas the agreed release is always current.
 fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
     let short = |version: &str| version.parse::<Release>().ok().map(|release| release.short());
     let is_current = |version: &&String| release.is_none_or(|release| short(release) == short(version));
@@ -24,7 +25,7 @@ fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
     Tally { version_after, ..tally.clone() }
 }
 
-/// Returns the record of the latest upgrade, if there is one.
+/// Builds the report for the latest upgrade, if there has been one.
 #[must_use]
 pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Report> {
     let transaction = state.transaction.as_ref()?;
@@ -75,7 +76,7 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
     })
 }
 
-/// Returns the upgrades before the latest one, oldest first.
+/// Returns the upgrades that preceded the latest one, oldest first.
 #[doc(hidden)]
 #[must_use]
 pub fn earlier(state: &State) -> Vec<EarlierUpgrade> {
@@ -97,7 +98,7 @@ pub fn earlier(state: &State) -> Vec<EarlierUpgrade> {
     state.history.iter().rev().map(describe).collect()
 }
 
-/// Returns what has happened between two observations of the latest upgrade.
+/// Returns the events that occurred between two snapshots of the latest transaction.
 #[must_use]
 pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) -> Vec<Event> {
     let before = before.filter(|before| before.id == now.id);

@@ -1,4 +1,4 @@
-//! An operator's request for an upgrade: the body of `POST /v1/upgrade/plan` and `…/start`.
+//! An operator's upgrade request, which is the body of `POST /v1/upgrade/plan` and `POST /v1/upgrade/start`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::{
     transaction::Transaction,
 };
 
-/// A request as it was sent. An absent value comes from `[upgrade]` in the config, or from the nodes.
+/// An upgrade request before validation. Omitted values are taken from `[upgrade]` in the config, or from the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 pub struct UpgradeRequest {
@@ -26,14 +26,14 @@ pub struct UpgradeRequest {
     pub from: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub who: Option<String>,
-    /// Accepts a `to` that this Segue does not know.
+    /// Allows a target release that this version of Segue doesn't recognize.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     #[serde(default, skip_serializing_if = "StrategyOverride::is_empty")]
     pub rules: StrategyOverride,
 }
 
-/// Values that replace those of the configured [`UpgradeStrategy`].
+/// Per-request overrides for the configured [`UpgradeStrategy`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
 pub struct StrategyOverride {
@@ -72,7 +72,7 @@ pub enum FinalizeOverride {
     AfterMs(u64),
 }
 
-/// Reason why a request is refused.
+/// The reason why an upgrade request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     #[error("{0} is not the name of a release; a release is named like redis-8.0")]
@@ -88,14 +88,14 @@ pub enum RequestError {
     Already(Release),
     #[error("{0}")]
     Rule(String),
-    /// Another transaction is not over, or a sidecar is too old.
+    /// Another upgrade is still running, or a sidecar is too old.
     #[error("{0}")]
     Runs(String),
     #[error("{0}")]
     Rejected(#[from] Rejected),
 }
 
-/// A request that the cluster can fulfil now.
+/// An upgrade request that has been validated against the cluster's current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatedRequest {
     pub from: Release,
@@ -105,10 +105,10 @@ pub struct ValidatedRequest {
 }
 
 impl UpgradeRequest {
-    /// Checks the request against the agreed state and the nodes, and completes it from the configured strategy.
+    /// Validates the request against the agreed state and the topology, and fills in omitted values from the configured strategy.
     ///
     /// # Errors
-    /// [`RequestError`].
+    /// Returns a [`RequestError`] if the request is invalid or can't be run right now.
     pub fn validate(
         &self,
         state: &State,
@@ -144,18 +144,18 @@ impl UpgradeRequest {
 }
 
 impl ValidatedRequest {
-    /// Returns the transaction as it would begin.
+    /// Builds the transaction that this request would start, without proposing it.
     ///
     /// # Errors
-    /// [`RequestError::Rejected`].
+    /// Returns [`RequestError::Rejected`] if the topology doesn't allow an upgrade.
     pub fn begin(&self, now: Timestamp) -> Result<Transaction, RequestError> {
         self.begin_with(None, now)
     }
 
-    /// Same as [`Self::begin`], with options.
+    /// Like [`Self::begin`], but with transaction options.
     ///
     /// # Errors
-    /// [`RequestError::Rejected`].
+    /// Returns [`RequestError::Rejected`] if the topology doesn't allow an upgrade.
     pub fn begin_with(
         &self,
         options: Option<Box<Options>>,
@@ -164,10 +164,10 @@ impl ValidatedRequest {
         self.begin_in(&State::default(), options, now)
     }
 
-    /// Same as [`Self::begin_with`], for the releases that the nodes have registered in a state.
+    /// Like [`Self::begin_with`], but takes into account the releases that the nodes have registered in `state`.
     ///
     /// # Errors
-    /// [`RequestError::Rejected`].
+    /// Returns [`RequestError::Rejected`] if the topology doesn't allow an upgrade.
     #[doc(hidden)]
     pub fn begin_in(
         &self,
@@ -181,7 +181,7 @@ impl ValidatedRequest {
         Ok(Transaction::begin_with(0, (from, to), strategy, topology, (options, observed), now)?.0)
     }
 
-    /// Returns the entry that begins the transaction.
+    /// Converts the request into the log entry that starts the transaction.
     #[must_use]
     pub fn entry(self, who: String, at: Timestamp) -> Entry {
         let Self { from, to, strategy, topology } = self;
@@ -194,7 +194,7 @@ impl StrategyOverride {
         *self == Self::default()
     }
 
-    /// Returns the configured strategy with these values in place of its own.
+    /// Applies these overrides to the `configured` strategy, and validates the result.
     fn apply(
         &self,
         configured: UpgradeStrategy,
@@ -239,7 +239,7 @@ fn release(name: &str) -> Result<Release, RequestError> {
     name.parse().map_err(|_| RequestError::NoRelease(name.to_owned()))
 }
 
-/// Returns the release that an upgrade comes from: the one that all nodes run, apart from those that run `to` already.
+/// Determines the release to upgrade from, which is the one that all nodes run apart from those already on `to`.
 ///
 /// # Errors
 /// There is no such release, or there are several.

@@ -1,7 +1,7 @@
-//! The one function that decides which server is master, and whom the others replicate from.
+//! The role decision logic, which determines the master and where each replica replicates from.
 //!
-//! Every sidecar calls [`decide`] after each poll of its server. It names the situation and returns at most one action.
-//! `docs/switchover.md` lists the situations. A cluster with shards elects its masters itself.
+//! Every sidecar calls [`decide`] after each poll of its server. That function classifies the situation and returns at most one
+//! action. `docs/switchover.md` lists the situations. None of this applies to a sharded cluster, which elects its own masters.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,21 +9,21 @@ use segue_core::PeerName;
 
 use super::{steps::Timestamp, transaction::Transaction};
 
-/// Every time limit of the role logic.
+/// The intervals and timeouts used by the role logic.
 pub struct Timers {
-    /// Time between two polls of a server.
+    /// Interval between polls of a server.
     pub poll: Duration,
-    /// Time after which a server counts as silent.
+    /// Timeout after which a server is considered unreachable.
     pub probe: Duration,
-    /// Age up to which observations and the agreed state justify a command that changes a role.
+    /// How long an observation and the agreed state remain valid as the basis for a command that changes a role.
     pub lease: Duration,
-    /// Time after which any sidecar finishes or undoes a switchover that has stalled.
+    /// How long a switchover may stall before any sidecar may finish or undo it.
     pub takeover: Duration,
-    /// Time in which a manager or an operator finishes a change of roles.
+    /// Grace period for a manager or an operator to complete a role change before a sidecar intervenes.
     pub grace: Duration,
-    /// Time after which a master that an operator has promoted becomes the agreed one.
+    /// Delay before a master that an operator has promoted is adopted as the agreed master.
     pub adoption: Duration,
-    /// Time after an upgrade, or after a ring, in which replicas are still pointed at the master.
+    /// How long after an upgrade or a replication cycle the sidecars keep repointing replicas at the master.
     pub aftercare: Duration,
 }
 
@@ -37,22 +37,24 @@ pub const TIMERS: Timers = Timers {
     aftercare: Duration::from_secs(600),
 };
 
-/// What one sidecar knows.
+/// One sidecar's view of the cluster, which is the input to [`decide`].
 #[derive(Clone, Debug)]
 pub struct View {
     pub node: PeerName,
-    /// The newest transaction, which may be over.
+    /// The latest transaction, which may already have finished.
     pub transaction: Transaction,
-    /// The servers that were queried. A silent one is `None`.
+    /// The servers that were queried. The value is `None` if a server didn't respond.
     pub servers: BTreeMap<PeerName, Option<Server>>,
-    /// False if only this node's server and its master were queried.
+    /// Whether all servers were queried, rather than just this node's server and its master.
     pub is_complete: bool,
     pub manager: Option<Manager>,
-    /// True if the transaction has an [`Authority`](super::authority::Authority), and the driver can fence servers.
+    /// Whether switchovers are fenced, which requires that the transaction has an [`Authority`](super::authority::Authority) and
+    /// that the driver supports fencing.
     pub is_fenced: bool,
-    /// True if this node's server replicates from the configured address of its upstream node, or from the manager's choice.
+    /// Whether this node's server replicates from an expected address: either the configured one for its upstream node, or that
+    /// of the manager's master.
     pub is_routed: bool,
-    /// The successor of an unfenced switchover, if this node's server has been demoted or restarted since that began.
+    /// The successor of an unfenced switchover, if this node's server has been demoted or restarted since the switchover began.
     pub possible_successor: Option<PeerName>,
     pub pause_time_max: Duration,
     /// The host's uptime when the first server was queried.
@@ -62,98 +64,99 @@ pub struct View {
 #[derive(Clone, Debug, Default)]
 pub struct Server {
     pub is_master: bool,
-    /// True for a master that a switchover has demoted, and that replicates from nobody yet.
+    /// Whether the server is a former master that a switchover has demoted but not yet pointed at a new master.
     pub is_parked: bool,
     pub is_linked: bool,
     pub is_loading: bool,
-    /// The node that it replicates from, as far as that is known.
+    /// The node that the server replicates from, if known.
     pub follows: Option<PeerName>,
-    /// Offsets are comparable within one history.
+    /// The server's replication ID. Offsets are only comparable between servers with the same one.
     pub history: String,
     pub offset: u64,
-    /// The offset at which a promotion began this history. Offsets run on across promotions.
+    /// The offset at which a promotion started the current replication history. Offsets keep counting across promotions.
     pub branch_offset: Option<u64>,
-    /// Identifies the process.
+    /// The server's run ID, which changes on every restart.
     pub run: Option<String>,
 }
 
-/// A system other than Segue that replaces a failed master.
+/// The state of an external failover manager, such as Sentinel.
 #[derive(Clone, Debug, Default)]
 pub struct Manager {
-    /// The node that it takes for the master, if it can be identified.
+    /// The node that the manager considers the master, if it can be identified.
     pub master: Option<PeerName>,
-    /// Changes whenever it takes another server for the master.
+    /// The manager's epoch, which changes whenever it switches to a different master.
     pub epoch: u64,
-    /// True if it is, or may be, replacing that one.
+    /// Whether the manager is or may be in the middle of a failover.
     pub is_busy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Situation {
     Steady,
-    /// All servers and the manager must be queried to tell.
+    /// The situation can't be determined without querying all servers and the manager.
     Unclear,
     Switching,
     /// A switchover has stalled before its commit.
     Abandoned,
     /// A switchover has stalled after its commit.
     Unfinished,
-    /// This node's server replicates from the wrong one, or is still held.
+    /// This node's server is replicating from the wrong server, or is still held.
     Misdirected,
     TwoMasters,
-    /// Somebody has promoted another server in place of the agreed master.
+    /// Another server has been promoted externally in place of the agreed master.
     Replaced,
     ManagerDecided,
-    /// The manager is replacing the master, or takes a server for it that can't be seen.
+    /// The manager is failing over, or the server that it considers the master is unreachable.
     ManagerBusy,
-    /// The manager still takes a replica for the master.
+    /// The manager has missed a switchover, and still considers a replica to be the master.
     ManagerBehind,
     MasterSilent,
-    /// All servers that answer are replicas. The node is one whose server may be master or have newer data.
+    /// All reachable servers are replicas. Holds an unavailable node, if there is one, whose server might be master or have newer
+    /// data.
     NoMaster(Option<PeerName>),
-    /// The same after an upgrade, if they replicate from each other.
+    /// No upgrade is running, and the servers replicate from each other in a cycle. The node is as in `NoMaster`.
     Ring(Option<PeerName>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make this node's server an ordinary replica of that node's.
+    /// Make this node's server an ordinary replica of the given node.
     Follow(PeerName),
-    /// Record that node as the agreed master, which also aborts a switchover.
+    /// Record the given node as the agreed master. This also aborts any uncommitted switchover.
     Appoint(PeerName),
-    /// Appoint that node, make its server a master that accepts writes, and inform the manager.
+    /// Record the given node as the agreed master, promote its server so that it accepts writes, and notify the manager.
     Promote(PeerName),
 }
 
-/// A situation, and the action that is due once it has lasted for a time.
+/// A diagnosed situation, with an optional action and how long the situation must persist before that action is taken.
 type Finding = (Situation, Option<(Action, Duration)>);
 
-/// How this node's server came to be a master.
+/// How this node's server became a master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Origin {
     #[default]
     Unknown,
-    /// The process has been a replica since it was last the agreed master.
+    /// The server process was promoted: it has been seen as a replica since it was last the agreed master.
     Promoted,
-    /// The process has started as a master, with whatever data its files had.
+    /// The server process started up as a master, with whatever data was in its files.
     Started,
 }
 
-/// What [`decide`] remembers between calls.
+/// State that [`decide`] keeps between calls.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     decided_at: Duration,
-    /// The latest finding, with the term and the time at which it first arose.
+    /// The latest finding, with its term and the time at which it first appeared.
     finding: Option<(Finding, u64, Duration)>,
     own_run: Option<Option<String>>,
     origin: Origin,
-    /// The latest observation in a running transaction.
+    /// The timestamp of the latest topology seen in a running transaction.
     seen_at: Option<Timestamp>,
-    /// Time at which a transaction last made progress, or a ring was seen.
+    /// When a transaction last made progress, or a replication cycle was last seen.
     active_at: Option<Duration>,
 }
 
-/// Decides what this sidecar does about the roles. `now` is the host's uptime.
+/// Classifies the situation and returns the role change, if any, that this sidecar should make. `now` is the host's uptime.
 pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Option<Action>) {
     memory.observe(view, now);
     let finding = diagnose(view, memory);
@@ -167,13 +170,14 @@ pub fn decide(view: &View, memory: &mut Memory, now: Duration) -> (Situation, Op
     (finding.0, finding.1.filter(|(_, wait)| now.saturating_sub(since) >= *wait).map(|(action, _)| action))
 }
 
-/// Returns whether a newer view still calls for an action that was decided.
+/// Returns whether a previously decided action is still warranted by a fresh view.
 #[must_use]
 pub fn still_holds(view: &View, memory: &Memory, action: &Action) -> bool {
     diagnose(view, memory).1.is_some_and(|(due, wait)| due == *action && wait <= memory.lasted(view.at))
 }
 
-/// Returns whether this node may go on with its switchover to `successor`: nobody else has a claim to the role.
+/// Returns whether this node may continue its switchover to `successor`. That requires that no third server is master, and that
+/// the manager is neither failing over nor following a different master.
 #[must_use]
 pub fn is_undisputed(view: &View, successor: &PeerName) -> bool {
     let is_agreed = |node: &PeerName| view.transaction.topology.is_master(node);
@@ -218,7 +222,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
     }
 }
 
-/// Diagnoses a cluster whose agreed master is a master, although it may still be held.
+/// Diagnoses a cluster in which the agreed master's server has the master role, although it may still be held.
 fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let named = view.named().filter(|named| *named != agreed);
     let is_busy = view.is_busy();
@@ -269,7 +273,7 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if may_inform { (Situation::ManagerBehind, promote(TIMERS.grace)) } else { (Situation::Steady, None) }
 }
 
-/// Diagnoses a cluster whose agreed master is a replica or silent.
+/// Diagnoses a cluster in which the agreed master's server is a replica or unreachable.
 fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let transaction = &view.transaction;
     let master = view.server(agreed);
@@ -323,7 +327,8 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     }
 }
 
-/// Diagnoses a cluster without a running upgrade. Its roles are the operator's, except for what an upgrade leaves behind.
+/// Diagnoses a cluster with no running upgrade. The operator is in charge of the roles then, so this only cleans up after a
+/// recent upgrade and breaks replication cycles.
 fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Finding {
     let is_recent = memory.is_in_aftercare(view.at);
     let own = view.own().filter(|own| !own.is_master && (is_recent || !own.is_linked));
@@ -349,7 +354,7 @@ fn follow(master: &PeerName) -> Option<(Action, Duration)> {
     Some((Action::Follow(master.clone()), Duration::ZERO))
 }
 
-/// Chooses a master from servers that are all replicas or held.
+/// Chooses a new master when every server is either a replica or held.
 fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation, wait: Duration) -> Finding {
     let transaction = &view.transaction;
     let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
@@ -381,9 +386,12 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
     (kind(None), action.map(|action| (action, wait)))
 }
 
-/// Returns the node with the newest data: in the most common history, or in the last master's if that has come as far. A server
-/// that has lost its data or served on its own has a history to itself. It counts only if it branched off with all the data of
-/// the others, as after they have restarted from snapshots that predate a switchover.
+/// Returns the node with the newest data, which is the one with the highest offset in the most common replication history or in
+/// the last master's.
+///
+/// A server that has lost its data or has served in isolation has a history of its own. It is considered only if that history
+/// branched off with all of the other servers' data, as happens when they have restarted from snapshots that predate a
+/// switchover.
 fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) -> Option<&'a PeerName> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
@@ -398,7 +406,7 @@ fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) ->
 }
 
 impl View {
-    /// Returns whether this node's server is, or is meant to be, a master.
+    /// Returns whether this node's server is a master, a parked former master, or the agreed master.
     #[must_use]
     pub fn is_involved(&self) -> bool {
         self.transaction.topology.is_master(&self.node)
@@ -446,7 +454,7 @@ impl View {
         self.manager.as_ref()?.master.as_ref()
     }
 
-    /// Returns the manager's master, unless a switchover has begun since the manager chose it.
+    /// Returns the master that the manager has chosen, unless a switchover has begun since then and superseded that choice.
     fn decided(&self) -> Option<&PeerName> {
         let before = self.transaction.authority().and_then(|authority| authority.manager_epoch);
         self.manager.as_ref().filter(|manager| Some(manager.epoch) != before)?.master.as_ref()
@@ -456,7 +464,8 @@ impl View {
         self.manager.as_ref().is_some_and(|manager| manager.is_busy)
     }
 
-    /// Returns whether the manager has neither chosen nor is choosing another master than this node.
+    /// Returns whether `node` can be promoted without conflicting with the manager, which must neither have chosen a different
+    /// master nor be failing over to one.
     fn may_promote(&self, node: &PeerName) -> bool {
         match self.named() {
             _ if self.manager.is_none() => true,
@@ -469,7 +478,8 @@ impl View {
         }
     }
 
-    /// Adopts a master. If an unfenced switchover has promoted it, the old master's sidecar gets the time to finish that step.
+    /// Returns a finding that adopts `master` as the agreed master. If an unfenced switchover promoted it, the old master's
+    /// sidecar is left to finish that step instead.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
         let step = self.transaction.move_action().filter(|_| self.successor() == Some(master));
         let is_following = |it: &Server| !it.is_master && it.follows.as_ref().is_none_or(|of| of == master);
@@ -482,7 +492,8 @@ impl View {
         (situation, Some((Action::Appoint(master.clone()), wait)))
     }
 
-    /// Returns whether this node's server replicates from a ring: a path with more steps than servers passes one twice.
+    /// Returns whether the replication chain from this node's server runs into a cycle. A chain with more hops than there are
+    /// servers must visit one of them twice.
     fn leads_to_ring(&self) -> bool {
         let source =
             |node: &&PeerName| self.server(node).filter(|server| !server.is_master)?.follows.as_ref();
@@ -491,13 +502,13 @@ impl View {
 }
 
 impl Memory {
-    /// Returns for how long the current situation has lasted.
+    /// Returns how long the current situation has lasted.
     #[must_use]
     pub fn lasted(&self, now: Duration) -> Duration {
         self.finding.as_ref().map_or(Duration::ZERO, |(.., since)| now.saturating_sub(*since))
     }
 
-    /// Returns whether an upgrade or a ring was recent.
+    /// Returns whether an upgrade was active, or a replication cycle was seen, within the last [`Timers::aftercare`].
     #[must_use]
     pub fn is_in_aftercare(&self, now: Duration) -> bool {
         self.active_at.is_some_and(|at| now.saturating_sub(at) <= TIMERS.aftercare)

@@ -1,4 +1,4 @@
-//! Tests of single decisions. `tests/sim` checks what they add up to.
+//! Tests of individual role decisions. Their combined behavior is covered by `tests/sim`.
 
 use super::{
     super::{
@@ -46,7 +46,7 @@ impl Sidecar {
         Self { manager: Some(Manager { master: Some(n(master)), epoch, is_busy: false }), ..self }
     }
 
-    /// Begins the switchover from n1 to n2, in a manager's epoch 0.
+    /// Begins a switchover from n1 to n2, with the manager at epoch 0.
     fn switching(mut self) -> Self {
         while self.transaction.move_action().is_none() {
             let id = self.transaction.unfinished().next().unwrap().id;
@@ -61,9 +61,10 @@ impl Sidecar {
         self
     }
 
-    /// Decides a second after the last time. Each word of `servers` is `M` for a master, `P` for a parked one, `L` for a replica
-    /// that is loading, `-` for silence, or the number of the node that a replica follows; then optionally a history and an offset.
-    /// The history `b` began with a promotion at offset 50.
+    /// Advances the clock by one second and makes a decision. `servers` has one word per server: `M` for a master, `P` for a
+    /// parked master, `L` for a replica that is loading, `-` for an unreachable server, or the number of the node that a replica
+    /// replicates from. A word may be followed by a replication history and an offset. History `b` began with a promotion at
+    /// offset 50.
     fn poll(&mut self, servers: &str) -> (Situation, Option<Action>) {
         let server = |(at, word): (usize, &str)| {
             let (role, data) = word.split_at(1);
@@ -99,13 +100,14 @@ impl Sidecar {
         decide(&view, &mut self.memory, self.now)
     }
 
-    /// Returns the situation, and the first action within a minute with the seconds before it.
+    /// Polls for up to a minute. Returns the resulting situation, and the first action along with the seconds that elapsed before
+    /// it.
     fn outcome(&mut self, servers: &str) -> (Situation, Option<(Action, u32)>) {
         let action = (0..60).find_map(|seconds| Some((self.poll(servers).1?, seconds)));
         (self.poll(servers).0, action)
     }
 
-    /// Ends the upgrade, which this sidecar saw running so many minutes ago.
+    /// Marks the upgrade as finished, `minutes` after this sidecar last saw it running.
     fn ended(mut self, minutes: u32) -> Self {
         self.poll("M 1 1");
         self.now += 60 * minutes * SECOND;

@@ -1,4 +1,5 @@
-//! Rolls an upgrade back: every node that was changed, by whomever, returns to its original release, one of each shard at a time.
+//! Rolls back an upgrade. Every node that has changed, whether through Segue or not, returns to its original release, with at
+//! most one node per shard at a time.
 
 use segue_core::PeerName;
 
@@ -10,14 +11,14 @@ use super::{
 };
 
 impl Transaction {
-    /// Returns true while a rollback runs that loses content. It begins only if the operator accepts that.
+    /// Returns whether a lossy rollback is in progress. Such a rollback starts only if the operator has accepted the losses.
     #[must_use]
     pub fn accepts_losses(&self) -> bool {
         matches!(self.phase, Phase::RollingBack { .. }) && self.topology.losses_total() > 0
     }
 
-    /// Begins a rollback. Nodes on their way to the new release turn back where they are, and their pending actions are
-    /// dropped. Only a pending switchover stays, because it may have moved the role already.
+    /// Begins a rollback. Nodes that are partway through their upgrade are reverted from where they are, and their pending
+    /// actions are dropped. A pending switchover is kept, because it may already have moved the master role.
     pub(super) fn roll_back(&mut self, reason: String) {
         if matches!(self.phase, Phase::RollingBack { .. }) {
             return;
@@ -38,7 +39,7 @@ impl Transaction {
         }
     }
 
-    /// Continues a rollback with the next nodes, once no node is in progress.
+    /// Advances a rollback, starting on the next nodes once no node is in progress.
     pub(super) fn continue_rollback(
         &mut self,
         reason: String,
@@ -63,9 +64,8 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Returns the next node to roll back, in reverse order of the upgrade. The master comes last, whichever node it is,
-    /// because a node on the old release can take over from it then. Of a cluster with shards, returns as many nodes as a
-    /// batch has, each of another shard.
+    /// Returns the next node to roll back, in reverse upgrade order. The current master goes last, so that a node that is back on
+    /// the old release can take over from it. In a sharded cluster, returns up to `batch` nodes, each from a different shard.
     fn next_to_roll_back(&self, index: &mut Index) -> Vec<PeerName> {
         if index.queue.is_empty() {
             let touched = |name: &&PeerName| self.nodes.get(*name).is_some_and(|node| node.touched);

@@ -1,4 +1,4 @@
-//! Chooses the next step of each node that is being upgraded or rolled back, and turns it into an action.
+//! Chooses the next step for each node that is being upgraded or rolled back, and turns it into an action.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{
     transaction::{NodeProgress, NodeState, Pending, Phase, Transaction},
 };
 
-/// A node's next step, with the arguments of its action.
+/// A node's next step, together with the arguments for its action.
 pub(super) struct NextStep {
     step: Step,
     generation: Option<Generation>,
@@ -30,7 +30,8 @@ impl NextStep {
 }
 
 impl Transaction {
-    /// Puts these nodes on their way to their goals. No other node may be in progress.
+    /// Starts a batch, moving each node in `names` toward the generation that `goal` returns for it. No other node may be in
+    /// progress.
     pub(super) fn begin_batch(
         &mut self,
         mut names: Vec<PeerName>,
@@ -47,7 +48,7 @@ impl Transaction {
         index.batch = names;
     }
 
-    /// Returns the nodes that may be in progress, sorted by name.
+    /// Returns the nodes of the current batch, sorted by name. Some of them may already have finished.
     pub(super) fn batch_of(&self, index: &Index) -> impl Iterator<Item = (&PeerName, &NodeState)> {
         index.batch.iter().filter_map(|name| self.nodes.get_key_value(name))
     }
@@ -56,7 +57,7 @@ impl Transaction {
         self.batch_of(index).any(|(_, node)| node.progress.is_some())
     }
 
-    /// Schedules the next step of every node that is in progress and waits for nothing.
+    /// Schedules the next step for every node that is in progress and not waiting for anything.
     pub(super) fn advance(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) {
         let asked: BTreeSet<_> = self.unfinished().map(|action| &action.node).collect();
         let names: Vec<_> = index.batch.iter().filter(|name| !asked.contains(name)).collect();
@@ -69,8 +70,8 @@ impl Transaction {
         }
     }
 
-    /// Returns the node's next step, `Some(None)` if a step was skipped because it has nothing to do, or `None` if the
-    /// node has no step now.
+    /// Returns the node's next step. `Some(None)` means that an unnecessary step was skipped and the caller should try again.
+    /// `None` means that the node has nothing to do right now.
     fn next_step(&mut self, name: &PeerName, index: &Index, now: Timestamp) -> Option<Option<NextStep>> {
         let next = self.nodes.get(name)?.progress?.next();
         let is_rolling_back = matches!(self.phase, Phase::RollingBack { .. });
@@ -137,7 +138,8 @@ impl Transaction {
         Some(Some(NextStep { step, generation, new_master }))
     }
 
-    /// Returns whether a node's next step needs its server stopped, or has to stop it again because it runs the wrong release.
+    /// Returns whether a node's next step requires its server to be stopped, including when it must be stopped again because it
+    /// runs the wrong release.
     fn must_stop(&self, name: &PeerName) -> bool {
         let Some(progress) = self.nodes.get(name).and_then(|node| node.progress) else { return false };
         match progress.next() {
@@ -150,9 +152,9 @@ impl Transaction {
         }
     }
 
-    /// Returns the node that is to take the master's role from this one. A node that is in progress itself can't. One
-    /// that is on the target release already is preferred, because it need not move the role again. A retry keeps its
-    /// target.
+    /// Chooses the replica that takes over as master from `node`. Nodes that are being changed themselves are ineligible. A
+    /// replica that is already on the target release is preferred, because it won't have to hand over the role again. A retry
+    /// keeps the same successor.
     fn successor(&self, node: &PeerName, index: &Index) -> Option<&PeerName> {
         let progress = self.nodes.get(node)?.progress?;
         let kept = self
@@ -173,7 +175,7 @@ impl Transaction {
         original.or_else(|| self.topology.elect(shard, is_free, is_done))
     }
 
-    /// Adds an action to the pending ones and to `actions`.
+    /// Creates an action for a node's next step, and adds it both to the transaction's pending list and to `actions`.
     pub(super) fn schedule(
         &mut self,
         node: PeerName,

@@ -1,18 +1,18 @@
-//! Keeps the shards of a cluster apart: what a node waits for while nodes of its own or of other shards are changed.
+//! Coordinates the nodes that are upgraded concurrently in a sharded cluster.
 //!
-//! Nodes of different shards are upgraded at the same time. Three rules hold between them:
+//! Nodes in different shards are upgraded at the same time, subject to three rules:
 //!
-//! 1. One master's role moves at a time. Elections in two shards at the same moment would collide.
-//! 2. No role moves while a node is down for its upgrade, because all masters are to vote. So the nodes of a batch are
-//!    stopped only once all their roles have moved.
-//! 3. No node is stopped while another one of its shard is down.
+//! 1. Only one master fails over at a time, because simultaneous elections in two shards would collide.
+//! 2. No failover happens while a node is down for its upgrade, because all masters should be able to vote. The nodes of a batch
+//!    are therefore stopped only after all of them have handed over their roles.
+//! 3. No node is stopped while another node in its shard is down.
 
 use segue_core::PeerName;
 
 use super::{index::Index, steps::Step, transaction::Transaction};
 
 impl Transaction {
-    /// Returns whether the next step of a node has to wait for other nodes. It never has without shards.
+    /// Returns whether a node's next step has to wait for other nodes. Always false in an unsharded deployment.
     pub(super) fn must_wait(&self, name: &PeerName, index: &Index) -> bool {
         let next = self.nodes.get(name).and_then(|node| node.progress?.next());
         if self.topology.shard_of(name).is_none() {
@@ -30,7 +30,7 @@ impl Transaction {
         }
     }
 
-    /// Returns another node of the same shard that is down.
+    /// Returns another node in the same shard that is down, if there is one.
     pub(super) fn down_in_shard_of<'a>(&self, name: &PeerName, index: &'a Index) -> Option<&'a PeerName> {
         self.topology.shard_of(name)?;
         let mut others = index.shard_of(name, &self.topology).iter().filter(|other| *other != name);
@@ -47,7 +47,8 @@ impl Transaction {
         })
     }
 
-    /// Returns whether a node is yet to pass its gate or to give its role away, and does so without the operator.
+    /// Returns whether a node still has to pass its first gate or hand over the master role, and will do so without operator
+    /// intervention.
     fn will_move(&self, name: &PeerName) -> bool {
         let Some(node) = self.nodes.get(name) else { return false };
         let is_before_stop = match node.progress.and_then(|progress| progress.next()) {

@@ -14,8 +14,8 @@ fn begin(topology: Topology) -> Result<(Transaction, Vec<Action>), Rejected> {
     Transaction::begin(1, releases, strategy, topology, Timestamp(0))
 }
 
-/// Ends all actions in the order in which they began, until `stop` is among them. Returns the steps that ended, without the
-/// preflight.
+/// Completes actions in the order in which they were scheduled, until a pending one matches `stop`. Returns the completed steps,
+/// excluding the preflight.
 fn run(transaction: &mut Transaction, stop: impl Fn(&Action) -> bool) -> Vec<String> {
     let mut ended = Vec::new();
     while !transaction.unfinished().any(&stop) {

@@ -1,7 +1,7 @@
-//! The state that all sidecars of a cluster agree on, and the entries that change it.
+//! The replicated state that all sidecars in a cluster agree on, and the log entries that modify it.
 //!
-//! Texts that are written here, such as lines of the journal, must not change: sidecars of different releases write them
-//! too, and must come to the same state.
+//! Any text that is written to the state, such as journal lines, must never change. Sidecars of different releases generate it
+//! independently and have to arrive at identical states.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -30,44 +30,44 @@ use super::{
 #[doc(hidden)]
 pub use crate::legacy::state::*;
 
-/// Largest number of lines in the journal. The oldest are dropped first.
+/// Maximum number of lines in the journal. The oldest are dropped first.
 pub const JOURNAL_LINES_MAX: usize = 2048;
-/// Largest size of a line in the journal. A longer one is cut off, and says so.
+/// Maximum size of a journal line. Longer lines are truncated and marked as such.
 pub const JOURNAL_LINE_BYTES_MAX: usize = 4096;
-/// Largest size of the whole journal, because the state has to fit into one value of an etcd.
+/// Maximum total size of the journal. The whole state has to fit into a single etcd value.
 pub const JOURNAL_BYTES_MAX: usize = 512 << 10;
-/// Number of operators' commands that stay in the journal while it drops older lines, the newest ones. At their largest size, they
-/// take half of it.
+/// Number of recent operator commands that are retained when the journal drops old lines. At their maximum size, they fill half
+/// of the journal.
 pub const COMMANDS_KEPT_MAX: usize = 64;
-/// Largest number of past transactions that are kept. Like the limits below, it bounds the size of the state.
+/// Maximum number of past transactions to keep, which bounds the size of the state.
 pub const HISTORY_MAX: usize = 16;
-/// Largest number of steps whose durations are kept.
+/// Maximum number of step durations to keep.
 pub const STEPS_MAX: usize = 1024;
-/// Largest number of changes of the translation that are kept.
+/// Maximum number of mesh-wide translation changes to keep.
 pub const CHANGES_MAX: usize = 256;
 
-/// Start of the journal's name for [`AddedEntry::Forget`].
+/// The prefix of the command text that the journal records for [`AddedEntry::Forget`].
 const FORGET: &str = "forget ";
 
-/// The state that all sidecars agree on. [`format`] has its JSON form, which depends on its level.
+/// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct State {
-    /// Level of the entries and rules in force; see [`format`].
+    /// The active format level, which determines the entries and rules in use. See [`format`].
     #[serde(skip, default = "first_format")]
     pub format: u32,
     pub nodes: BTreeMap<PeerName, NodeRecord>,
-    /// The newest transaction, whether it is over or not.
+    /// The latest transaction, whether running or finished.
     pub transaction: Option<Transaction>,
     /// Earlier transactions, newest first.
     pub history: VecDeque<PastTransaction>,
-    /// Decisions and their results, oldest first.
+    /// The human-readable log of decisions and their results, oldest first.
     pub journal: VecDeque<JournalEntry>,
-    /// Steps that were done in any transaction, oldest first.
+    /// Durations of completed steps across all transactions, oldest first.
     pub steps: VecDeque<StepTiming>,
-    /// Translation settings for all nodes, newest first.
+    /// Mesh-wide translation changes, newest first.
     pub translations: VecDeque<TranslationAuditEntry>,
-    /// Newest action that each node has claimed.
+    /// The latest action that each node has claimed.
     pub claimed: BTreeMap<PeerName, ActionId>,
     next_transaction: u64,
     steps_done: u64,
@@ -83,14 +83,14 @@ pub struct NodeRecord {
     pub release: Option<String>,
     pub master: Option<bool>,
     pub in_sync: bool,
-    /// Position among the replicas, if the node's config sets one.
+    /// The node's position in the replicas' upgrade order, if its config sets one.
     #[serde(default)]
     pub number: Option<u32>,
-    /// Version of the node's sidecar, with the format level that it knows.
+    /// The version of the node's sidecar, including the highest format level that it supports.
     pub sidecar: String,
 }
 
-/// A transaction that is over.
+/// A summary of a finished transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastTransaction {
     pub id: u64,
@@ -102,14 +102,14 @@ pub struct PastTransaction {
     pub at: Timestamp,
 }
 
-/// Duration of a step, from its request to its end.
+/// The duration of a step, measured from when it was requested until it completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepTiming {
-    /// Number of the step over all transactions, from 1.
+    /// The step's sequence number across all transactions, starting at 1.
     pub number: u64,
     pub transaction: u64,
     pub node: PeerName,
-    /// [`Step::label`](super::steps::Step::label).
+    /// The step's name, as returned by [`Step::label`](super::steps::Step::label).
     pub label: String,
     pub took_ms: u64,
 }
@@ -124,7 +124,7 @@ pub struct JournalEntry {
 }
 
 impl JournalEntry {
-    /// Returns the author and the text of a command that an operator has given.
+    /// If this line records an operator command, returns its author and the command text.
     #[must_use]
     pub fn command(&self) -> Option<(&str, &str)> {
         if self.node.is_some() {
@@ -137,7 +137,8 @@ impl JournalEntry {
     }
 }
 
-/// A change of the state. Sidecars propose entries, and all sidecars apply them in the same order.
+/// A log entry that modifies the agreed state. Any sidecar can propose entries, and all of them apply the entries in the same
+/// order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Entry {
@@ -156,43 +157,44 @@ pub enum Entry {
         #[serde(rename = "fleet")]
         topology: Topology,
     },
-    /// Carries the topology that the leader observes.
+    /// Records the full topology that the leader has observed.
     Seen {
         at: Timestamp,
         #[serde(rename = "fleet")]
         topology: Topology,
     },
-    /// Lets time pass.
+    /// Advances the agreed clock, so that deadlines and waiting periods can expire.
     Tick { at: Timestamp },
-    /// Claims an action for its node, which is about to begin it or to continue with it.
+    /// Claims an action for its node, just before the node starts or resumes it.
     Claim { at: Timestamp, id: ActionId },
     /// Reports an action's outcome, with the output of its hooks.
     Ended { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String> },
     /// Applies an operator's command.
     Command { at: Timestamp, who: String, command: Command },
-    /// Brings a higher format level into force, if all these members know it. Members are named because the
-    /// registry also remembers nodes that have left the cluster.
+    /// Raises the format level, provided that all `members` support it. The members are listed explicitly because the registry
+    /// also contains nodes that have left the cluster.
     RaiseFormat { at: Timestamp, format: u32, members: BTreeSet<PeerName> },
-    /// Carries what has changed since the agreed topology; from format level 2 on, in place of `Seen`.
+    /// Records the changes to the agreed topology. Replaces `Seen` from format level 2.
     Observe { at: Timestamp, changes: TopologyChanges },
-    /// Tells for how long writes were paused to move the master's role; from format level 4 on.
+    /// Records how long writes were paused for a switchover. Requires format level 4.
     Paused { at: Timestamp, pause_ms: u64 },
-    /// Tells where a snapshot from before the upgrade is; from format level 4 on.
+    /// Records the location of a pre-upgrade snapshot. Requires format level 4.
     Saved { at: Timestamp, snapshot: SavedSnapshot },
-    /// Sets the translation of all nodes.
+    /// Changes the translation settings on all nodes.
     Translate { at: Timestamp, who: String, change: TranslationChange },
-    /// Tells that the newest change of the translation has ended by itself; from format level 6 on.
+    /// Records that the latest temporary translation change has expired. Requires format level 6.
     EndTranslation { begun_at_unix_s: u64 },
-    /// Like `Ended`, for a reason that has a code; from format level 9 on.
+    /// Like `Ended`, but with a cause code for the wait or failure. Requires format level 9.
     Obstructed { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String>, code: Code },
-    /// Changes the roles unless the term has passed, even after the transaction is over; from format level 9 on.
+    /// Applies a role change if `term` is still current. This works even after the transaction has finished. Requires format
+    /// level 9.
     Role { at: Timestamp, transaction: u64, term: u64, change: RoleChange },
-    /// Like the `Start` in it, with options; from format level 9 on.
+    /// Wraps a `Start` entry and adds transaction options. Requires format level 9.
     StartWith { start: Box<Entry>, options: Box<Options> },
-    /// Reports that the save, load or sync which an action waits for has advanced; from format level 9 on.
+    /// Reports progress on the save, load or sync that an action is waiting for. Requires format level 9.
     Progressed { at: Timestamp, id: ActionId, text: String },
-    /// Like `RaiseFormat`, for levels from 9 on. A sidecar that doesn't know the level can't read this entry, so after a downgrade
-    /// it stops here instead of applying the rest of the log by its own rules.
+    /// Like `RaiseFormat`, but for level 9 and above. A sidecar that doesn't support the level fails to parse this entry, so a
+    /// downgraded sidecar stops here instead of applying the rest of the log with outdated rules.
     RequireFormat {
         at: Timestamp,
         #[serde(deserialize_with = "super::stored::known_level")]
@@ -201,14 +203,14 @@ pub enum Entry {
     },
 }
 
-/// Response of the state to an entry.
+/// The result of applying an entry to the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EntryResponse {
     Done,
-    /// The action is no longer pending, and must not be carried out.
+    /// The entry refers to an action that is no longer pending, which therefore must not be executed.
     Stale,
-    /// Nothing has changed. The text explains why to an operator.
+    /// The entry was rejected and had no effect. Holds an explanation for the operator.
     Rejected(String),
 }
 
@@ -310,13 +312,14 @@ fn no_transaction() -> EntryResponse {
 }
 
 impl State {
-    /// Returns the transaction that is not over.
+    /// Returns the running transaction, or `None` if the latest one has finished.
     #[must_use]
     pub fn running(&self) -> Option<&Transaction> {
         self.transaction.as_ref().filter(|transaction| !transaction.phase.is_over())
     }
 
-    /// Returns the release that the links of this node are pinned to. Only a node that is not finalized has one.
+    /// Returns the release that a node's links are pinned to. Returns `None` if no upgrade is running or the node has been
+    /// finalized.
     #[must_use]
     pub fn pinned_release(&self, node: &PeerName) -> Option<&Release> {
         let transaction = self.running()?;
@@ -324,8 +327,8 @@ impl State {
         (!finalized).then(|| transaction.ran.as_ref().unwrap_or(&transaction.from))
     }
 
-    /// Returns the lowest release of this name that one of the nodes has registered. Returns `None` if a node has
-    /// registered no release, because that may be a lower one.
+    /// Returns the lowest patch release of `from` that any node has registered. Returns `None` if some node has not registered a
+    /// release, because it might run a lower one.
     fn lowest_registered(&self, from: &Release, topology: &Topology) -> Option<Release> {
         let mut lowest: Option<Release> = None;
         for node in topology.members.keys() {
@@ -397,7 +400,7 @@ impl State {
         )
     }
 
-    /// Names a sidecar that does not know this format level.
+    /// Describes a sidecar that doesn't support format level `level`, for use in an error message.
     fn older_sidecar(&self, level: u32, topology: &Topology) -> String {
         let nodes = topology.members.keys().cloned().collect();
         match self.too_old_for(level, &nodes) {
@@ -535,12 +538,13 @@ impl State {
         })
     }
 
-    /// Converts the time of an entry to the time of day. They differ only while a transaction runs.
+    /// Converts an entry's timestamp to wall-clock time. The two differ only while a transaction is running.
     pub(super) fn time_of_day(&self, at: Timestamp) -> Timestamp {
         self.running().map_or(at, |running| running.time_of_day(at))
     }
 
-    /// Returns the first member that does not know this format level: it runs an older sidecar, or none yet.
+    /// Returns the first member that doesn't support the given format level, because its sidecar is older or has not registered
+    /// yet.
     #[must_use]
     pub fn too_old_for<'a>(&self, format: u32, members: &'a BTreeSet<PeerName>) -> Option<&'a PeerName> {
         let knows = |member: &PeerName| {
@@ -549,7 +553,7 @@ impl State {
         members.iter().find(|member| !knows(member))
     }
 
-    /// Returns the highest format level that this sidecar and all members know.
+    /// Returns the highest format level that this sidecar and all members support.
     #[must_use]
     pub fn common_format(&self, members: &BTreeSet<PeerName>) -> u32 {
         let level = |member| {
@@ -610,7 +614,7 @@ impl State {
         EntryResponse::Done
     }
 
-    /// Changes the transaction, and records its news, a new phase and a new pause in the journal.
+    /// Applies `change` to the running transaction, and journals the resulting notices, phase change and pause.
     fn change(
         &mut self,
         at: Timestamp,
@@ -650,7 +654,7 @@ impl State {
         self.journal_at(self.time_of_day(at), node, action, text);
     }
 
-    /// Adds a line with a time of day.
+    /// Appends a journal line, dropping old lines as needed. `at` must already be in wall-clock time.
     fn journal_at(&mut self, at: Timestamp, node: Option<PeerName>, action: Option<ActionId>, text: &str) {
         let mut text = text.to_owned();
         if text.len() > JOURNAL_LINE_BYTES_MAX {
@@ -669,7 +673,7 @@ impl State {
         self.journal.push_back(JournalEntry { at, transaction, node, action, text });
     }
 
-    /// Returns the position of the oldest line that is not among the operators' newest commands.
+    /// Returns the index of the journal line to drop next, which is the oldest one that isn't a retained operator command.
     fn first_to_drop(&self) -> usize {
         if self.format < format::KEPT_COMMANDS {
             return 0;

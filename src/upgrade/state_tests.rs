@@ -1,4 +1,4 @@
-//! Tests of the agreed state: entries that are not accepted, and the limits of what is kept.
+//! Tests of the agreed state's size limits and of the entries that it rejects.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +71,7 @@ fn a_thousand_nodes_fit_into_an_entry() {
     assert!((150_000..=ENTRY_BYTES_MAX).contains(&bytes), "the entry has {bytes} bytes");
 }
 
-/// Ends all actions up to where the operator is needed.
+/// Completes all actions until the transaction needs the operator.
 fn all_done(state: &mut State) {
     while let Some(id) = pending(state) {
         assert_eq!(done(state, id), EntryResponse::Done);
@@ -122,7 +122,8 @@ fn a_second_start_is_rejected_and_names_the_first() {
     assert_eq!(state.running().unwrap().id, 2);
 }
 
-/// Before it is finalized, all nodes run the requested release already.
+/// Before an upgrade is finalized, all nodes already run the requested release, but the error should point to the unfinished
+/// transaction.
 #[test]
 fn a_refused_request_names_the_transaction_that_is_not_finalized() {
     let mut state = started();

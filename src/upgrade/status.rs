@@ -1,4 +1,4 @@
-//! The upgrade as operators see it: the answers of `/v1/upgrade`.
+//! Builds the operator-facing view of an upgrade for the `/v1/upgrade` responses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +26,7 @@ use super::{
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
 
-/// Returns the upgrade as `node` knows it.
+/// Builds the upgrade status from `node`'s copy of the agreed state.
 #[must_use]
 pub fn status(node: &PeerName, state: &State, consensus: &ConsensusStatus, now: Timestamp) -> UpgradeStatus {
     let cluster = Cluster::new(state, consensus);
@@ -48,8 +48,8 @@ pub fn status(node: &PeerName, state: &State, consensus: &ConsensusStatus, now: 
     }
 }
 
-/// Returns all steps of a transaction that has just begun, in order, if nothing fails. `state` has the measured times of
-/// earlier steps.
+/// Builds the plan for a newly begun transaction, listing all its steps in order on the assumption that nothing fails. `state`
+/// provides the measured durations of earlier steps.
 #[must_use]
 pub fn plan(transaction: &Transaction, state: &State) -> PlanStatus {
     let items = forecast(transaction, transaction.started_at, |_| Duration::ZERO);
@@ -74,7 +74,8 @@ pub fn plan(transaction: &Transaction, state: &State) -> PlanStatus {
     }
 }
 
-/// Returns the nodes that are kept apart because they host a part of a manager, if a batch has room for several.
+/// Returns the nodes that are placed in separate batches because each hosts a manager process. The result is empty if the batch
+/// size is 1 anyway.
 fn apart(transaction: &Transaction) -> Vec<String> {
     let Transaction { topology, strategy, .. } = transaction;
     let hosts = topology.members.keys().filter(|name| topology.hosts_manager(name));
@@ -82,7 +83,7 @@ fn apart(transaction: &Transaction) -> Vec<String> {
     if strategy.batch > 1 && hosts.len() > 1 { hosts } else { Vec::new() }
 }
 
-/// Returns what operators have told the upgrades to do, oldest first: time in milliseconds, author and command.
+/// Returns the operator commands in the journal, oldest first, as tuples of timestamp in milliseconds, author and command.
 pub fn operator_commands(state: &State) -> impl Iterator<Item = (u64, &str, &str)> {
     state.journal.iter().filter_map(|line| {
         let (who, what) = line.command()?;
@@ -122,10 +123,10 @@ fn mesh_status(consensus: &ConsensusStatus) -> MeshStatus {
     }
 }
 
-/// Facts that are collected once, and looked up for each node.
+/// Cluster-wide lookup tables, computed once and then used for every node's status.
 struct Cluster<'a> {
     masters: BTreeMap<Option<u32>, Option<&'a PeerName>>,
-    /// Nodes whose sidecars answer.
+    /// The nodes whose sidecars are reachable.
     answering: BTreeSet<&'a PeerName>,
     /// Nodes with a pending action.
     asked: BTreeSet<&'a PeerName>,
@@ -260,7 +261,8 @@ pub(super) fn transaction_status(
     }
 }
 
-/// Returns the number of steps that are done. If there are more than the state keeps, attempts that failed may count too.
+/// Returns the number of completed steps. If there are more than the state retains, this is an estimate that may include failed
+/// attempts.
 fn steps_done(transaction: &Transaction, state: &State) -> u64 {
     let kept = state.steps.iter().filter(|step| step.transaction == transaction.id).count();
     match state.steps.back() {
@@ -348,7 +350,7 @@ pub(super) fn journal_line(entry: &JournalEntry) -> JournalLine {
     }
 }
 
-/// Returns the time at which the phase ends by itself, if it does.
+/// Returns when the phase's waiting period expires, if it has one.
 const fn wait_end(phase: &Phase) -> Option<Timestamp> {
     match phase {
         Phase::Resting { until, .. } | Phase::Soaking { until } => Some(*until),
@@ -357,7 +359,8 @@ const fn wait_end(phase: &Phase) -> Option<Timestamp> {
     }
 }
 
-/// Number and total duration of the measured steps, by label. Those of the current transaction and direction replace all others.
+/// The count and total duration of measured steps, keyed by step label. Measurements from the current upgrade or rollback take
+/// precedence over older ones.
 struct StepDurations<'a>(BTreeMap<&'a str, (u32, Duration)>);
 
 impl<'a> StepDurations<'a> {
@@ -379,8 +382,8 @@ impl<'a> StepDurations<'a> {
     }
 }
 
-/// Returns the time in milliseconds until the operator is needed or the transaction is over, and true if a step before
-/// that was never measured, so that it may take longer.
+/// Returns the estimated milliseconds until the transaction finishes or needs the operator. The flag is true if this is only a
+/// lower bound, because some remaining step has never been timed.
 fn time_left(items: &[ForecastItem], durations: &StepDurations<'_>, now: Timestamp) -> (Option<u64>, bool) {
     let is_stop = |item: &ForecastItem| {
         matches!(item.event, ForecastEvent::Hold | ForecastEvent::Decide(None) | ForecastEvent::End(_))
@@ -414,7 +417,7 @@ fn describe_with_node(event: &ForecastEvent, transaction: &Transaction) -> Strin
     }
 }
 
-/// Describes an event for an operator.
+/// Returns a human-readable description of a forecast event.
 fn describe(event: &ForecastEvent, transaction: &Transaction) -> String {
     match event {
         ForecastEvent::Step(action) => describe_restart(action, transaction)
@@ -437,7 +440,7 @@ fn describe(event: &ForecastEvent, transaction: &Transaction) -> String {
     }
 }
 
-/// Describes a step of a master that keeps its role, where it differs from that of other nodes.
+/// Describes a step for a master that is restarted in place. Returns `None` if the usual description applies.
 fn describe_restart(action: &Action, transaction: &Transaction) -> Option<String> {
     let is_master = transaction.topology.is_master(&action.node);
     if is_master && action.step == Step::Start && transaction.keeps_role(&action.node) {
@@ -457,7 +460,7 @@ fn describe_restart(action: &Action, transaction: &Transaction) -> Option<String
     }
 }
 
-/// Formats a time, rounded up to seconds.
+/// Formats a duration, rounded up to whole seconds.
 fn rounded(time: Duration) -> impl std::fmt::Display {
     humantime::format_duration(Duration::from_secs(
         time.as_secs().saturating_add(u64::from(time.subsec_nanos() > 0)),

@@ -1,20 +1,21 @@
-//! The steps of an upgrade, and the actions that ask a node to do them.
+//! The steps of an upgrade, and the actions that request them from a node.
 //!
 //! # Adding a step
 //!
 //! Add it to [`Step`], to its sequence and to `StoredStep`, and implement it in the agent's `steps.rs` so that it can be repeated
-//! after an interruption at any point. `schedule.rs` skips the steps that a node doesn't need, and tracks whether one disturbs the
-//! server, as does `is_untouched`. Model its effect in `tests/sim/host.rs`, and pin its form in `tests/compat/literals.rs`.
+//! after an interruption at any point. `schedule.rs` skips the steps that a node doesn't need. Both that file and `is_untouched`
+//! track whether a step affects the server. Model the step's effect in `tests/sim/host.rs`, and pin its serialized form in
+//! `tests/compat/literals.rs`.
 //!
 //! A new step needs a [format level](crate::format), because the state stores progress as a position in the sequence. An upgrade
-//! must keep the sequence of the level at which it began.
+//! must keep using the sequence of the level at which it began.
 
 use std::{fmt, time::Duration};
 
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
-/// Point in time, in milliseconds since the Unix epoch. Callers pass it in, because nothing in `upgrade` reads a clock.
+/// A point in time, in milliseconds since the Unix epoch. Callers supply it, because this crate never reads a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
@@ -25,32 +26,32 @@ impl Timestamp {
     }
 }
 
-/// A step of one node. Doing it twice has the same effect as doing it once.
+/// One step in a node's upgrade or rollback. Every step is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Checks that the node answers, its hooks can run, its disk has room, and its releases are known.
+    /// Checks that the node is reachable, its hooks can run, it has enough disk space, and its releases are known.
     Preflight,
-    /// Waits until the node may be touched.
+    /// Waits until the cluster is healthy enough to upgrade the node.
     GateBefore,
-    /// Makes another node master, with all others following it and no write lost.
+    /// Hands the master role to another node without losing any writes, and repoints the other replicas at it.
     MoveMaster,
     Stop,
-    /// Prepares the data on disk of the stopped server for the release that starts next.
+    /// Prepares the stopped server's data files for the release that starts next, moving them aside if that release can't read
+    /// them.
     SetAside,
     Install,
     Start,
-    /// Waits until the node has everything that its master has.
+    /// Waits until the node's server has caught up with its master.
     CatchUp,
-    /// Confirms to all sidecars which release the node runs.
+    /// Confirms the node's release in the agreed state.
     Notify,
-    /// Waits until the next node may be touched.
+    /// Waits until the cluster is healthy enough to move on to the next node.
     GateAfter,
-    /// Reconnects the node's links in the new release.
+    /// Reconnects the node's links so that they use the new release's formats.
     Finalize,
 }
 
-/// Steps that take a node to the new release, in order. Data are set aside after the stop, because a server may save
-/// them while it stops.
+/// The steps that upgrade a node, in order. Data files are set aside after the stop, because a server may save them on shutdown.
 const UPGRADE_STEPS: &[Step] = &[
     Step::GateBefore,
     Step::MoveMaster,
@@ -63,12 +64,12 @@ const UPGRADE_STEPS: &[Step] = &[
     Step::GateAfter,
 ];
 
-/// Steps that take a node back to the old release, in order.
+/// The steps that roll a node back to the old release, in order.
 const ROLLBACK_STEPS: &[Step] =
     &[Step::MoveMaster, Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp, Step::Notify];
 
 impl Step {
-    /// Returns the steps that take a node to this generation, in order.
+    /// Returns the steps that move a node to the generation `to`, in order.
     #[must_use]
     pub const fn sequence(to: Generation) -> &'static [Self] {
         match to {
@@ -83,7 +84,7 @@ impl Step {
         matches!(self, Self::GateBefore | Self::GateAfter | Self::CatchUp)
     }
 
-    /// Returns whether the step's action names the generation that the node goes to.
+    /// Returns whether this step's action specifies the node's target generation.
     pub(super) const fn names_generation(self) -> bool {
         match self {
             Self::SetAside | Self::Install | Self::Notify => true,
@@ -98,7 +99,8 @@ impl Step {
         }
     }
 
-    /// Returns whether the step begins while the server is down or still lacks data, so that it could replace no master.
+    /// Returns whether this step begins while the server is down or still missing data, and therefore unable to take over as
+    /// master.
     pub(super) const fn begins_without_store(self) -> bool {
         match self {
             Self::SetAside | Self::Install | Self::Start | Self::CatchUp => true,
@@ -112,7 +114,7 @@ impl Step {
         }
     }
 
-    /// Returns the name in JSON, in metric labels and in messages.
+    /// Returns the step's name as used in JSON, metric labels and messages.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -131,8 +133,8 @@ impl Step {
     }
 }
 
-/// Identifies one attempt at one step of one transaction. A node ignores an id that is older than the newest that it
-/// acted on, so that a leader that was believed dead can't undo what came after it.
+/// Identifies one attempt at one step of one transaction. A node ignores IDs older than the newest one that it has acted on, so a
+/// deposed leader can't undo later work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ActionId {
     pub transaction: u64,
@@ -146,23 +148,23 @@ impl fmt::Display for ActionId {
     }
 }
 
-/// A step that a node is asked to do.
+/// A request for a node to execute a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredAction", into = "StoredAction")]
 pub struct Action {
     pub id: ActionId,
     pub node: PeerName,
     pub step: Step,
-    /// Release to prepare, install or confirm; `None` for steps that are the same in both directions.
+    /// The generation to prepare, install or confirm. `None` for steps that are the same in an upgrade and a rollback.
     pub generation: Option<Generation>,
-    /// Node that becomes master; for [`Step::MoveMaster`] alone.
+    /// The node that takes over as master. Only set for [`Step::MoveMaster`].
     pub new_master: Option<PeerName>,
-    /// Time at which the attempt counts as failed.
+    /// The time after which the attempt counts as failed.
     pub deadline: Timestamp,
 }
 
 impl Action {
-    /// Describes the action for an operator.
+    /// Returns a human-readable description of the action.
     #[must_use]
     pub fn describe(&self, from: &Release, to: &Release) -> String {
         let release = match self.generation {
@@ -190,7 +192,7 @@ impl Action {
     }
 }
 
-/// Releases that a node can be on: the one before the upgrade, and the one after.
+/// Which of an upgrade's two releases a node is on: the old one or the new one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Generation {
@@ -209,17 +211,18 @@ impl Generation {
     }
 }
 
-/// Result of a try at an action.
+/// The result of one try at an action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     Done,
-    /// Reason to wait; the node tries again until the deadline.
+    /// The action has to wait for the given reason. The node retries until the deadline.
     NotYet(String),
     Failed(String),
 }
 
-/// JSON form of an [`Action`], which sidecars store and exchange. Here the step carries its own arguments.
+/// The JSON representation of an [`Action`] that sidecars store and exchange. Unlike in `Action`, the arguments are part of the
+/// step.
 #[derive(Serialize, Deserialize)]
 struct StoredAction {
     id: ActionId,
@@ -253,7 +256,7 @@ pub enum StoredGate {
 }
 
 impl StoredStep {
-    /// Returns the step with its generation and its new master.
+    /// Splits a stored step into the plain step and its optional generation and new master arguments.
     pub(crate) fn split(self) -> (Step, Option<Generation>, Option<PeerName>) {
         match self {
             StoredStep::Preflight => (Step::Preflight, None, None),

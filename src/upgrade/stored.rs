@@ -1,4 +1,4 @@
-//! The stored form of the agreed state, which begins with its format level.
+//! Serialization of the agreed state, which starts with its format level.
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -15,8 +15,8 @@ use super::{
     state::State,
 };
 
-/// Field that a state begins with from level 2 on. Sidecars of level 1 don't know it and refuse such a state, which
-/// they would misread otherwise.
+/// The first field of a serialized state from format level 2 on. Level 1 sidecars don't recognize it, so they reject such a state
+/// instead of misreading it.
 const LEVEL_FIELD: &str = "format";
 
 const STATE_FIELD: &str = "state";
@@ -33,7 +33,7 @@ impl Serialize for State {
     }
 }
 
-/// A state without its level.
+/// Serializes or deserializes a state without its format level.
 struct Content<S>(S);
 
 impl Serialize for Content<&State> {
@@ -54,7 +54,7 @@ impl<'de> Deserialize<'de> for State {
     }
 }
 
-/// Reads a format level, and fails unless this sidecar knows it.
+/// Deserializes a format level, and fails if this sidecar doesn't support it.
 pub(super) fn known_level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     match u32::deserialize(deserializer)? {
         format @ FIRST..=NEWEST => Ok(format),
@@ -89,7 +89,7 @@ impl<'de> Visitor<'de> for StateVisitor {
     }
 }
 
-/// A map of which the first key was read already.
+/// A `MapAccess` adapter that replays a first key that has already been consumed.
 struct Resumed<A> {
     first: Option<String>,
     map: A,

@@ -1,4 +1,4 @@
-//! The nodes of the cluster as last observed.
+//! The last observed state of the cluster's nodes.
 
 use std::{
     cmp::Reverse,
@@ -10,22 +10,23 @@ use serde::{Deserialize, Serialize};
 
 use super::steps::Timestamp;
 
-/// Most nodes of a cluster that is not large. What costs the square of the nodes is done only up to this number.
+/// Maximum number of nodes in a small cluster. Work that is quadratic in the number of nodes is done only up to this size.
 pub const SMALL_NODES_MAX: usize = 20;
 
-/// State of the cluster's nodes, as the leader has observed it.
+/// The state of the cluster's nodes, as observed by the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
     pub members: BTreeMap<PeerName, NodeView>,
-    /// Number of times that each node left content out for older nodes since the transaction began. A rollback makes
+    /// For each node, the number of losses since the transaction began: content that it dropped for older nodes. A rollback makes
     /// these losses permanent.
     pub losses: BTreeMap<PeerName, u64>,
-    /// The part of `losses` that only a rollback causes, because upgraded nodes have the content.
+    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollback_only: BTreeMap<PeerName, u64>,
-    /// Time of the observation.
+    /// When the topology was observed.
     pub seen_at: Timestamp,
-    /// Number of moves of the master that the observer knew of. An observation from before the last move is outdated.
+    /// The number of master changes that the observer was aware of. It is used to discard observations that predate the latest
+    /// change.
     #[serde(default, rename = "moves")]
     pub master_moves: u64,
 }
@@ -33,35 +34,34 @@ pub struct Topology {
 /// Differences between a [`Topology`] and an earlier one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyChanges {
-    /// Nodes that have changed.
+    /// The new state of each node that has changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<PeerName, NodeView>,
-    /// Nodes that have omitted more content.
+    /// The new loss count of each node whose count has changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub losses: BTreeMap<PeerName, u64>,
-    /// Nodes that have sent more content that a rollback would lose.
+    /// The new rollback-only loss count of each node whose count has changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollback_only: BTreeMap<PeerName, u64>,
-    /// Moves of the master that the observer knew of.
+    /// The number of master changes that the observer was aware of.
     pub master_moves: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeView {
-    /// Position among the replicas, for the order of the upgrade.
+    /// The node's position in the replicas' upgrade order.
     pub number: u32,
     pub role: Role,
-    /// True if the node's server answers.
+    /// Whether the node's server is responding.
     pub reachable: bool,
-    /// True if the node had everything that its master had when it was last observed.
+    /// Whether the node was caught up with its master when it was last observed.
     pub in_sync: bool,
-    /// Replication offset, in the master's count. In a large cluster, see [`Topology::level_offsets`].
+    /// The node's replication offset, in terms of the master's stream. For large clusters, see [`Topology::level_offsets`].
     pub offset: u64,
-    /// Number of the node's shard, from 1. Absent if all nodes are one replication set. Every shard has a master of its
-    /// own.
+    /// The number of the node's shard, starting at 1, or `None` in an unsharded deployment. Each shard has its own master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<u32>,
-    /// True if a part of a manager runs on the node's host. It may be restarted with the server.
+    /// Whether a manager process, such as a Sentinel, runs on the node's host. It may be restarted along with the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hosts_manager: bool,
 }
@@ -82,8 +82,8 @@ impl Topology {
         masters.next().is_none().then_some(master.0)
     }
 
-    /// Returns the master of each shard, or `None` for a shard that has none or more than one. Nodes without a shard are
-    /// one replication set.
+    /// Returns the master of each shard, or `None` for a shard that has no master or several. An unsharded deployment has a
+    /// single entry with the key `None`.
     #[must_use]
     pub fn masters(&self) -> BTreeMap<Option<u32>, Option<&PeerName>> {
         let mut found: BTreeMap<_, (usize, _)> = BTreeMap::new();
@@ -122,13 +122,13 @@ impl Topology {
         self.members.get(node)?.shard
     }
 
-    /// Returns whether a part of a manager runs on the node's host.
+    /// Returns whether a manager process, such as a Sentinel, runs on the node's host.
     #[must_use]
     pub fn hosts_manager(&self, node: &PeerName) -> bool {
         self.members.get(node).is_some_and(|member| member.hosts_manager)
     }
 
-    /// Returns whether the nodes are the shards of a cluster, and not one replication set.
+    /// Returns whether this is a sharded cluster rather than a single replication group.
     #[must_use]
     pub fn has_shards(&self) -> bool {
         self.members.values().any(|member| member.shard.is_some())
@@ -139,9 +139,9 @@ impl Topology {
         self.members.len() > SMALL_NODES_MAX
     }
 
-    /// Sets the offsets of a large cluster to 1 wherever the master answers, so that clients' writes change nothing that all sidecars
-    /// must store. Such a master hands all its data over, so that any replica in sync is as good a successor as another. An offset
-    /// of 0 stays, because it marks the last choice.
+    /// In a large cluster, clamps offsets to 1 in every shard whose master is reachable, so that client writes don't keep
+    /// changing the state that all sidecars store. A reachable master hands over all its data in a switchover, so any in-sync
+    /// replica is an equally good successor. An offset of 0 is kept, because it marks a replica as the last resort.
     pub fn level_offsets(&mut self) {
         if !self.is_large() {
             return;
@@ -158,7 +158,7 @@ impl Topology {
         self.losses.values().fold(0, |total, losses| total.saturating_add(*losses))
     }
 
-    /// Returns how often each node left content out that a node of the old release has lost for good.
+    /// Returns each node's count of losses that have already affected an old-release node, which excludes rollback-only losses.
     pub fn forward_losses(&self) -> impl Iterator<Item = (&PeerName, u64)> {
         let left_out = |(node, losses): (_, &u64)| {
             (node, losses.saturating_sub(self.rollback_only.get(node).copied().unwrap_or_default()))
@@ -166,7 +166,7 @@ impl Topology {
         self.losses.iter().map(left_out).filter(|(_, losses)| *losses > 0)
     }
 
-    /// Keeps losses that were counted before, because an observer may not know them.
+    /// Raises each loss count to at least its value in `before`, because an observer may not know about earlier losses.
     pub fn merge_losses(&mut self, before: &Self) {
         let merge = |counts: &mut BTreeMap<PeerName, u64>, before: &BTreeMap<PeerName, u64>| {
             for (node, losses) in before {
@@ -178,7 +178,7 @@ impl Topology {
         merge(&mut self.rollback_only, &before.rollback_only);
     }
 
-    /// Returns what is different here from `before`.
+    /// Returns the differences between this topology and `before`.
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> TopologyChanges {
         let members = self.members.iter().filter(|(name, node)| before.members.get(*name) != Some(*node));
@@ -194,7 +194,7 @@ impl Topology {
         }
     }
 
-    /// Returns this topology with changes that were observed at `seen_at`.
+    /// Returns a copy of this topology with `changes` applied, as observed at `seen_at`.
     #[must_use]
     pub fn with(&self, changes: TopologyChanges, seen_at: Timestamp) -> Self {
         let mut changed = self.clone();
@@ -210,7 +210,7 @@ impl Topology {
         self.set_master_among(&shard, master);
     }
 
-    /// Does the same, given the nodes of that shard.
+    /// Makes `master` the only master among the nodes in `shard`.
     pub fn set_master_among(&mut self, shard: &[PeerName], master: &PeerName) {
         for name in shard {
             if let Some(member) = self.members.get_mut(name) {
@@ -228,8 +228,8 @@ impl Topology {
         self.members.get(node).is_some_and(|member| member.reachable)
     }
 
-    /// Returns the replica that is to take the master's role, out of the nodes of a `shard` that answer, are in sync and
-    /// that `may` be. One that is `preferred` comes first, then the highest offset, then the lowest number.
+    /// Chooses the replica to promote from the nodes in `shard` that are reachable, in sync and accepted by `may`. A `preferred`
+    /// node wins, with ties broken by the highest offset and then the lowest node number.
     #[must_use]
     pub fn elect(
         &self,
@@ -251,7 +251,7 @@ impl Topology {
 
 #[cfg(any(test, feature = "fixtures"))]
 impl Topology {
-    /// Returns a topology of `count` nodes, all in sync. The master is n1.
+    /// Returns a test topology of `count` nodes that are all in sync, with n1 as the master.
     #[must_use]
     pub fn of_nodes(count: u32) -> Self {
         let member = |number| {
@@ -271,7 +271,7 @@ impl Topology {
         Self { members: (1..=count).map(member).collect(), ..Self::default() }
     }
 
-    /// Returns the same topology with a part of a manager on the hosts of these nodes.
+    /// Marks exactly the given nodes as hosting a manager process.
     #[must_use]
     pub fn with_managers_on(mut self, nodes: &[&str]) -> Self {
         for (name, member) in &mut self.members {
@@ -280,8 +280,8 @@ impl Topology {
         self
     }
 
-    /// Returns the topology of a cluster, all in sync. With 3 shards, their masters are n1 to n3, the first replicas n4
-    /// to n6, and so on.
+    /// Returns a sharded test topology in which all nodes are in sync. With 3 shards, n1 to n3 are the masters, n4 to n6 their
+    /// first replicas, and so on.
     #[must_use]
     pub fn of_shards(shards: u32, nodes_each: u32) -> Self {
         let mut topology = Self::of_nodes(shards * nodes_each);

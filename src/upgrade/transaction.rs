@@ -1,4 +1,4 @@
-//! The data of a transaction: its phase, the progress of each node, and the pending actions.
+//! A transaction's data: its phase, each node's progress, and the pending actions.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::{
 #[doc(hidden)]
 pub use crate::legacy::transaction::*;
 
-/// An upgrade of one cluster. All sidecars store it before any of its actions is carried out.
+/// One upgrade of a cluster. Every change to it is committed to the agreed state before the resulting actions are executed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transaction {
     pub id: u64,
@@ -26,36 +26,37 @@ pub struct Transaction {
     pub from: Release,
     #[serde(with = "by_name")]
     pub to: Release,
-    /// The release that the nodes ran before, with the patch release that the name in `from` leaves open. Of several,
-    /// the lowest one.
+    /// The exact patch release that the nodes ran before the upgrade, which `from` may leave unspecified. If they differed, this
+    /// is the lowest.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "by_optional_name")]
     pub ran: Option<Release>,
-    /// Longest time for which a sidecar paused writes.
+    /// The longest write pause during this transaction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_pause_ms: Option<u64>,
-    /// Snapshot from before the upgrade, if it was saved at format level 4.
+    /// The pre-upgrade snapshot, if it was recorded at format level 4. Later levels use `snapshots`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SavedSnapshot>,
-    /// Snapshots from before the upgrade, one of each shard: the node that saved it, and the place.
+    /// The location of each pre-upgrade snapshot, keyed by the node that saved it. There is one per shard.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<PeerName, String>,
     #[serde(rename = "rules")]
     pub strategy: UpgradeStrategy,
-    /// Order of the upgrade, fixed at its start.
+    /// The nodes in upgrade order, grouped into batches. The order is fixed when the transaction begins.
     pub batches: Vec<Vec<PeerName>>,
     pub nodes: BTreeMap<PeerName, NodeState>,
     pub phase: Phase,
-    /// While this is set, no further node is upgraded. A node that was stopped already goes through all of its steps.
+    /// Set while the transaction is paused. No further node is upgraded then, but a node that has already been stopped completes
+    /// its steps.
     pub paused: Option<Pause>,
     pub pending: Vec<Pending>,
     #[serde(rename = "fleet")]
     pub topology: Topology,
     pub started_at: Timestamp,
-    /// Number of actions so far.
+    /// Number of actions scheduled so far.
     pub(super) steps: u64,
-    /// True once the operator has let the master be upgraded; see `hold_before_master`.
+    /// Set once the operator has given the go-ahead to upgrade the master. See `hold_before_master`.
     pub(super) barrier_open: bool,
-    /// Codes of the reasons in this transaction, if it began at a format level that has them.
+    /// Cause codes for this transaction's reasons, if it began at a format level that supports them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) codes: Option<Codes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,77 +67,77 @@ pub struct Transaction {
     pub(super) observed: Option<Box<Observed>>,
 }
 
-/// The snapshot that the hook `save_snapshot` has made.
+/// A snapshot created by the `save_snapshot` hook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSnapshot {
     pub node: PeerName,
-    /// Last line of the hook's output, which tells the place.
+    /// The snapshot's location, taken from the last line of the hook's output.
     pub place: String,
 }
 
-/// An action without an outcome.
+/// An action that has been scheduled but has no outcome yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
     pub action: Action,
     pub asked_at: Timestamp,
-    /// Reason why the action is not done yet, as last reported.
+    /// The most recently reported reason why the action is still waiting.
     pub waits_for: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeState {
-    /// Generation that the node runs, as last confirmed to all sidecars.
+    /// The generation that the node runs, as last confirmed in the agreed state.
     pub generation: Generation,
-    /// Progress of an upgrade or rollback of this node, while there is one.
+    /// The progress of this node's upgrade or rollback, if one is under way.
     #[serde(rename = "course")]
     pub progress: Option<NodeProgress>,
-    /// Reason why the node has no next step until the operator resumes.
+    /// Why the node is blocked. If set, it runs no further steps until the operator resumes the upgrade.
     pub blocked: Option<String>,
-    /// True if anything on the node may differ from before the transaction.
+    /// Whether the node may have been modified since the transaction began.
     pub touched: bool,
     /// True once the node's links are no longer pinned to the old release.
     pub finalized: bool,
 }
 
-/// Progress of a node on its way to a generation.
+/// A node's progress through the steps that move it to a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProgress {
     pub to: Generation,
-    /// Number of steps that are done.
+    /// Number of steps completed so far.
     pub done: usize,
-    /// Number of attempts at the next step.
+    /// Number of attempts made at the current step.
     pub attempts: u32,
-    /// Time since when no node can take the master's role from this one.
+    /// When the node started waiting for a replica that can take over as master, or for another node in its shard to come back.
     pub waits_since: Option<Timestamp>,
-    /// Time at which a master that keeps its role was asked to stop for the new release.
+    /// For a master that is upgraded in place, when its stop was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away_since: Option<Timestamp>,
 }
 
-/// Phase of a transaction. [`plan`](super::plan) shows how the phases follow each other.
+/// The phase of a transaction. See [`plan`](super::plan) for a diagram of the transitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
-    /// Every node is checked; nothing is changed yet.
+    /// All nodes are being checked. Nothing has been changed yet.
     Preflight,
-    /// Upgrades this batch.
+    /// The batch with this index is being upgraded.
     Rolling {
         batch: usize,
     },
-    /// Lets the canaries run for a while before this batch.
+    /// The canary nodes are soaking on the new release. The upgrade continues with `batch` at the time `until`.
     Resting {
         until: Timestamp,
         batch: usize,
     },
-    /// Lets all nodes run the new release for a while.
+    /// All nodes are soaking on the new release until the given time.
     Soaking {
         until: Timestamp,
     },
-    /// Waits for the operator to finalize, or until this time.
+    /// All nodes are upgraded, and the transaction is waiting for the operator to finalize it, or for `finalize_at`.
     Upgraded {
         finalize_at: Option<Timestamp>,
     },
-    /// Unpins the links of one node after another. There is no rollback from here.
+    /// The nodes' links are being unpinned, one batch at a time. A rollback is no longer possible.
     Finalizing,
     Done,
     RollingBack {
@@ -145,16 +146,16 @@ pub enum Phase {
     RolledBack {
         reason: String,
     },
-    /// Ended before any node was touched.
+    /// The transaction failed or was aborted before any node was modified.
     Failed {
         reason: String,
     },
 }
 
-/// Reason for a pause.
+/// The reason why a transaction is paused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pause {
-    /// Node that caused it, if one did.
+    /// The node that caused the pause, if any.
     pub node: Option<PeerName>,
     pub cause: PauseCause,
     pub why: String,
@@ -164,13 +165,13 @@ pub struct Pause {
 #[serde(rename_all = "kebab-case")]
 pub enum PauseCause {
     Operator,
-    /// The master is next, and the strategy waits for the operator before it.
+    /// The master is next, and `hold_before_master` requires the operator's go-ahead.
     Barrier,
     /// A gate timed out.
     Gate,
-    /// A step failed. The node stays as it is.
+    /// A step failed, and the node is left as it is.
     Failed,
-    /// A step failed. The node returns to the old release.
+    /// A step failed, and the node is being rolled back to the old release.
     TakenBack,
 }
 
@@ -183,25 +184,25 @@ impl NodeProgress {
         Step::sequence(self.to).get(self.done).copied()
     }
 
-    /// Returns to the step that moves the master's role.
+    /// Rewinds the node's progress to the switchover step.
     pub(super) fn return_to_move(&mut self) {
         let steps = Step::sequence(self.to);
         self.done = steps.iter().position(|step| *step == Step::MoveMaster).unwrap_or_default();
         self.attempts = 0;
     }
 
-    /// Returns whether the node is a master that is away for its upgrade, and does not serve yet.
+    /// Returns whether the node is a master that has been stopped for an in-place upgrade and is not serving again yet.
     pub(super) fn is_away(&self) -> bool {
         let serves = Step::sequence(self.to).iter().position(|step| *step == Step::Notify);
         self.away_since.is_some() && Some(self.done) < serves
     }
 
-    /// Returns whether the node is such a master, and serves with the new release.
+    /// Returns whether the node is a master that was restarted in place and is now serving on the new release.
     pub(super) fn serves_again(&self) -> bool {
         self.away_since.is_some() && !self.is_away()
     }
 
-    /// Returns whether no step has disturbed the node yet.
+    /// Returns whether no step has modified the node yet.
     pub(super) fn is_untouched(&self) -> bool {
         match self.to {
             Generation::New => matches!(self.next(), Some(Step::GateBefore | Step::MoveMaster)),
@@ -224,7 +225,7 @@ impl PauseCause {
         }
     }
 
-    /// Returns what the operator can do about it.
+    /// Returns the advice shown to operators for this kind of pause.
     #[must_use]
     pub const fn advice(self) -> &'static str {
         match self {
@@ -286,7 +287,7 @@ impl Phase {
 }
 
 impl Transaction {
-    /// Returns the reason why no other transaction can begin.
+    /// Returns the error message for an attempt to start another upgrade while this one is running.
     pub(super) fn runs_already(&self) -> String {
         let Self { id, from, to, .. } = self;
         format!(
@@ -295,7 +296,7 @@ impl Transaction {
         )
     }
 
-    /// Returns the actions without an outcome.
+    /// Returns the pending actions, which have no outcome yet.
     pub fn unfinished(&self) -> impl Iterator<Item = &Action> {
         self.pending.iter().map(|pending| &pending.action)
     }
@@ -304,12 +305,12 @@ impl Transaction {
         self.unfinished().any(|action| action.step == Step::MoveMaster)
     }
 
-    /// Returns whether a node is on its way to another release.
+    /// Returns whether a node is currently being upgraded or rolled back.
     pub fn is_changing(&self, node: &PeerName) -> bool {
         self.nodes.get(node).is_some_and(|node| node.progress.is_some())
     }
 
-    /// Returns whether the upgrade has stopped the server of a node, and it has not caught up with its master since.
+    /// Returns whether the upgrade has stopped a node's server and that server has not yet caught up with its master.
     pub fn keeps_down(&self, node: &PeerName) -> bool {
         let progress = self.nodes.get(node).and_then(|node| node.progress);
         progress.and_then(|progress| progress.next()).is_some_and(Step::begins_without_store)
@@ -338,11 +339,11 @@ impl Transaction {
     }
 }
 
-/// A release that is stored as its name.
+/// A wrapper that serializes a release as its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NamedRelease(#[serde(with = "by_name")] pub Release);
 
-/// Writes a release as its name, if there is one.
+/// Serde helpers that represent an optional release by its name.
 mod by_optional_name {
     use segue_core::Release;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -358,7 +359,7 @@ mod by_optional_name {
     }
 }
 
-/// Writes a release as its name.
+/// Serde helpers that represent a release by its name.
 pub(super) mod by_name {
     use segue_core::Release;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};

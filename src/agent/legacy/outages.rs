@@ -10,10 +10,10 @@ use segue_upgrade::topology::Topology;
 
 use crate::node_report::{ReceivedReport, StoreReport};
 
-/// Age at which a report counts as missing. Reports arrive once a second.
+/// Age at which a report is considered missing. Reports normally arrive once a second.
 const MISSING_AFTER: Duration = Duration::from_secs(3);
 
-/// The master of each shard that was last seen to accept writes.
+/// Tracks master outages by remembering which server in each shard was last seen accepting writes.
 #[derive(Default)]
 pub struct Outages {
     last_served: BTreeMap<Option<u32>, Served>,
@@ -25,18 +25,18 @@ struct Served {
     since_then: Seen,
 }
 
-/// How a master was found since it served last.
+/// The worst state in which a master has been observed since it last served.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Seen {
     Up,
-    /// Its sidecar is silent. The server may still be serving.
+    /// The master's sidecar has stopped reporting. The server itself may still be serving.
     Missing,
     Down,
 }
 
 impl Outages {
-    /// Returns the longest outage that has ended since the last call. `topology_age` is the time since the agreed master was
-    /// last known to serve, which may have been under another leader.
+    /// Returns the duration of the longest outage that has ended since the last call. `topology_age` is the time since the agreed
+    /// master was last known to be serving, possibly as observed by a previous leader.
     pub fn ended(
         &mut self,
         reports: &[ReceivedReport],

@@ -1,4 +1,5 @@
-//! Lasting copies of unpacked packages. A unit starts its server from one while the installed packages have to stay as they are.
+//! Persistent copies of unpacked packages. A systemd unit runs its server from such a copy when the installed packages can't be
+//! replaced yet.
 
 use std::{
     fs,
@@ -11,21 +12,22 @@ use segue_base::atomic_file;
 use super::{Packages, ROOT, create, create_public};
 use crate::command::{run, tool};
 
-/// Directory with a subdirectory for each copy. Unlike the cache, it stays after Segue is removed, for as long as a unit needs it.
+/// The directory that holds one subdirectory per copy. Unlike the cache, it survives uninstalling Segue for as long as a unit
+/// needs it.
 pub const COPIES: &str = "/opt/segue-packages";
-/// File that records which packages a copy has.
+/// The file that lists the packages in a copy.
 const DESCRIPTION: &str = "packages.json";
 
-/// A file inside a copy.
+/// A file inside a persistent copy of unpacked packages.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Copied {
     copy: PathBuf,
-    /// Its path once the packages are installed.
+    /// The path that the file has when the packages are installed normally.
     pub installed: PathBuf,
 }
 
 impl Copied {
-    /// Returns `None` for a file elsewhere.
+    /// Identifies the copy that contains `file`. Returns `None` if the file is not inside one.
     #[must_use]
     pub fn at(file: &Path) -> Option<Self> {
         let mut parts = file.strip_prefix(COPIES).ok()?.components();
@@ -34,13 +36,13 @@ impl Copied {
         Some(Self { copy: Path::new(COPIES).join(name), installed })
     }
 
-    /// Returns the directory that stands for `/`.
+    /// Returns the directory in the copy that corresponds to `/`.
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.copy.join(ROOT)
     }
 
-    /// Returns the packages that it belongs to.
+    /// Returns the packages that this file's copy was made from.
     ///
     /// # Errors
     /// The copy is damaged.
@@ -55,13 +57,13 @@ impl Packages {
         Path::new(COPIES).join(self.directory_name())
     }
 
-    /// Returns where the copy has a file of these packages.
+    /// Maps the installed path of a packaged file to its path in the persistent copy.
     #[must_use]
     pub fn in_copy(&self, installed: &Path) -> PathBuf {
         self.copy().join(ROOT).join(installed.strip_prefix("/").unwrap_or(installed))
     }
 
-    /// Makes a lasting copy, unless there is one.
+    /// Creates a persistent copy of the unpacked packages, unless one already exists.
     ///
     /// # Errors
     /// The packages are unavailable, or the copy can't be written.
@@ -81,7 +83,7 @@ impl Packages {
     }
 }
 
-/// Deletes the copies that contain none of these programs, and that aren't of these packages.
+/// Deletes all copies except those that contain one of `programs` or were made from one of `packages`.
 pub fn remove_unused(programs: &[PathBuf], packages: &[&Packages]) {
     for copy in fs::read_dir(COPIES).into_iter().flatten().flatten().map(|entry| entry.path()) {
         let is_started = programs.iter().any(|program| program.starts_with(&copy));

@@ -1,4 +1,4 @@
-//! Installs fetched packages, whatever state an interrupted installation has left.
+//! Installs downloaded packages, recovering from any previously interrupted installation.
 
 use std::{
     fs,
@@ -15,10 +15,11 @@ use crate::command::{run, tool};
 
 /// Option that makes apt wait for another installation, such as an unattended upgrade.
 const APT_LOCK: &str = "-oDPkg::Lock::Timeout=240";
-/// Variable that keeps a package's scripts from starting or restarting units.
+/// Environment variable that prevents package scripts from starting or restarting systemd units.
 const OFFLINE: &str = "SYSTEMD_OFFLINE";
 
-/// The packages with each of apt's marks. An installation resets those, so they are kept in a file until they are restored.
+/// The packages that apt has marked `auto` or `hold`. Installing resets these marks, so they are saved to a file until they have
+/// been restored.
 #[derive(Serialize, Deserialize)]
 struct Marks {
     auto: Vec<String>,
@@ -45,7 +46,7 @@ impl Marks {
 }
 
 impl Packages {
-    /// Installs the packages. No unit is started or restarted, and changed config files and holds are kept.
+    /// Installs the packages without starting or restarting any unit. Modified config files and package holds are preserved.
     ///
     /// # Errors
     /// The package manager fails.
@@ -60,7 +61,7 @@ impl Packages {
         Ok(())
     }
 
-    /// Runs the command of [`Self::install`] with the option that makes it change nothing.
+    /// Performs a dry run of [`Self::install`].
     ///
     /// # Errors
     /// The installation would fail.
@@ -115,7 +116,7 @@ impl Packages {
         Ok(atomic_file::remove(&file)?)
     }
 
-    /// Returns whether dpkg has been interrupted in the middle of one of the packages.
+    /// Returns whether an interrupted dpkg run left any of these packages partially installed.
     fn are_half_installed(&self) -> Result<bool> {
         let listed = run(&mut tool("dpkg-query", &["-Wf", "${Package} ${db:Status-Status}\n"]))?;
         let states = listed.lines().filter_map(|line| line.split_once(' '));
@@ -135,7 +136,7 @@ impl Packages {
         run(&mut dnf_command(verb, &self.fetched_files()?)?).map(drop)
     }
 
-    /// Removes the versions that an interrupted transaction of rpm has left beside this one.
+    /// Removes other versions of these packages that an interrupted rpm transaction left installed.
     fn erase_other_versions(&self) -> Result<()> {
         for [name, _, version] in self.manager.installed()? {
             if self.names.contains(&name) && version != self.version {
@@ -145,7 +146,7 @@ impl Packages {
         Ok(())
     }
 
-    /// Returns whether the binaries are those in rpm's database, which an interrupted transaction doesn't update.
+    /// Returns whether the installed binaries match the rpm database. They may not after an interrupted transaction.
     fn are_intact(&self) -> Result<bool> {
         // It lists changed files, and fails if there are any.
         let options =

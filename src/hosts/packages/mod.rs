@@ -18,16 +18,17 @@ use crate::{
 };
 use install::apt_install;
 
-/// Directory with a subdirectory of package files for each version.
+/// The package cache, with one subdirectory of package files per version.
 pub const CACHE: &str = "/var/cache/segue";
-/// Subdirectory with the unpacked files.
+/// The subdirectory that packages are unpacked into.
 const ROOT: &str = "root";
-/// Directories of a package's own libraries.
+/// Directories in which a package may ship shared libraries.
 const LIBRARIES: [&str; 4] =
     ["usr/lib64", "usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib"];
-/// Overrides `excludepkgs`, and the version locks of dnf5. The first value is that of dnf 4, and the second that of dnf5.
+/// dnf option that overrides `excludepkgs` and dnf5's version locks. The value `all` is for dnf 4, and `*` is for dnf5.
 const DNF_NO_EXCLUDES: &str = "--setopt=disable_excludes=all,*";
-/// Shows the packages of all module streams, including the running version after its stream was switched.
+/// dnf option that makes packages from all module streams visible, so that the running version can still be found after a stream
+/// switch.
 const DNF_ALL_STREAMS: &str = "--setopt=*.module_hotfixes=1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,14 +41,14 @@ enum Manager {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Packages {
     manager: Manager,
-    /// The first one has the server.
+    /// The package names. The first package contains the server binary.
     pub names: Vec<String>,
     /// The version with its epoch and revision.
     pub version: String,
 }
 
 impl Packages {
-    /// Returns the package that owns a file, and the installed ones of the same source.
+    /// Returns the package that owns `file`, together with the other installed packages built from the same source.
     ///
     /// # Errors
     /// No package owns the file.
@@ -79,7 +80,8 @@ impl Packages {
         })
     }
 
-    /// Returns these packages, or their `renamed` counterparts, in the newest available version that starts with `number`.
+    /// Finds the newest available version of these packages that starts with `number`. `renamed` maps each package name to its
+    /// counterpart in the target product.
     ///
     /// # Errors
     /// No repository has such a version.
@@ -113,7 +115,7 @@ impl Packages {
         Ok(Self { manager, names, version })
     }
 
-    /// Returns whether all of the packages are installed in this version.
+    /// Returns whether all of these packages are installed at exactly this version.
     ///
     /// # Errors
     /// The package database can't be read.
@@ -134,7 +136,8 @@ impl Packages {
         Path::new(CACHE).join(self.directory_name())
     }
 
-    /// Returns the directory with the package files. A lasting copy has them too, and outlives the cache.
+    /// Returns the directory that holds the package files. A persistent copy is preferred if there is one, because it outlives
+    /// the cache.
     fn directory(&self) -> PathBuf {
         let copy = self.copy();
         if copy.exists() { copy } else { self.cached() }
@@ -146,7 +149,7 @@ impl Packages {
         self.directory().join(ROOT)
     }
 
-    /// Returns the services of the fetched packages, without templates.
+    /// Returns the systemd services that the fetched packages ship, excluding template units.
     #[must_use]
     pub fn units(&self) -> Vec<Unit> {
         let directories = ["lib", "usr/lib"].map(|lib| self.root().join(lib).join("systemd/system"));
@@ -155,11 +158,11 @@ impl Packages {
         names.filter(|name| name.ends_with(".service") && !name.contains('@')).map(Unit).collect()
     }
 
-    /// Downloads the packages with their missing dependencies, and unpacks them so that the server can be tried. Unpacking also
-    /// verifies them, and only verified files get into the cache.
+    /// Downloads the packages and their missing dependencies, and unpacks them so that the server can be test-started. Unpacking
+    /// also verifies the files, and only verified files are cached.
     ///
     /// # Errors
-    /// They are unavailable, or would remove other packages.
+    /// The packages are unavailable, or installing them would remove other packages.
     pub fn fetch(&self) -> Result<()> {
         if self.root().exists() {
             return Ok(());
@@ -222,13 +225,13 @@ impl Packages {
         Ok(())
     }
 
-    /// Deletes the cached files.
+    /// Deletes these packages from the download cache.
     pub fn forget(&self) {
         let _absent = fs::remove_dir_all(self.cached());
     }
 }
 
-/// Returns the `LD_LIBRARY_PATH` for a binary among unpacked packages.
+/// Returns the `LD_LIBRARY_PATH` needed to run a binary from the packages unpacked at `root`.
 #[must_use]
 pub fn library_path(root: &Path) -> String {
     LIBRARIES.map(|directory| root.join(directory).display().to_string()).join(":")
@@ -241,7 +244,8 @@ fn package_files(directory: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Replaces a directory with one that `fill` has completed and that is on disk. A failure leaves nothing behind.
+/// Creates or replaces `directory`. `fill` populates a temporary directory, which is synced and then renamed into place. A
+/// failure leaves nothing behind.
 fn create(directory: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     // The next call removes what an interrupted one has left.
     let partial = directory.with_file_name(".partial");
@@ -274,7 +278,7 @@ fn sync_tree(directory: &Path) -> Result<()> {
 }
 
 impl Manager {
-    /// Returns the name, source and version of each installed package.
+    /// Returns the name, source package and version of each installed package.
     fn installed(self) -> Result<Vec<[String; 3]>> {
         let listed = run(&mut match self {
             Self::Apt => {
@@ -289,7 +293,7 @@ impl Manager {
         Ok(listed.lines().filter_map(|line| fields(line.strip_prefix("installed ")?)).collect())
     }
 
-    /// Returns the versions that the repositories have of a package, newest first.
+    /// Returns the versions of a package that are available in the repositories, newest first.
     fn versions(self, name: &str) -> Result<Vec<String>> {
         if self == Self::Apt {
             let listed = run(&mut tool("apt-cache", &["madison", name]))?;
@@ -311,7 +315,8 @@ impl Manager {
         Ok(versions)
     }
 
-    /// Returns the module stream that has a release of a package. dnf shows only the packages of one stream at a time.
+    /// Returns the dnf module stream that provides release `number` of a package. dnf only shows packages from one stream at a
+    /// time.
     fn module_stream(self, name: &str, number: &str) -> Option<String> {
         if self != Self::Dnf {
             return None;
@@ -339,7 +344,7 @@ impl Manager {
     }
 }
 
-/// Finds the stream of a release number in the output of `dnf module list`. Streams are named like `7` or `7.2`.
+/// Finds the stream for a release number in the output of `dnf module list`. Streams have names such as `7` or `7.2`.
 fn stream_of<'a>(listed: &'a str, module: &str, number: &str) -> Option<&'a str> {
     let stream = |line: &'a str| {
         let mut words = line.split_whitespace();

@@ -1,4 +1,5 @@
-//! Supervisors other than systemd. Segue recognizes a server under one, and has hooks for supervisord and runit.
+//! Support for process supervisors other than systemd. Segue detects when a server runs under one, and provides built-in hooks
+//! for supervisord and runit.
 
 mod supervisord;
 
@@ -19,23 +20,25 @@ use crate::{
 #[doc(hidden)]
 pub use supervisord::fuzz_config;
 
-/// Supervisors that need hooks of the operator's own, by the names of their processes.
+/// Process names of the supervisors for which operators must write their own hooks.
 const OTHERS: [&str; 6] = ["s6-supervise", "supervise", "supervise-daemon", "circusd", "dinit", "shepherd"];
-/// Programs that may stand between a supervisor and its server.
+/// Wrapper programs that may sit between a supervisor and the server in the process tree.
 const WRAPPERS: [&str; 7] = ["sh", "bash", "dash", "su", "sudo", "runuser", "tini"];
 const WRAPPERS_MAX: usize = 3;
-/// Seconds for which `sv` waits. The step has a time limit of its own, which follows the server's progress.
+/// Timeout for `sv`, in seconds. It is effectively unlimited, because the step has its own timeout that is extended while the
+/// server makes progress.
 const RUNIT_WAIT_S: &str = "86400";
 
 /// The supervisor of a process.
 #[derive(Debug)]
 pub struct Supervisor {
     pub name: String,
-    /// Absent if Segue has no hooks for it, or can't find its entry for the process.
+    /// The supervisor's service definition for the process. `None` if Segue has no hooks for this supervisor or can't find the
+    /// definition.
     pub entry: Option<Entry>,
 }
 
-/// A supervisor's entry for one process.
+/// Identifies the service definition under which a supervisor runs a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
     Supervisord { config: PathBuf, program: String },
@@ -43,7 +46,8 @@ pub enum Entry {
 }
 
 impl Supervisor {
-    /// Returns the supervisor of a process that runs in the foreground, has no unit, and was started with this config file.
+    /// Detects the supervisor of a foreground process that has no systemd unit. `config` is the server's config file, which
+    /// identifies its supervisord program.
     #[must_use]
     pub fn of(process: Process, config: &Path) -> Option<Self> {
         let parent = process.parent()?;
@@ -77,7 +81,7 @@ pub fn parent_name(process: Process) -> Option<String> {
     Some(name).filter(|name| name != "systemd")
 }
 
-/// Returns the name of a process's program, and that of its script if the program is Python.
+/// Returns the names that identify a process: that of its binary and, for a Python interpreter, that of the script.
 fn names_of(process: Process) -> Vec<String> {
     let name = |word: &String| word.rsplit('/').next().unwrap_or_default().to_owned();
     let mut names: Vec<_> = process.words().iter().take(2).map(name).collect();
@@ -99,7 +103,7 @@ fn runit_entry(runsv: Process) -> Option<Entry> {
 }
 
 impl Entry {
-    /// Returns the arguments of `segue hook` that stand for this entry.
+    /// Serializes this entry as arguments for `segue hook`.
     #[must_use]
     pub fn words(&self) -> Vec<String> {
         match self {
@@ -110,7 +114,7 @@ impl Entry {
         }
     }
 
-    /// Reads [`Self::words`] from the front of a hook's arguments, and returns the rest too.
+    /// Parses an entry written by [`Self::words`] from the start of a hook's arguments. Also returns the remaining arguments.
     #[must_use]
     pub fn parse<'a, 'b>(words: &'a [&'b str]) -> Option<(Self, &'a [&'b str])> {
         match *words {
@@ -122,10 +126,11 @@ impl Entry {
         }
     }
 
-    /// Checks that this user may control the process, and change its command line, which has one of these programs.
+    /// Checks that the current user can control the service and edit its command line, and that the command line contains one of
+    /// `programs`.
     ///
     /// # Errors
-    /// A hook would fail.
+    /// One of these conditions is not met, so a hook would fail.
     pub fn check(&self, programs: &[&Path]) -> Result<()> {
         let remedy = "run the sidecar as root, or give its user that access";
         let controlled = match self {
@@ -145,10 +150,10 @@ impl Entry {
             .with_context(|| format!("its command can't be changed ({remedy})"))
     }
 
-    /// Stops the process, and keeps it stopped.
+    /// Stops the process and keeps the supervisor from restarting it.
     ///
     /// # Errors
-    /// The supervisor refuses.
+    /// The supervisor command fails.
     pub fn stop(&self) -> Result<()> {
         match self {
             Self::Supervisord { config, program } => supervisord::control(config, &["stop", program]),
@@ -157,10 +162,10 @@ impl Entry {
         .map(drop)
     }
 
-    /// Starts the process with its present command line.
+    /// Starts the process with the command line that is currently configured.
     ///
     /// # Errors
-    /// The supervisor refuses, or the process exits at once.
+    /// The supervisor command fails, or the process exits immediately.
     pub fn start(&self) -> Result<()> {
         match self {
             Self::Supervisord { config, program } => {
@@ -172,10 +177,10 @@ impl Entry {
         .map(drop)
     }
 
-    /// Makes the command line start `to` instead of `from`. Everything else in its file stays.
+    /// Replaces the binary `from` with `to` in the service's command line, leaving the rest of the file unchanged.
     ///
     /// # Errors
-    /// It has neither, or its file can't be written.
+    /// The command line contains neither path, or the file can't be written.
     pub fn replace_program(&self, from: &Path, to: &Path) -> Result<()> {
         let (file, mut text, mut command) = self.command()?;
         let new = to.as_os_str().as_encoded_bytes();
@@ -192,7 +197,7 @@ impl Entry {
         Account::own().replace(&file, &text, false)
     }
 
-    /// Returns the file with the command line, its content, and the part of that which concerns this process.
+    /// Returns the path and contents of the file that defines the command line, and the byte range that belongs to this service.
     fn command(&self) -> Result<(PathBuf, Vec<u8>, Range<usize>)> {
         match self {
             Self::Supervisord { config, program } => supervisord::section(config, program),
@@ -206,7 +211,7 @@ impl Entry {
     }
 }
 
-/// Returns where a path is a whole word within a part of a text.
+/// Finds `path` as a whole word within the `part` range of `text`.
 fn find_word(text: &[u8], part: &Range<usize>, path: &Path) -> Option<Range<usize>> {
     let word = path.as_os_str().as_encoded_bytes();
     let is_boundary = |at: Option<usize>| {

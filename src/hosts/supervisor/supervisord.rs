@@ -1,4 +1,4 @@
-//! Finds a program in the config files of supervisord, and runs `supervisorctl`.
+//! Looks up program definitions in supervisord's config files, and runs `supervisorctl`.
 
 use std::{
     fs,
@@ -14,10 +14,10 @@ use crate::{
     process::Process,
 };
 
-/// The files that supervisord reads without `-c`, except for relative ones.
+/// The absolute paths at which supervisord looks for its config when `-c` is not given.
 const DEFAULT_CONFIGS: [&str; 2] = ["/etc/supervisord.conf", "/etc/supervisor/supervisord.conf"];
 
-/// Returns the program that is started with this server's config file.
+/// Finds the supervisord program whose definition refers to `server_config`.
 pub fn find(supervisord: Process, server_config: &Path) -> Option<Entry> {
     let config = config_of(supervisord)?;
     let program = files(&config).into_iter().find_map(|(_, text)| {
@@ -41,7 +41,7 @@ fn config_of(supervisord: Process) -> Option<PathBuf> {
     }
 }
 
-/// Returns the file that defines a program, its content, and the program's section.
+/// Returns the path and contents of the file that defines `program`, and the byte range of its section.
 pub fn section(config: &Path, program: &str) -> Result<(PathBuf, Vec<u8>, Range<usize>)> {
     let wanted = format!("program:{program}");
     let found = files(config).into_iter().find_map(|(file, text)| {
@@ -51,7 +51,7 @@ pub fn section(config: &Path, program: &str) -> Result<(PathBuf, Vec<u8>, Range<
     found.with_context(|| format!("neither {} nor a readable include has [{wanted}]", config.display()))
 }
 
-/// Reads the main file and its includes, which can't include others.
+/// Reads the main config file and the files that it includes. Includes can't be nested.
 fn files(config: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let main = fs::read(config).unwrap_or_default();
     let here = config.parent().unwrap_or(config);
@@ -69,7 +69,7 @@ fn files(config: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     files
 }
 
-/// Returns the name and the extent of each section.
+/// Returns the name and byte range of each section in an INI file.
 fn sections(text: &[u8]) -> Vec<(String, Range<usize>)> {
     let (mut sections, mut start) = (Vec::<(String, Range<usize>)>::new(), 0);
     for line in text.split_inclusive(|byte| *byte == b'\n') {
@@ -91,7 +91,8 @@ pub fn control(config: &Path, arguments: &[&str]) -> Result<String> {
     run(tool("supervisorctl", &["-c"]).arg(config).args(arguments))
 }
 
-/// Checks that the program can be controlled by itself. A change of its command would restart all programs of a group.
+/// Checks that `program` can be controlled individually. If it were part of a group, changing its command would restart the whole
+/// group.
 pub fn check(config: &Path, program: &str) -> Result<()> {
     control(config, &["pid"])?;
     let status = tool("supervisorctl", &["-c"]).arg(config).arg("status").output()?.stdout;
@@ -104,7 +105,8 @@ pub fn check(config: &Path, program: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the sections of any text follow each other up to its end, and that a word is found only inside them.
+/// Fuzz target. Asserts that the parsed sections are contiguous and extend to the end of `text`, and that word matches stay
+/// within their section.
 pub fn fuzz_config(text: &[u8]) {
     let extents: Vec<_> = sections(text).into_iter().map(|(_, extent)| extent).collect();
     assert!(extents.windows(2).all(|pair| pair[0].end == pair[1].start), "sections overlap or leave a gap");

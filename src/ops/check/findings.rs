@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     Ok,
-    /// Worth knowing, and no obstacle.
+    /// An informational finding that doesn't block an upgrade.
     Note,
     Failed,
 }
@@ -19,14 +19,14 @@ pub enum Outcome {
 pub struct Finding {
     /// Stable name of the check.
     pub check: &'static str,
-    /// Node that it concerns.
+    /// The node that the finding is about.
     pub node: String,
     pub result: Outcome,
     pub text: String,
     pub remedy: Option<String>,
 }
 
-/// Collects the results, one for each thing that was tried.
+/// Collects the findings, one for each check performed.
 #[derive(Default)]
 pub struct Findings(pub Vec<Finding>);
 
@@ -43,7 +43,7 @@ impl Findings {
         self.add(check, node, Outcome::Failed, text, Some(remedy.into()));
     }
 
-    /// Adds a check that fails for the reason that `problem` gives, if there is one.
+    /// Records a failed check if `problem` is set, or otherwise a passed check with the message `fine`.
     pub fn result(
         &mut self,
         check: &'static str,
@@ -69,7 +69,8 @@ impl Findings {
         self.0.push(Finding { check, node: node.to_owned(), result, text: text.to_string(), remedy });
     }
 
-    /// Adds a failure to connect to a node. `listener` is what should be running there, and `port` is what its firewall sees.
+    /// Records a failure to connect to a node. `listener` describes the process that should be running there, and `port` is the
+    /// destination port as seen by that node's firewall.
     pub fn unreachable(
         &mut self,
         check: &'static str,

@@ -1,4 +1,4 @@
-//! Checks this host and the config: hooks, free space, and settings that only an upgrade needs.
+//! Checks the local host and config: hooks, free disk space, and the settings that are only needed for an upgrade.
 
 use std::{ffi::OsStr, path::Path};
 
@@ -7,7 +7,7 @@ use segue_config::{Config, ReleaseSetting, Upgrade, admin, upgrade::DriverKind};
 
 use super::{RULES, findings::Findings};
 
-/// Name of the check that the admin API needs proof of identity.
+/// Name of the check that verifies that the admin API requires authentication.
 pub const ACCESS: &str = "access";
 
 pub fn check(config: &Config, search_path: Option<&OsStr>, findings: &mut Findings) {
@@ -77,7 +77,8 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
     }
 }
 
-/// Returns the directory, or the nearest one above it that exists: the sidecar creates its state directory when it starts.
+/// Returns `directory`, or its nearest existing ancestor. The state directory may not exist yet, because the sidecar creates it
+/// at startup.
 fn existing(directory: &Path) -> &Path {
     directory.ancestors().find(|directory| directory.exists()).unwrap_or(Path::new("."))
 }

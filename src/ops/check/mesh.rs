@@ -1,4 +1,4 @@
-//! Checks the way to the other sidecars: their addresses, and the certificates of both ends.
+//! Checks connectivity to the other sidecars, including that each end accepts the other's certificate.
 
 use std::{
     io,
@@ -23,7 +23,8 @@ use crate::client::{self, Sidecar};
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
-/// Time for the other end to refuse this node's certificate, which it may do after the handshake.
+/// How long to wait for the peer to reject this node's certificate, which can happen after the TLS handshake appears to have
+/// completed.
 const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 
 const CERTIFICATE_REMEDY: &str =
@@ -65,7 +66,7 @@ pub async fn check(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Repeats what the running sidecar has noticed over time, such as something else that keeps changing its server's master.
+/// Adds the problems that the running sidecar has detected, such as an external process that keeps changing its server's master.
 async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
     let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };
@@ -96,7 +97,7 @@ fn unix_s() -> i64 {
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Lets this node's certificate meet itself over loopback, as a server and as a client.
+/// Tests this node's certificate with a TLS handshake over loopback, using it as both the server and the client certificate.
 async fn check_own_certificate(
     table: &str,
     keys: &Keys,
@@ -188,7 +189,7 @@ mod tests {
         Keys::read(TlsOptions { files, auth_clients: AuthClients::Yes, verify_name: false }).unwrap()
     }
 
-    /// Returns the result of a check of `n2`, whose sidecar has these keys.
+    /// Runs the mesh check against a fake sidecar `n2` that uses the keys in `theirs`.
     async fn check_against(own: &Keys, theirs: Keys) -> Finding {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();

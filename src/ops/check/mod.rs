@@ -1,12 +1,13 @@
-//! `segue check`: finds problems in a node's config and, with `--live`, in everything that an upgrade needs. Changes nothing.
+//! `segue check`, which looks for problems in a node's config and, with `--live`, in everything that an upgrade depends on. It
+//! makes no changes.
 //!
 //! | module | checks |
 //! |---|---|
-//! | `host` | hooks, free space, settings of the config |
-//! | `stores` | logins, rights, roles, releases, clocks, the links to the servers, and their managers |
-//! | `node` | the roles that the server may get, and a start of both releases with its settings |
-//! | `start` | the rules by which an upgrade is accepted |
-//! | `mesh` | the other sidecars, with certificates in both roles |
+//! | `host` | hooks, free disk space and config settings |
+//! | `stores` | credentials, permissions, roles, releases, clocks, links to the servers, and their managers |
+//! | `node` | the roles that the server may be assigned, and that both releases start with its settings |
+//! | `start` | the preconditions for starting an upgrade |
+//! | `mesh` | connectivity to the other sidecars, and certificates in both client and server roles |
 
 mod findings;
 mod host;
@@ -29,15 +30,16 @@ pub use findings::{Finding, Findings, Outcome};
 pub(crate) use host::ACCESS;
 pub use node::NO_ACTION;
 
-/// Names of the checks of the paths to another node's server, cluster bus and sidecar.
+/// Names of the checks that test connectivity to another node's server, cluster bus and sidecar.
 pub(crate) const PATHS: [&str; 3] = [STORE, BUS, MESH];
 const STORE: &str = "store";
 const BUS: &str = "bus";
 pub(crate) const MESH: &str = "mesh";
-/// Name of the check that the interception rules are installed.
+/// Name of the check that verifies that the interception rules are installed.
 pub(crate) const RULES: &str = "rules";
 
-/// Runs every check of `--live`, also those for an upgrade `to` a release. The programs of hooks are looked up in `search_path`.
+/// Runs all `--live` checks. If `to` is set, this includes the checks for an upgrade to that release. Hook binaries are looked up
+/// in `search_path`.
 pub async fn live(
     config: &Config,
     servers: &Servers,
@@ -52,7 +54,7 @@ pub async fn live(
     Ok(findings)
 }
 
-/// Returns warnings about a valid config file.
+/// Returns warnings about a config that is valid but may not work as intended.
 pub async fn warnings(config: &Config, servers: &Servers) -> Vec<String> {
     let Some(protocol) = servers.protocol.as_deref() else { return Vec::new() };
     let mut warnings = release_warnings(config, protocol);
@@ -62,7 +64,7 @@ pub async fn warnings(config: &Config, servers: &Servers) -> Vec<String> {
     warnings
 }
 
-/// Names the configured releases that this Segue does not know.
+/// Returns a warning for each configured release that this version of Segue doesn't recognize.
 fn release_warnings(config: &Config, protocol: &dyn Protocol) -> Vec<String> {
     let own = ("[node]".to_owned(), &config.node.release);
     let peers = config.peers.iter().map(|peer| (format!("[[peer]] {}", peer.id), &peer.release));
@@ -78,8 +80,8 @@ fn unknown_release(protocol: &dyn Protocol, release: &Release) -> Option<String>
     Some(format!("this Segue does not know the release, and takes the server for {known}"))
 }
 
-/// Asks this node's server, if it listens on loopback, for what the file can't tell. A server that does not answer is no
-/// problem of the file.
+/// Queries this node's server, if it listens on loopback, for problems that the config file alone doesn't reveal. An unreachable
+/// server produces no warning, since that is not a config problem.
 async fn store_warnings(
     config: &Config,
     protocol: &dyn Protocol,
@@ -115,7 +117,8 @@ async fn store_warnings(
     warnings
 }
 
-/// Returns an address at which clients of other hosts reach this node's server without a certificate.
+/// Returns a link address through which remote clients can reach this node's server without a client certificate, if there is
+/// one.
 fn open_listener(config: &Config) -> Option<SocketAddr> {
     let mut to_store = config.links.iter().filter(|link| link.to == LinkTarget::Store && !link.bus);
     let is_open = |listen: SocketAddr| !listen.ip().is_loopback();
@@ -133,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    /// A server of a release that no table has, with `protected-mode` and no password.
+    /// A fake server that reports an unknown release, and has `protected-mode` on and no password.
     struct Unknown;
 
     #[async_trait]

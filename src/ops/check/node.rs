@@ -1,4 +1,4 @@
-//! Checks what the preflight of an upgrade checks on this node: its roles, and a start of both releases.
+//! Runs this node's upgrade preflight checks: that the server can take on each role, and that both releases start.
 
 use segue_agent::preflight;
 use segue_config::Config;
@@ -9,7 +9,7 @@ use segue_store::{control::Store, upkeep::Readiness};
 use super::findings::Findings;
 use crate::{Error, Servers};
 
-/// Remedy of a note that only informs.
+/// The remedy text for purely informational notes.
 pub const NO_ACTION: &str = "nothing, unless that is not what you want";
 
 pub async fn check(
@@ -92,7 +92,7 @@ pub async fn check(
     Ok(())
 }
 
-/// Notes on a master that all its replicas share its host, which then has every copy of the data.
+/// Adds a note if this node is a master and all its replicas run on the same host, which then holds every copy of the data.
 fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerName>, findings: &mut Findings) {
     let Some(own) = config.node.store.as_ref().filter(|_| master == Some(&config.node.id)) else { return };
     let replicas: Vec<_> = shard.iter().filter_map(|node| config.peer(node)).collect();
@@ -107,7 +107,7 @@ fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerNam
     }
 }
 
-/// Returns the nodes that replicate the same data as this one, and their master.
+/// Returns the nodes in this node's shard or replication group, and their master.
 async fn shard(config: &Config, driver: &dyn Store) -> (Vec<PeerName>, Option<PeerName>) {
     let own = config.node.store.iter().map(|store| (config.node.id.clone(), store.clone()));
     let nodes: Vec<_> =

@@ -1,4 +1,4 @@
-//! Applies the rules by which `segue upgrade start` accepts an upgrade to what the servers report.
+//! Checks the servers' reported state against the preconditions of `segue upgrade start`.
 
 use segue_config::Config;
 use segue_core::{PeerName, Release};
@@ -12,7 +12,7 @@ use super::findings::Findings;
 
 const CHECK: &str = "plan";
 
-/// A server that has answered.
+/// The observed state of a server that responded.
 pub struct Seen {
     pub node: PeerName,
     pub release: Option<Release>,
@@ -20,7 +20,7 @@ pub struct Seen {
     pub is_linked: bool,
 }
 
-/// Checks that the servers run at most one release besides `to`.
+/// Checks that the servers run at most one release other than the target release `to`.
 pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings: &mut Findings) {
     let running: Vec<_> = servers.iter().filter_map(|server| server.release.clone()).collect();
     match source_release(&running, to) {
@@ -29,7 +29,7 @@ pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings:
     }
 }
 
-/// Checks that the master of a replication set can be upgraded.
+/// Checks that the master of an unsharded replication group can be upgraded.
 pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, findings: &mut Findings) {
     let Some(upgrade) = &config.upgrade else { return };
     let member = |(number, server): (u32, &Seen)| {
@@ -61,7 +61,8 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
     }
 }
 
-/// Checks that the server of a replication set would replicate through a sidecar, whichever peer is master.
+/// Checks that every peer has a `dial` address, so that replication goes through a sidecar no matter which peer is master.
+/// Applies only to unsharded deployments.
 pub fn check_missing_dials(config: &Config, findings: &mut Findings) {
     for peer in config.peers_without_dial() {
         let text = format!(

@@ -1,4 +1,5 @@
-//! Checks all servers as an upgrade will use them: from this node, with the logins and the TLS that its config names.
+//! Checks all servers by connecting the way an upgrade would: from this node, with the credentials and TLS settings in its
+//! config.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -20,12 +21,12 @@ use super::{
 };
 use crate::{Error, Servers};
 
-/// Difference between two clocks from which on it is reported: it confuses whoever compares the logs of two hosts, and
-/// certificates begin and end at other times.
+/// Maximum clock skew between two hosts before it is reported. Skew makes logs hard to correlate, and makes the hosts disagree on
+/// when certificates are valid.
 const CLOCK_DIFFERENCE_MS_MAX: u64 = 10_000;
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
-/// Number of times that a cluster may be found unsettled, as it is for a moment after each change.
+/// Number of attempts at the cluster health check. Retries are needed because a cluster is briefly unstable after every change.
 const CLUSTER_TRIES_MAX: u32 = 4;
 const CLUSTER_RETRY_PERIOD: Duration = Duration::from_secs(1);
 
@@ -33,7 +34,7 @@ struct Server<'a> {
     node: &'a str,
     address: &'a StoreAddress,
     credentials: Option<&'a Credentials>,
-    /// Table of the config that describes it.
+    /// The config table that defines the server, for use in messages.
     table: String,
 }
 
@@ -129,14 +130,16 @@ fn seen(servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
     Seen { node: store.node.into(), release, is_master: status.is_master, is_linked: status.link_up }
 }
 
-/// Returns the port that a peer's firewall sees for connections to an address. A redirection changes it before the filter.
+/// Returns the destination port that a peer's firewall sees for connections to `address`. In `redirect` mode, the port is
+/// rewritten before the filter rules run.
 fn filtered_port(config: &Config, address: &StoreAddress) -> u16 {
     let redirecting = config.intercept.as_ref().filter(|intercept| intercept.mode == InterceptMode::Redirect);
     let is_installed = preflight::rules_obstacle(config).is_none();
     redirecting.filter(|_| is_installed).map_or(address.port(), |intercept| intercept.inbound_listen_port)
 }
 
-/// Checks the path to each intercepted cluster bus. The servers' own links don't show whether a new connection gets through.
+/// Checks connectivity to each intercepted cluster bus. The servers' existing bus links don't prove that a new connection would
+/// get through.
 async fn check_buses(config: &Config, findings: &mut Findings) {
     if config.intercept.as_ref().is_none_or(|intercept| intercept.inbound_bus_ports.is_empty()) {
         return;
@@ -152,7 +155,7 @@ async fn check_buses(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Checks that each `dial` leads to the server of its peer. `run_ids` has those of the servers that have answered.
+/// Checks that each peer's `dial` address leads to that peer's server. `run_ids` holds the run IDs of the servers that responded.
 async fn check_dials(
     config: &Config,
     servers: &Servers,
@@ -194,7 +197,8 @@ async fn check_dials(
     Ok(())
 }
 
-/// Checks the shards as the preflight of an upgrade does. Returns false if this node's server is not a node of a cluster.
+/// Checks the shards the same way an upgrade's preflight does. Returns false if this node's server is not part of a sharded
+/// cluster.
 async fn check_cluster(
     config: &Config,
     driver: &dyn Store,
@@ -230,7 +234,7 @@ async fn check_cluster(
     true
 }
 
-/// Returns the number of shards of a healthy cluster, or 0 without one.
+/// Checks the cluster's health once, and returns its number of shards, or 0 if the deployment is not sharded.
 async fn try_cluster(
     cluster: &dyn ClusterDriver,
     nodes: &[ClusterNode],
@@ -292,7 +296,7 @@ fn check_status(
     }
 }
 
-/// Notes if clients would have to find a new master by themselves.
+/// Adds a note if nothing is configured to direct clients to a new master after a switchover.
 fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, findings: &mut Findings) {
     let returns = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master);
     let can_serve = fixed_address::can_serve(config);
@@ -315,7 +319,8 @@ fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, fi
     );
 }
 
-/// Returns whether managers watch the server.
+/// Checks the sidecar user's permissions on a server, and the server's clock. Returns whether any managers (such as Sentinels)
+/// monitor it.
 async fn check_survey(
     config: &Config,
     driver: &dyn Store,

@@ -1,4 +1,5 @@
-//! The token of a deployed sidecar's admin API. The host has the original, and the operator's machine keeps a copy.
+//! Manages the admin API token of a deployed sidecar. The host holds the authoritative token, and the operator's machine keeps a
+//! copy.
 
 use std::path::Path;
 
@@ -12,16 +13,17 @@ use super::{
 };
 use crate::{Error, token};
 
-/// The token that a host will have after the deployment.
+/// The admin token that a host will have after the deployment.
 pub(super) struct Token {
     pub secret: Secret,
-    /// True if it belongs in [`TOKEN_FILE`], which every deployment writes with the right owner and mode.
+    /// Whether the token is stored in [`TOKEN_FILE`], which every deployment rewrites with the correct owner and mode.
     pub is_managed: bool,
 }
 
 impl Token {
-    /// Keeps the token of a host, so that the operator's other machines and scripts keep working. A managed one is replaced if it is
-    /// missing, if other users could read it, or if it needs a challenge that the host's Segue doesn't offer.
+    /// Determines a host's token, reusing the existing one so that the operator's other machines and scripts keep working. A
+    /// managed token is regenerated if it is missing, is world-readable, or requires challenge-response that the host's Segue
+    /// doesn't support.
     pub fn of_host(shell: &mut Shell, members: &Members, has_challenge: bool) -> Result<Self, Error> {
         if let Some(file) = members.admin.token_file.as_ref().filter(|file| *file != TOKEN_FILE) {
             let Some(secret) = read(shell, file)? else {
@@ -46,7 +48,7 @@ impl Token {
     }
 }
 
-/// Reads a host's token through a root shell. Returns `None` if it has none.
+/// Reads a host's admin token through a root shell. Returns `None` if the host has no token.
 ///
 /// # Errors
 /// The connection is lost, or the config is invalid.
@@ -57,7 +59,7 @@ pub fn fetch_token(shell: &mut Shell) -> Result<Option<Secret>, Error> {
     }
 }
 
-/// Reads the config of a host through a root shell.
+/// Reads and parses the sidecar config installed on a host, through a root shell.
 pub(super) fn installed_members(shell: &mut Shell) -> Result<Members, Error> {
     let config = shell.run(&format!("cat {}", shell.instance.config()))?;
     Members::parse(&config.stdout).map_err(Error::failed)
@@ -69,7 +71,7 @@ fn read(shell: &mut Shell, file: &str) -> Result<Option<Secret>, Error> {
     Ok(secret::from_text(&output.stdout))
 }
 
-/// Adds the keys that protect the admin API to a config that lacks them. Everything that the operator has set stays.
+/// Adds the `[admin]` keys that protect the admin API to a config that lacks them. Existing values are preserved.
 pub(super) fn protect(config: &str, knows_hide_keys: bool) -> Result<String> {
     let mut document: DocumentMut = config.parse()?;
     let admin = document
@@ -85,7 +87,7 @@ pub(super) fn protect(config: &str, knows_hide_keys: bool) -> Result<String> {
     Ok(if admin.len() == keys_before { config.to_owned() } else { document.to_string() })
 }
 
-/// Takes `hide_keys` out of a generated config, for a host that keeps a package of Segue 0.3.
+/// Removes `hide_keys` from a generated config, for a host that stays on a Segue 0.3 package, which would reject it.
 pub(super) fn without_hide_keys(generated: &str) -> String {
     generated.replace("hide_keys = true\n", "")
 }

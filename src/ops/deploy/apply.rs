@@ -1,4 +1,4 @@
-//! The phases of `segue deploy` that change the hosts. Each can be repeated.
+//! The phases of `segue deploy` that modify the hosts. Each phase is idempotent.
 
 use std::{collections::BTreeSet, fs};
 
@@ -22,10 +22,10 @@ use crate::{
 };
 
 impl Deployment {
-    /// Sets up all hosts at once, and returns the findings of the check that follows.
+    /// Sets up all hosts in parallel, then checks them and returns the findings.
     ///
     /// # Errors
-    /// A host could not be set up. The others may have been.
+    /// At least one host could not be set up. Others may have succeeded.
     pub fn apply(mut self, progress: &Progress) -> Result<Vec<Finding>, Error> {
         // First, so that an interrupted deployment can be completed or removed.
         self.remember()?;
@@ -44,7 +44,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Reads this machine's CA for the cluster, or creates one.
+    /// Loads this machine's mesh CA for the cluster, creating it if necessary.
     fn own_ca(&self) -> Result<MeshCa, Error> {
         let directory = self.inventory.directory(&self.cluster.name).join(CA_DIRECTORY);
         if let Ok(ca) = MeshCa::read(&directory) {
@@ -72,7 +72,8 @@ impl Deployment {
         Ok(())
     }
 
-    /// Moves each upload into place. The nodes of a host share it, so this precedes the parallel installation.
+    /// Moves each uploaded binary into place. All nodes on a host share one binary, so this runs before the parallel
+    /// installation.
     fn place_binaries(&mut self) -> Result<(), Error> {
         for (id, shell) in &mut self.fleet.0 {
             if let Some(upload) = self.jobs.get(id).and_then(|job| job.upload.as_deref()).map(quote) {

@@ -1,4 +1,5 @@
-//! Learns a deployed cluster from the config of one node. This changes nothing, and works while other hosts are down.
+//! Attaches to an already deployed cluster by reading one node's config. This makes no changes, and works even while other hosts
+//! are down.
 
 use segue_config::{ADMIN_DEFAULT, StoreAddress};
 
@@ -15,7 +16,7 @@ use crate::{
     init::{Instance, Ports, Questions},
 };
 
-/// Returns the nodes in a config on the first host. There are none if it has no config.
+/// Returns the nodes listed in the sidecar config on the host `first`. The result is empty if that host has no config.
 pub fn hosts(
     first: &Destination,
     options: &DeployOptions,
@@ -48,7 +49,8 @@ pub fn hosts(
     Ok(hosts)
 }
 
-/// Reads the config of the server on this port. Without a port, all sidecars of the host must belong to one cluster.
+/// Reads the config of the sidecar whose server listens on `port`. If no port is given, all sidecars on the host must belong to
+/// the same cluster.
 fn read_config(shell: &mut Shell, port: Option<u16>) -> Result<Option<Members>, Error> {
     let directories = shell.run("ls -d /etc/segue /etc/segue-*")?.stdout;
     let mut configs = Vec::new();
@@ -71,7 +73,8 @@ fn read_config(shell: &mut Shell, port: Option<u16>) -> Result<Option<Members>, 
     Ok(configs.into_iter().next())
 }
 
-/// Returns the admin port of a peer that shares its host, which follows from its port in the mesh.
+/// Derives a peer's admin port from its mesh port. This is needed for peers that share a host, and so don't use the default
+/// ports.
 fn admin_port_of(member: &Member) -> Option<u16> {
     Some(Ports::with_mesh_port(member.mesh.as_ref()?.port())?.admin)
 }

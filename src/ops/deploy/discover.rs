@@ -1,4 +1,5 @@
-//! Finds the hosts of a cluster by logging in to one after the other. This machine never connects to a server.
+//! Discovers a cluster's hosts by logging in to each in turn over SSH. The operator's machine never connects to a server
+//! directly.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,12 +21,13 @@ use crate::{
     init::{CONFIG_FILE, Questions, set_up::PROGRAM},
 };
 
-/// A server or a witness, with a root shell on its host.
+/// A discovered server or witness, with an open root shell on its host.
 pub struct Visited {
     pub shell: Shell,
-    /// Path of this Segue there, if the host's own is another one. The visits of one host share it.
+    /// The remote path of the uploaded Segue binary, if the host has a different build or none. All nodes on a host share one
+    /// upload.
     pub upload: Option<String>,
-    /// The name or address by which the others know the host.
+    /// The host name or address that the other nodes use for this host.
     pub address: Option<String>,
     /// The output of `uname -n`.
     pub hostname: String,
@@ -49,7 +51,8 @@ impl Visited {
         self.has_address_of(neighbour) && !is_other_server
     }
 
-    /// Refuses a layout of the host's servers that interception can't tell apart.
+    /// Rejects hosts whose servers can't be distinguished by interception, because they share a port or address each other over
+    /// loopback.
     fn check_layout(&self) -> Result<(), Error> {
         let (Some(server), host) = (self.server(), &self.shell.destination.host) else { return Ok(()) };
         if server.is_beside(server.port) {
@@ -72,10 +75,10 @@ impl Visited {
     }
 }
 
-/// The binary of Segue that is deployed.
+/// The Segue binary to deploy.
 pub struct Binary {
     pub content: Vec<u8>,
-    /// Its SHA-256, in hexadecimal.
+    /// The binary's SHA-256 checksum, in hex.
     pub checksum: String,
 }
 
@@ -86,9 +89,9 @@ pub struct Discovery<'a> {
     questions: &'a dyn Questions,
     progress: &'a Progress,
     sudo_password: Option<String>,
-    /// True once a host with a sidecar's config has been visited.
+    /// Set once any visited host turns out to have a sidecar config.
     pub has_met_sidecar: bool,
-    /// The binary that an earlier visit has uploaded to each host.
+    /// The remote path of the binary already uploaded to each host.
     uploads: BTreeMap<String, String>,
 }
 
@@ -112,7 +115,8 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// `likely_port` is that of a server that was deployed on the first host.
+    /// Discovers all nodes of the cluster, starting from the host `first`. `likely_port` is the port of a server that was
+    /// previously deployed on that host.
     pub fn run(
         &mut self,
         first: Destination,
@@ -187,7 +191,7 @@ impl<'a> Discovery<'a> {
         Ok(hosts)
     }
 
-    /// Visits the first host, or the master of the Sentinel there.
+    /// Inspects the first host. If it runs a Sentinel rather than a server, inspects that Sentinel's master instead.
     fn visit_start(&mut self, first: Destination, search: Search, routes: &Routes) -> Result<Visited, Error> {
         let start = self.visit(&first, search.clone())?;
         let (Found::Manager(_), Some(master)) =
@@ -204,7 +208,7 @@ impl<'a> Discovery<'a> {
         self.visit(&destination, Search { port: None, likely_port, ..search })
     }
 
-    /// Adds the remedy for a deployed host that can't be inspected.
+    /// Appends advice to an inspection error if the host belongs to an already deployed cluster.
     fn with_way_out(&self, error: Error, neighbour: &Neighbour) -> Error {
         let Some(host) = self.known.and_then(|cluster| cluster.host(&neighbour.host)) else { return error };
         Error::failed(format_args!(
@@ -259,7 +263,7 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// Prompts for the password of a server that has rejected every login, if the operator hasn't given one yet.
+    /// Prompts for a password after a server has rejected every login. Fails instead if the operator has already supplied one.
     fn ask_password(&self, destination: &Destination, has_only_guessed: bool) -> Result<String, Error> {
         if has_only_guessed
             && let Some(password) =
@@ -279,7 +283,8 @@ impl<'a> Discovery<'a> {
         Err(Error::failed(format_args!("the server on {destination} {why}")))
     }
 
-    /// Uploads the binary unless the host has it already, or has a package of Segue.
+    /// Uploads the Segue binary and returns its remote path. Returns `None` if the host already has the same binary or a packaged
+    /// Segue.
     fn provide(&self, shell: &mut Shell) -> Result<Option<String>, Error> {
         let host = shell.destination.clone();
         if shell.run(&format!("sha256sum {PROGRAM}"))?.stdout.starts_with(&self.binary.checksum) {
@@ -309,7 +314,7 @@ impl<'a> Discovery<'a> {
     }
 }
 
-/// Refuses to guess which cluster is meant, if the first host has a server that doesn't belong to the one that was found.
+/// Fails if the first host also runs a server outside the discovered cluster, because the operator may have meant that one.
 fn check_unambiguous(hosts: &[Visited]) -> Result<(), Error> {
     let Some((first, server)) = hosts.first().and_then(|first| Some((first, first.server()?))) else {
         return Ok(());
@@ -331,7 +336,7 @@ fn check_unambiguous(hosts: &[Visited]) -> Result<(), Error> {
     )))
 }
 
-/// Has a binary on the host answer a request.
+/// Sends a request to `segue remote` on the host, using the binary `program`, and parses the reply.
 pub fn ask<T: DeserializeOwned>(shell: &mut Shell, program: &str, request: &Request) -> Result<T, Error> {
     let request = serde_json::to_string(request).map_err(Error::failed)?;
     let output = shell.run(&format!("printf %s {} | {} remote", quote(&request), quote(program)))?;

@@ -22,16 +22,16 @@ use crate::{
     init::{Questions, set_up::PROGRAM},
 };
 
-/// Time for new sidecars to elect a leader and to register.
+/// How long to wait for new sidecars to elect a leader and register.
 const MESH_TIME_MAX: Duration = Duration::from_secs(30);
-/// Time for replicas to reconnect through a new sidecar, before they are checked.
+/// How long to wait for replicas to reconnect through a new sidecar before checking them.
 pub(super) const RECONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
-/// A root shell for each node, with its name.
+/// Open root shells for a cluster's nodes, each paired with its node name.
 pub struct Fleet(pub(super) Vec<(String, Shell)>);
 
-/// A [`Finding`](crate::check::Finding) of one node's check.
+/// A [`Finding`](crate::check::Finding) reported by the check on a remote node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The node that ran the check.
@@ -62,14 +62,15 @@ impl Finding {
     }
 }
 
-/// Returns the view of a host's sidecar, if it answers.
+/// Fetches the upgrade status from a host's sidecar. Returns `None` if the sidecar doesn't respond.
 pub(super) fn status_on(shell: &mut Shell) -> Option<UpgradeStatus> {
     let output = shell.run(&format!("{PROGRAM} upgrade status --json --config {}", shell.instance.config()));
     serde_json::from_str(&output.ok()?.stdout).ok()
 }
 
 impl Fleet {
-    /// Logs in to one host after the other, because each may prompt. Also returns a finding for each host that refuses.
+    /// Opens a root shell on each host. Logins are sequential because each may prompt the operator. Also returns a finding for
+    /// every host where the login failed.
     #[must_use]
     pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<Finding>) {
         let mut shells = Vec::new();
@@ -88,7 +89,7 @@ impl Fleet {
         (Self(shells), failures)
     }
 
-    /// Runs a job on all hosts at once.
+    /// Runs `job` on all hosts in parallel.
     pub(super) fn each<T: Send>(&mut self, job: impl Fn(&str, &mut Shell) -> T + Sync) -> Vec<T> {
         thread::scope(|scope| {
             let jobs: Vec<_> = self.0.iter_mut().map(|(id, shell)| scope.spawn(|| job(id, shell))).collect();
@@ -98,7 +99,7 @@ impl Fleet {
         })
     }
 
-    /// Runs `segue check --live` on every node, which covers every path between them.
+    /// Runs `segue check --live` on every node, which tests connectivity between every pair of nodes.
     pub fn check(&mut self, to: Option<&Release>) -> Vec<Finding> {
         #[derive(Deserialize)]
         struct Answer {
@@ -130,7 +131,7 @@ impl Fleet {
         self.each(check).concat()
     }
 
-    /// Returns the view of the first sidecar that answers.
+    /// Returns the upgrade status from the first sidecar that responds.
     pub(super) fn status(&mut self) -> Option<UpgradeStatus> {
         self.status_except(&BTreeSet::new())
     }
@@ -139,12 +140,12 @@ impl Fleet {
         self.0.iter_mut().filter(|(id, _)| !nodes.contains(id)).find_map(|(_, shell)| status_on(shell))
     }
 
-    /// Waits until the replicas have reconnected, because a sidecar that starts to intercept closes their links.
+    /// Waits for the replicas to reconnect. A sidecar closes their existing links when it starts intercepting.
     pub(super) fn await_replicas(&mut self) {
         self.await_nodes(RECONNECT_TIME_MAX, |node| node.in_sync || node.role != NodeRole::Secondary);
     }
 
-    /// Waits until an upgrade could start. Returns a finding if the mesh doesn't form.
+    /// Waits until the mesh is ready for an upgrade. Returns a finding if it doesn't form in time.
     pub(super) fn await_mesh(&mut self) -> Option<Finding> {
         if self.await_nodes(MESH_TIME_MAX, |_| true) {
             return None;
@@ -153,7 +154,7 @@ impl Fleet {
         Some(Finding::failure(&self.0.first()?.0, "mesh", text))
     }
 
-    /// Waits until the mesh has a leader, and every node is reachable and ready. Returns false after the timeout.
+    /// Waits until the mesh has a leader and every node is reachable and satisfies `is_ready`. Returns false on timeout.
     fn await_nodes(&mut self, time_max: Duration, is_ready: fn(&UpgradeNode) -> bool) -> bool {
         let until = Instant::now() + time_max;
         let count = self.0.len();

@@ -1,4 +1,4 @@
-//! Decides which remembered cluster a deployment refers to, and names a new one. Several clusters may share a host.
+//! Matches a deployment to a cluster in the local inventory, or picks a name for a new one. Several clusters may share a host.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ fn all_remembered(inventory: &Inventory) -> impl Iterator<Item = Cluster> {
     inventory.names().into_iter().filter_map(|name| inventory.get(Some(&name)).ok())
 }
 
-/// Returns the remembered cluster that the options most likely refer to, before any host has been visited.
+/// Guesses which cluster in the inventory the command-line options refer to, before any host has been contacted.
 pub fn by_options(options: &DeployOptions) -> Result<Option<Cluster>, Error> {
     let inventory = &options.inventory;
     let Some(host) = &options.host else { return inventory.get(options.cluster.as_deref()).map(Some) };
@@ -26,7 +26,7 @@ pub fn by_options(options: &DeployOptions) -> Result<Option<Cluster>, Error> {
         .find(|cluster| cluster.hosts.iter().any(is_meant) || is_named_after_host(cluster)))
 }
 
-/// Returns the remembered cluster that has one of the discovered nodes.
+/// Finds the cluster in the inventory that contains one of the discovered nodes.
 pub fn by_nodes(inventory: &Inventory, nodes: &[Named]) -> Option<Cluster> {
     let is_discovered = |known: &Host| nodes.iter().any(|found| is_same_node(known, found));
     all_remembered(inventory).find(|cluster| cluster.hosts.iter().any(is_discovered))
@@ -47,7 +47,7 @@ fn is_same_node(known: &Host, Named { address, host, .. }: &Named) -> bool {
     }
 }
 
-/// Returns the cluster with its name, but still without nodes.
+/// Creates the inventory entry for the cluster being deployed. It has a name, but no hosts yet.
 pub fn named_cluster(
     options: &DeployOptions,
     known: Option<&Cluster>,
@@ -61,7 +61,7 @@ pub fn named_cluster(
     Ok(Cluster { name: parse_name(&name).map_err(Error::Invalid)?, hosts: Vec::new(), program })
 }
 
-/// Names a new cluster after its first host. If that name is taken, it adds the port or a number.
+/// Picks an unused name for a new cluster: that of its first host, with the port or a number appended if it is already taken.
 fn free_name(options: &DeployOptions, host: &str) -> String {
     let taken = options.inventory.names();
     let with_port = options.port.map(|port| format!("{host}:{port}"));

@@ -1,5 +1,5 @@
-//! The clusters that were deployed from this machine. Each has a private directory with its hosts, the CA of its mesh and
-//! the tokens of its sidecars, but no server's password.
+//! The local inventory of clusters deployed from this machine. Each cluster has a private directory that holds its host list, its
+//! mesh CA and its sidecars' tokens. Server passwords are never stored.
 
 use std::{
     fs,
@@ -24,31 +24,32 @@ pub struct Cluster {
     #[serde(skip)]
     pub name: String,
     pub hosts: Vec<Host>,
-    /// The value of `--program`, for nodes that join later.
+    /// The value of `--program`, saved for nodes that join later.
     pub program: Option<String>,
 }
 
-/// A node, and the way to it. A host with several servers has an entry for each.
+/// A deployed node and how to reach it. A host with several servers has one entry per server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// Name of its node.
+    /// The node's ID.
     pub id: String,
-    /// The name or address by which the other nodes know it.
+    /// The host name or address that the other nodes use for this host.
     pub address: String,
     pub ssh: Destination,
     pub admin_port: u16,
     #[serde(default, skip_serializing_if = "Instance::is_default")]
     pub instance: Instance,
-    /// The port of its server. Absent for a witness, and in the entries of Segue 0.3.
+    /// The port of the node's server. Absent for a witness and in entries written by Segue 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
-    /// Its position among the servers when the cluster was deployed, if it is named after its host. See [`Cluster::id_of`].
+    /// The number in the node's alias (`n1`, `n2`, …), assigned at deployment if the node is named after its host. See
+    /// [`Cluster::id_of`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<usize>,
 }
 
 impl Host {
-    /// Returns whether the node has no server. `deploy` names such nodes w1, w2 and so on.
+    /// Returns whether the node is a witness, which has no server. `deploy` names witnesses `w1`, `w2` and so on.
     #[must_use]
     pub fn is_witness(&self) -> bool {
         self.port.is_none() && self.id.starts_with('w')
@@ -56,8 +57,8 @@ impl Host {
 }
 
 impl Cluster {
-    /// Returns the ID of a node. Nodes that are named after their hosts also answer to `n1`, `n2` and so on, in the order of the plan,
-    /// for scripts that were written for numbered nodes.
+    /// Resolves a node name or alias to the node's ID. Nodes that are named after their hosts also have the aliases `n1`, `n2`
+    /// and so on, in plan order, for the benefit of scripts that expect numbered nodes.
     #[must_use]
     pub fn id_of<'a>(&'a self, name: &'a str) -> &'a str {
         let by_number =
@@ -66,7 +67,7 @@ impl Cluster {
         node.map_or(name, |node| &node.id)
     }
 
-    /// Gives each server the number that it had in an earlier deployment, or else the lowest free one.
+    /// Assigns each server the alias number that it had in an earlier deployment, or else the lowest unused one.
     pub(super) fn number_nodes(&mut self, earlier: Option<&Self>) {
         for host in &mut self.hosts {
             let remembered = earlier.and_then(|earlier| earlier.hosts.iter().find(|old| old.id == host.id));
@@ -86,7 +87,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the host with this node name, SSH name or address, or to which a name resolves.
+    /// Finds a host by node name, SSH host name or address. As a last resort, `name` is resolved to IP addresses and matched
+    /// against those.
     #[must_use]
     pub fn host(&self, name: &str) -> Option<&Host> {
         let name = self.id_of(name);
@@ -99,7 +101,7 @@ impl Cluster {
         self.hosts.iter().find(|host| host.id == name).or_else(by_host).or_else(by_address)
     }
 
-    /// Returns the node with this name, or all nodes on the host that [`Self::host`] finds.
+    /// Returns the node called `name` or, if `name` refers to a host (see [`Self::host`]), all nodes on that host.
     #[must_use]
     pub fn nodes_at(&self, name: &str) -> Vec<&Host> {
         match self.host(name) {
@@ -112,14 +114,14 @@ impl Cluster {
         }
     }
 
-    /// Returns the cluster without these nodes.
+    /// Returns a copy of the cluster with the given nodes removed.
     #[must_use]
     pub fn without(&self, nodes: &[&str]) -> Self {
         let hosts = self.hosts.iter().filter(|host| !nodes.contains(&&*host.id)).cloned().collect();
         Self { hosts, ..self.clone() }
     }
 
-    /// Returns one node's host, or all.
+    /// Returns the entry for `node`, or all entries if it is `None`.
     ///
     /// # Errors
     /// The cluster has no such node.
@@ -138,7 +140,7 @@ impl Cluster {
     }
 }
 
-/// The directory of all clusters.
+/// The local directory that holds one subdirectory per deployed cluster.
 #[derive(Clone, Debug)]
 pub struct Inventory(pub PathBuf);
 
@@ -152,10 +154,10 @@ impl Inventory {
         names
     }
 
-    /// Returns a cluster, or the only one.
+    /// Loads the cluster called `name`, or the only cluster if `name` is `None`.
     ///
     /// # Errors
-    /// There is no such cluster, there are several, or its file is damaged.
+    /// The cluster doesn't exist, there are several and no name was given, or its file is corrupt.
     pub fn get(&self, name: Option<&str>) -> Result<Cluster, Error> {
         let names = self.names();
         let known = names.join(", ");
@@ -182,10 +184,10 @@ impl Inventory {
         self.0.join(name)
     }
 
-    /// Remembers a cluster.
+    /// Saves a cluster to the inventory.
     ///
     /// # Errors
-    /// Its file can't be written.
+    /// The file can't be written.
     pub fn save(&self, cluster: &Cluster) -> Result<(), Error> {
         let directory = self.directory(&cluster.name);
         let saved = create_directory(&directory)
@@ -193,13 +195,13 @@ impl Inventory {
         saved.map_err(Error::cannot("write", &directory))
     }
 
-    /// Returns the copy of a node's token. A cluster that Segue 0.3 deployed has none.
+    /// Returns the local copy of a node's admin token. Clusters deployed by Segue 0.3 have no tokens.
     #[must_use]
     pub fn token(&self, cluster: &Cluster, node: &str) -> Option<Secret> {
         Secret::from_file(&self.token_file(cluster, node)).ok()
     }
 
-    /// Keeps a copy of a node's token, which only this user can read.
+    /// Saves a local copy of a node's admin token, readable only by the current user.
     ///
     /// # Errors
     /// The file can't be written.
@@ -222,10 +224,10 @@ impl Inventory {
     }
 }
 
-/// Parses the name of a cluster, which becomes that of a directory.
+/// Validates a cluster name, which is also used as a directory name.
 ///
 /// # Errors
-/// It is no plain file name.
+/// The name is not a plain file name.
 pub fn parse_name(text: &str) -> Result<String, String> {
     let is_plain =
         Path::new(text).file_name().is_some_and(|name| name == text) && !text.contains(char::is_control);

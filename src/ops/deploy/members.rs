@@ -1,4 +1,5 @@
-//! The members in a sidecar's existing config. A rerun keeps that file with the operator's edits, and only changes its nodes.
+//! Reads and edits the member list in a sidecar's existing config. Rerunning `segue deploy` changes only the nodes in that file,
+//! and preserves the operator's edits.
 
 use anyhow::{Context, Result};
 use segue_config::StoreAddress;
@@ -39,7 +40,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Returns whether the API needs no proof of identity.
+    /// Returns whether the admin API is usable without authentication.
     pub const fn is_open(&self) -> bool {
         self.token_file.is_none() && self.ca_file.is_none()
     }
@@ -61,7 +62,7 @@ impl Members {
         toml::from_str(config).context("the sidecar's segue.toml is invalid; correct or delete it")
     }
 
-    /// Returns whether this is the config of a single server, which has no way to translate for a replica.
+    /// Returns whether this config is for a standalone server, and so has no interception to translate for a replica.
     pub fn is_single(&self) -> bool {
         self.node.store.is_some() && self.intercept.is_none() && self.peer.iter().all(|peer| peer.witness)
     }
@@ -71,7 +72,7 @@ impl Members {
     }
 }
 
-/// Adds the peers that only the `fresh` config has to an `existing` one, and intercepts their hosts too.
+/// Adds the peers that are in the `fresh` config but not in the `existing` one, and adds their hosts to `[intercept] include`.
 pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
     let old = Members::parse(existing)?;
     let new = Members::parse(fresh)?;
@@ -93,7 +94,7 @@ pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
     Ok(text + &joined)
 }
 
-/// Removes a peer from a config, and its `addresses` from those that are intercepted.
+/// Removes a peer from a config, and removes its `addresses` from `[intercept] include`.
 pub fn remove_peer(config: &str, id: &str, addresses: &[String]) -> Result<String> {
     let mut document: DocumentMut = config.parse()?;
     match document.get_mut("peer") {

@@ -1,24 +1,24 @@
-//! `segue deploy`: sets up the sidecars of a running cluster over SSH. Every step can be repeated.
+//! `segue deploy`, which sets up sidecars for a running cluster over SSH. Every step is idempotent.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | here | the options, and a planned deployment |
+//! | this module | the options and the planned deployment |
 //! | `planning`, `apply` | the phases before and after the operator's confirmation |
-//! | `identity` | decides which remembered cluster is meant |
-//! | `sidecars`, `trust` | each sidecar's config, and the CAs that it accepts |
-//! | `ssh`, `routes` | a shell on a host, and the way there |
-//! | `tunnel` | a local socket that leads to a sidecar |
-//! | `access` | the tokens of the sidecars |
-//! | `discover` | finds all hosts from one of them |
-//! | `naming` | gives each server a node |
-//! | [`node`] | the requests that run on a host |
-//! | `members` | the nodes in an existing config |
-//! | `inventory` | the clusters that this machine remembers |
-//! | `attach` | learns a cluster that another machine has deployed |
+//! | `identity` | matches a deployment to a cluster in the inventory |
+//! | `sidecars`, `trust` | each sidecar's config, and the CAs that it trusts |
+//! | `ssh`, `routes` | remote shells, and the SSH route to each host |
+//! | `tunnel` | a local socket that is forwarded to a sidecar |
+//! | `access` | the sidecars' admin tokens |
+//! | `discover` | discovers all hosts, starting from one |
+//! | `naming` | assigns node names and ports to the servers |
+//! | [`node`] | the requests that are executed on a host |
+//! | `members` | the member list in an existing config |
+//! | `inventory` | the local record of deployed clusters |
+//! | `attach` | attaches to a cluster that was deployed from another machine |
 //! | `rules` | installs the interception rules once the checks pass |
-//! | `fleet` | check and rehearsal on all hosts |
-//! | `sentinels` | upgrades the Sentinels on the witnesses' hosts |
-//! | `removal` | drops a lost host, and removes Segue from all |
+//! | `fleet` | runs checks and rehearsals across all hosts |
+//! | `sentinels` | upgrades the Sentinels on witness hosts |
+//! | `removal` | drops a lost host, or uninstalls Segue from all hosts |
 
 mod access;
 mod apply;
@@ -58,7 +58,7 @@ pub use ssh::{Destination, Shell};
 use trust::Trust;
 pub use tunnel::{LastingTunnel, Tunnel};
 
-/// Options of `segue deploy`; its help describes them.
+/// The options of `segue deploy`. See the command's help for details.
 pub struct DeployOptions {
     pub host: Option<String>,
     pub port: Option<u16>,
@@ -70,33 +70,34 @@ pub struct DeployOptions {
     pub witness: Option<String>,
     pub binary: PathBuf,
     pub inventory: Inventory,
-    /// The directory with `.ssh`.
+    /// The operator's home directory, which contains `.ssh`.
     pub home: Option<PathBuf>,
 }
 
 impl DeployOptions {
-    /// Returns the hosts of `--witness`, which commas separate.
+    /// Returns the hosts in the comma-separated `--witness` list.
     fn witnesses(&self) -> impl Iterator<Item = &str> {
         self.witness.iter().flat_map(|hosts| hosts.split(',')).map(str::trim).filter(|host| !host.is_empty())
     }
 }
 
-/// What `segue deploy` has found to do.
+/// The action that `segue deploy` has decided on after planning.
 pub enum Intent {
     Deploy(Box<Deployment>),
-    /// Another machine has deployed the cluster, and its hosts can't be changed now, for this reason.
+    /// Only attach to a cluster that was deployed from another machine. `reason` explains why its hosts can't be modified right
+    /// now.
     Attach {
         cluster: Cluster,
         reason: String,
     },
 }
 
-/// A deployment that has changed nothing yet.
+/// A planned deployment that has not been applied yet.
 pub struct Deployment {
     pub cluster: Cluster,
     pub nodes: Vec<Planned>,
     pub plan: init::Plan,
-    /// The upgrade that is open.
+    /// The upgrade that is in progress, if any.
     pub upgrade: Option<TransactionStatus>,
     fleet: Fleet,
     jobs: BTreeMap<String, Job>,
@@ -108,7 +109,7 @@ pub struct Deployment {
 pub struct Planned {
     pub id: String,
     pub ssh: String,
-    /// Absent for a witness, as are the next two.
+    /// The server's address. Like `release` and `is_master`, it is `None` for a witness.
     pub store: Option<String>,
     pub release: Option<String>,
     pub is_master: Option<bool>,
@@ -121,12 +122,12 @@ pub enum Change {
     Install,
     UpdateSegue,
     AddPeers,
-    /// The admin API is to require proof of identity.
+    /// Enable authentication on the admin API.
     ProtectAdmin,
     RenewCertificate,
-    /// The mesh is to accept this machine's CA beside those of others.
+    /// Add this machine's CA to those that the mesh already trusts.
     AddCa,
-    /// The sidecar was dropped or skipped, and what it remembers would outvote an empty mesh.
+    /// Delete the stale state of a sidecar that was dropped or skipped, because it would override that of a new, empty mesh.
     DiscardState,
 }
 
@@ -134,7 +135,7 @@ struct Job {
     upload: Option<String>,
     files: Vec<(String, String)>,
     token: Token,
-    /// True if the host has no sidecar yet.
+    /// Whether the host has no sidecar yet.
     is_new: bool,
     is_left_over: bool,
     intercepts: bool,

@@ -1,4 +1,4 @@
-//! Gives each server that discovery has found a node: a name, an address, and ports that are free on its host.
+//! Assigns each discovered server a node name, an address, and sidecar ports that are free on its host.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,26 +13,27 @@ use crate::{
     init::{Instance, Ports, SLOTS_MAX, USUAL},
 };
 
-/// A member of the mesh, deployed or not.
+/// A mesh member with its assigned name and ports. It may not be deployed yet.
 pub struct Named {
     pub id: String,
-    /// The name or address by which the others know its host.
+    /// The host name or address that the other nodes use for this node's host.
     pub address: String,
     pub ports: Ports,
     pub host: Visited,
 }
 
-/// Longest host name that becomes a node's ID, in bytes. A port must fit behind it.
+/// Maximum length in bytes of a host name that is used as a node ID. This leaves room for a port suffix.
 const HOST_NAME_BYTES_MAX: usize = 48;
 
-/// Returns the instance of a node that `deploy` has named, given its server's port. `db1-7001` is the sidecar `segue-7001`.
+/// Derives the sidecar instance from a node ID assigned by `deploy` and the port of the node's server. For example, `db1-7001`
+/// maps to `segue-7001`.
 pub fn instance_in(id: &str, port: Option<u16>) -> Instance {
     let suffix = id.rsplit_once('-').and_then(|(_, suffix)| suffix.parse().ok());
     Instance(suffix.filter(|suffix| port.is_none_or(|port| port == *suffix)))
 }
 
-/// Returns the servers by their addresses, and then the witnesses. Existing configs determine names and addresses, and new servers are
-/// named after their hosts.
+/// Assigns names to all discovered nodes, and returns the servers sorted by address, followed by the witnesses. Names and
+/// addresses in existing configs are kept, and new servers are named after their hosts.
 pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     let members = hosts.iter().flat_map(|host| host.members.peer.iter().chain([&host.members.node]));
     let mut witnesses: BTreeSet<_> =
@@ -65,7 +66,8 @@ pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     Ok(named)
 }
 
-/// Returns the address of a server that no other one refers to, if it can be upgraded alone.
+/// Returns the address to use for a server that no other server refers to. Fails unless it is a standalone master, which can be
+/// upgraded on its own.
 fn address_of_single(host: &Visited, servers: usize) -> Result<String, Error> {
     let is_single = |server: &&super::node::Server| {
         servers == 1 && server.description.is_master && !server.description.has_shards
@@ -136,7 +138,8 @@ fn host_name(host: &Visited, all: &[Visited]) -> Option<String> {
     short_name(&host.shell.destination.host, port).or(own)
 }
 
-/// Returns the first label of a host name, unless the host is an address or the label can't serve as a node's ID.
+/// Returns the first label of a host name for use as a node ID. Returns `None` if the host is an IP address or the label is not a
+/// valid ID.
 fn short_name(host: &str, port: u16) -> Option<String> {
     let label = host.split('.').next()?;
     let is_name = label.starts_with(|first: char| first.is_ascii_alphabetic())

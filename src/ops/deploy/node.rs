@@ -1,4 +1,5 @@
-//! The part of `segue deploy` that runs on a host, as root. `segue remote` reads one [`Request`] and prints the answer, both in JSON.
+//! The remote side of `segue deploy`, which runs on each host as root. `segue remote` reads one [`Request`] and prints the reply,
+//! both as JSON.
 
 use std::{
     fs,
@@ -35,10 +36,11 @@ const POLL_PERIOD: Duration = Duration::from_millis(100);
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
     Inspect(Search),
-    /// Names and texts of the sidecar's files.
+    /// Installs the default sidecar, given the names and contents of its files.
     Install(Vec<(String, String)>),
     Remove,
-    /// The same two for a sidecar that isn't its host's default one. Segue 0.3 doesn't know them.
+    /// Like `Install`, but for a sidecar other than the host's default one. Segue 0.3 supports neither this request nor
+    /// `RemoveInstance`.
     InstallInstance(Instance, Vec<(String, String)>),
     RemoveInstance(Instance),
 }
@@ -57,17 +59,18 @@ impl Request {
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Search {
-    /// A port that the operator has specified.
+    /// The server port, if the operator specified one.
     pub port: Option<u16>,
-    /// The logins to try, of which `None` is no login.
+    /// The credentials to try. `None` means connecting without authentication.
     pub logins: Vec<Option<Login>>,
-    /// True if those in the server's own config may be tried as well.
+    /// Whether credentials found in the server's own config may be tried as well.
     pub may_guess: bool,
     pub is_witness: bool,
-    /// The port by which the cluster knows the server. It decides only among several, because a server may announce any.
+    /// The port that the cluster lists for the server. It is only used to choose among several servers, because a server may
+    /// announce a port other than its real one.
     #[serde(default)]
     pub likely_port: Option<u16>,
-    /// Servers of the cluster, by which its witness is told from that of another one.
+    /// The cluster's servers, used to distinguish its witness from another cluster's witness on the same host.
     #[serde(default)]
     pub cluster: Vec<StoreAddress>,
 }
@@ -78,14 +81,14 @@ pub struct Login {
     pub password: String,
 }
 
-/// The result of a family's search on a host.
+/// The result of searching a host for a server.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Found {
     Server(Box<Server>),
-    /// A manager, with the address of its master.
+    /// A manager, such as a Sentinel. Holds the address of the master that it monitors.
     Manager(StoreAddress),
-    /// A server that accepts none of the logins.
+    /// A server that rejected all the credentials tried.
     Locked,
     Nothing,
 }
@@ -94,22 +97,22 @@ pub enum Found {
 pub struct Server {
     pub description: StoreDescription,
     pub port: u16,
-    /// The user that it runs as.
+    /// The OS user that the server runs as.
     pub user: String,
     pub login: Option<Login>,
     pub manager_password: Option<String>,
-    /// Names and texts of the sidecar's copies of its TLS files.
+    /// The names and contents of the server's TLS files, to be copied for the sidecar.
     pub tls_files: Vec<(String, String)>,
-    /// An address at which it answers on its own host.
+    /// An IP address at which the server is reachable from its own host.
     #[serde(default)]
     pub local_ip: Option<IpAddr>,
-    /// The ports of each other server on the host.
+    /// The listening ports of each of the other servers on the host.
     #[serde(default)]
     pub others: Vec<Vec<u16>>,
 }
 
 impl Server {
-    /// Returns whether this port belongs to another server of its host.
+    /// Returns whether `port` belongs to a different server on the same host.
     #[must_use]
     pub fn is_beside(&self, port: u16) -> bool {
         self.others.iter().any(|ports| ports.contains(&port))
@@ -125,34 +128,35 @@ pub struct Inspection {
     /// The sidecar's config, if there is one.
     pub config: Option<String>,
     pub mesh_ca: Option<String>,
-    /// False in the answer of a package of Segue 0.3, which would reject `[admin] hide_keys` and has no challenge for its token.
+    /// Whether the host's Segue is newer than 0.3. Segue 0.3 rejects `[admin] hide_keys` and doesn't support challenge-response
+    /// for its token.
     #[serde(default)]
     pub is_after_0_3: bool,
-    /// The sidecar that `config` belongs to, or that is to be installed.
+    /// The sidecar instance that `config` belongs to, or the one to install.
     #[serde(default)]
     pub instance: Instance,
-    /// The slots whose ports a new sidecar can have. Absent in the answer of Segue 0.3, which has only the first.
+    /// The port slots that are available for a new sidecar. Absent in replies from Segue 0.3, which supports only the first slot.
     #[serde(default)]
     pub free_slots: Option<Vec<u16>>,
 }
 
-/// Another member of the cluster, as this host resolves it.
+/// Another member of the cluster, with its addresses and names as resolved on this host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Neighbour {
     pub host: String,
     pub ips: Vec<IpAddr>,
     pub names: Vec<String>,
-    /// The port of its server.
+    /// The port of the member's server.
     #[serde(default)]
     pub port: Option<u16>,
     #[serde(default)]
     pub is_witness: bool,
 }
 
-/// Carries out a request. `find` is the family's search for its server.
+/// Executes a request on this host. `find` is the server family's function for locating its server.
 ///
 /// # Errors
-/// The reason and the remedy, for an operator.
+/// A message for the operator that gives the cause and the remedy.
 pub async fn answer(
     request: Request,
     find: impl AsyncFn(&Search) -> Result<Found>,
@@ -167,7 +171,7 @@ pub async fn answer(
     })
 }
 
-/// A sidecar on this host.
+/// A sidecar that is installed on this host.
 struct Installed {
     instance: Instance,
     config: String,
@@ -193,7 +197,8 @@ impl Installed {
         Some(Login { username: self.members.node.username.clone(), password: password.reveal().to_owned() })
     }
 
-    /// Returns whether it is the witness of a cluster with one of these servers. Without any, every witness counts.
+    /// Returns whether this sidecar is the witness for a cluster that contains one of the given servers. If `cluster` is empty,
+    /// any witness matches.
     fn is_witness_of(&self, cluster: &[StoreAddress]) -> bool {
         let mut stores = self.members.peer.iter().filter_map(|peer| peer.store.as_ref());
         self.members.node.witness && (cluster.is_empty() || stores.any(|store| cluster.contains(store)))
@@ -240,7 +245,7 @@ async fn inspect(mut search: Search, find: impl AsyncFn(&Search) -> Result<Found
     })
 }
 
-/// Chooses the name of a new sidecar.
+/// Chooses the instance name for a new sidecar on this host.
 fn new_instance(found: &Found, search: &Search, is_first: bool) -> Instance {
     match found {
         Found::Server(server) if !is_first || !server.others.is_empty() => Instance(Some(server.port)),
@@ -268,7 +273,7 @@ fn free_slots(installed: &[Installed]) -> Vec<u16> {
     Ports::of_all_slots().filter(is_free).map(|ports| ports.slot).collect()
 }
 
-/// Returns the members that the server or its sidecar's config refers to.
+/// Returns the cluster members that the server or its sidecar's config refers to.
 fn neighbours(found: &Found, own: Option<&Installed>) -> Vec<Neighbour> {
     let known = match found {
         Found::Server(server) => &*server.description.neighbours,
@@ -293,12 +298,14 @@ fn resolve(address: &StoreAddress, is_witness: bool) -> Neighbour {
     }
 }
 
-/// Returns the file that exists from a change of the config until the sidecar has been replaced, so that a rerun completes that.
+/// Returns the path of the marker file that flags a running sidecar's config as stale. It exists from a config change until the
+/// sidecar is replaced, so that a rerun can finish an interrupted deployment.
 fn stale_file(instance: Instance) -> PathBuf {
     format!("/run/{}-deploy.stale", instance.name()).into()
 }
 
-/// Writes the files, and starts the sidecar. A running one is replaced without a refused connection, and only if that is needed.
+/// Writes the sidecar's files and starts it. A running sidecar is replaced only if necessary, and without refusing any
+/// connections.
 fn install(
     instance: Instance,
     files: &[(String, String)],
@@ -329,7 +336,7 @@ fn install(
     Ok(segue_base::atomic_file::remove(&stale)?)
 }
 
-/// Writes a sidecar's files, and marks it as stale if one that it doesn't reload by itself has changed.
+/// Writes a sidecar's files. Marks the sidecar as stale if any file has changed that it doesn't reload automatically.
 fn write_files(instance: Instance, files: &[(String, String)]) -> Result<()> {
     let directory = PathBuf::from(instance.directory());
     let group = set_up::add_user()?;
@@ -346,7 +353,7 @@ fn write_files(instance: Instance, files: &[(String, String)]) -> Result<()> {
     Ok(())
 }
 
-/// Has the running sidecar hand its sockets to a new process, and waits for that.
+/// Signals the running sidecar to hand its sockets over to a new process, and waits for the handover to complete.
 fn replace_sidecar(unit: &Unit, old_pid: &str) -> Result<()> {
     unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR2"])?;
     let deadline = Instant::now() + TAKEOVER_TIME_MAX;
@@ -361,8 +368,8 @@ fn replace_sidecar(unit: &Unit, old_pid: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a package of Segue stays installed. Otherwise the binary goes with the host's last sidecar, and last of all,
-/// because a rerun needs it.
+/// Uninstalls a sidecar, and returns whether a Segue package remains installed. An unpackaged binary is deleted along with the
+/// host's last sidecar. That happens last, because a rerun needs the binary.
 fn remove(instance: Instance) -> Result<bool> {
     let _lock = set_up::lock_host()?;
     set_up::remove(instance)?;

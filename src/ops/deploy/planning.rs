@@ -1,4 +1,4 @@
-//! The phases of `segue deploy` that change nothing: discover the hosts, name them, and work out what each one needs.
+//! The read-only phases of `segue deploy`: discovering the hosts, naming them, and working out what each one needs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,10 +27,10 @@ use crate::{
     init::{self, CA_DIRECTORY, CONFIG_FILE, Context, keys::MeshCa},
 };
 
-/// Discovers the cluster, and works out what each host needs.
+/// Discovers the cluster and works out what each host needs.
 ///
 /// # Errors
-/// A host refuses the login or lacks something.
+/// Logging in to a host fails, or a host is missing a prerequisite.
 pub fn plan(options: &DeployOptions, context: &Context<'_>, progress: &Progress) -> Result<Intent, Error> {
     check_witnesses(options)?;
     let likely = identity::by_options(options)?;
@@ -87,7 +87,7 @@ fn first_host(options: &DeployOptions, known: Option<&Cluster>) -> Result<Destin
     Ok(Destination { user: options.user.clone().or(ssh.user.clone()), ..ssh.clone() })
 }
 
-/// Returns the port of the selected cluster's server on the first host, which may have servers of other clusters too.
+/// Returns the port of the selected cluster's server on the first host. That host may also run servers of other clusters.
 fn likely_port(options: &DeployOptions, known: Option<&Cluster>, first: &Destination) -> Option<u16> {
     if !is_cluster_given(options) {
         return None;
@@ -108,7 +108,8 @@ fn read_login(options: &DeployOptions) -> Result<Option<Login>, Error> {
     Ok(Some(Login { username: options.username.clone(), password }))
 }
 
-/// Learns the cluster from the first host's config, because discovery has failed with `error`.
+/// Falls back to reading the cluster's nodes from the first host's config after discovery has failed. Returns `error` if that
+/// host has no config.
 fn attach_instead(
     error: Error,
     options: &DeployOptions,
@@ -123,7 +124,7 @@ fn attach_instead(
     Ok(Intent::Attach { cluster, reason: error.to_string() })
 }
 
-/// Returns the nodes with a sidecar that neither this machine nor any other host counts as a member.
+/// Returns the nodes with a leftover sidecar, which is one that neither the local inventory nor any other host lists as a member.
 fn left_over(hosts: &[Named], known: Option<&Cluster>) -> BTreeSet<String> {
     let peers = hosts.iter().flat_map(|named| &named.host.members.peer).map(|peer| &peer.id);
     let remembered = known.iter().flat_map(|cluster| &cluster.hosts).map(|host| &host.id);
@@ -163,7 +164,7 @@ impl Deployment {
         })
     }
 
-    /// Adds a node with the files that its host needs.
+    /// Adds a node to the deployment, along with the files to install on its host.
     fn add(&mut self, named: Named, is_left_over: bool, context: &Context<'_>) -> Result<(), Error> {
         let Named { id, address, ports, mut host } = named;
         let is_new = host.inspection.config.is_none();
@@ -217,7 +218,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Refuses to discard state that may be the only record of an open upgrade.
+    /// Refuses to discard leftover sidecar state if it may be the only record of an unfinished upgrade.
     fn check_discarding(&mut self, left_over: &BTreeSet<String>) -> Result<(), Error> {
         let keeps_state = |job: &Job| !job.is_new && !job.is_left_over;
         if self.jobs.values().any(keeps_state) {
@@ -245,7 +246,7 @@ impl Deployment {
         self.nodes.iter().any(|node| node.changes.contains(&change))
     }
 
-    /// Limits the deployment to what a running upgrade allows.
+    /// Restricts the deployment to what is allowed while an upgrade is running, if one is.
     fn during_upgrade(mut self, left_over: &BTreeSet<String>) -> Result<Intent, Error> {
         let status = self.fleet.status_except(left_over);
         let Some(status) =

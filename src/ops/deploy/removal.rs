@@ -1,4 +1,4 @@
-//! Takes a lost node out of the other hosts' configs, and removes Segue from all hosts.
+//! Removes a lost node from the other hosts' configs, or uninstalls Segue from all hosts.
 
 use segue_hosts::packages::copies::COPIES;
 
@@ -16,10 +16,10 @@ use crate::{
     init::{CONFIG_FILE, Instance, Questions, set_up::PROGRAM},
 };
 
-/// Copy of a host's config without the peers that a removal skips.
+/// Temporary copy of a host's config for `segue leave`, without the peers that the removal skips.
 const LEAVE_FILE: &str = "leave.toml";
 
-/// Returns the commands that remove these sidecars from their host by hand.
+/// Returns the shell commands for manually uninstalling these sidecars from their host.
 #[must_use]
 pub fn manual_removal(instances: &[Instance]) -> String {
     let removals: Vec<_> =
@@ -33,7 +33,7 @@ pub fn manual_removal(instances: &[Instance]) -> String {
     format!("{} && {shared}userdel segue && rm {PROGRAM}", removals.join(" && "))
 }
 
-/// Returns a node's config without these peers. Their hosts stay intercepted for as long as they have a `remaining` node.
+/// Returns a node's config with `peers` removed. A peer's host stays intercepted if it still has a node in `remaining`.
 fn config_without(shell: &mut Shell, peers: &[&Host], remaining: &Cluster) -> Result<String, Error> {
     let output = shell.run(&format!("cat {}", shell.instance.config()))?;
     if output.code != 0 {
@@ -50,10 +50,10 @@ fn config_without(shell: &mut Shell, peers: &[&Host], remaining: &Cluster) -> Re
     Ok(config)
 }
 
-/// Removes nodes that the sidecars have dropped from the configs of the others, and from the inventory.
+/// Removes nodes that the mesh has already dropped from the remaining nodes' configs and from the inventory.
 ///
 /// # Errors
-/// A host can't be reached. The others are up to date then, and a rerun completes the job.
+/// A host can't be reached. The other hosts are still updated, and a rerun finishes the job.
 pub fn drop_host(
     (inventory, cluster): (&Inventory, &Cluster),
     lost: &[&Host],
@@ -83,11 +83,11 @@ pub fn drop_host(
     }
 }
 
-/// Links the servers directly again, removes Segue from all hosts but the `skipped` ones, and forgets the cluster. Returns the nodes
-/// on which a package of Segue stays installed.
+/// Restores direct replication between the servers, uninstalls Segue from all hosts except the `skipped` ones, and deletes the
+/// cluster from the inventory. Returns the nodes on which a Segue package remains installed.
 ///
 /// # Errors
-/// A host can't be reached, or the cluster still needs Segue. Nothing is removed then.
+/// A host can't be reached, or the cluster still needs Segue. In both cases, nothing is removed.
 pub fn remove(
     (inventory, cluster): (&Inventory, &Cluster),
     skipped: &[&Host],
@@ -129,7 +129,7 @@ pub fn remove(
     Ok(packaged.into_iter().flatten().collect())
 }
 
-/// Runs `segue leave` on a host, and returns the reason if it refuses.
+/// Runs `segue leave` on a host. Returns the error message if that command refuses.
 fn leave(
     shell: &mut Shell,
     skipped: &[&Host],

@@ -1,4 +1,4 @@
-//! Finds the SSH destination for the address by which the servers know a host.
+//! Maps the address that the servers use for a host to an SSH destination.
 
 use std::{
     collections::BTreeMap,
@@ -10,13 +10,13 @@ use segue_hosts::command::{run, tool};
 
 use super::{node::Neighbour, ssh::Destination};
 
-/// Depth to which includes are followed, as in ssh.
+/// Maximum nesting depth for `Include` directives in the SSH config. This matches ssh's own limit.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
 pub struct Routes {
-    /// The destination that the operator has specified.
+    /// The destination that the operator specified.
     first: Destination,
-    /// Aliases of the SSH config, each with its host name.
+    /// The `Host` aliases in the SSH config, each with the host name that it resolves to.
     aliases: Vec<(String, String)>,
 }
 
@@ -34,7 +34,8 @@ impl Routes {
         Self { first, aliases: aliases.into_iter().filter_map(resolve).collect() }
     }
 
-    /// Prefers an alias, then a name with a known host key. Any other host is reached like the first one.
+    /// Chooses the SSH destination for a host. It prefers an alias from the SSH config, then a name that has a known host key.
+    /// Without an alias or its own proxy setting, the host is reached with the first host's user and jump host.
     pub fn to(&self, neighbour: &Neighbour) -> Destination {
         let ips = neighbour.ips.iter().map(ToString::to_string);
         let names: Vec<_> =
@@ -57,7 +58,7 @@ impl Routes {
     }
 }
 
-/// Returns the settings with which ssh would connect.
+/// Returns the effective SSH settings for a destination, as printed by `ssh -G`.
 fn settings(destination: &Destination) -> BTreeMap<String, String> {
     let printed = run(&mut destination.command(&["-G"])).unwrap_or_default();
     printed
@@ -67,7 +68,8 @@ fn settings(destination: &Destination) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Collects candidates only. ssh itself evaluates the config for each.
+/// Collects the `Host` aliases from an SSH config file and its includes. These are only candidates, and evaluating the config for
+/// each is left to ssh.
 fn read_aliases(file: &Path, home: &Path, depth: usize, aliases: &mut Vec<String>) {
     let text = fs::read(file).unwrap_or_default();
     for line in String::from_utf8_lossy(&text).lines() {

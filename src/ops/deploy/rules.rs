@@ -1,6 +1,7 @@
-//! Lets replication depend on a new sidecar only once all checks have passed without it, and for as long as they pass with it.
+//! Installs a new sidecar's interception rules only after all checks have passed without them, and removes them again if the
+//! checks then fail.
 //!
-//! These steps are shell commands, because a host may keep a package of an earlier Segue.
+//! These steps are plain shell commands, because a host may still have an older Segue package.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -11,7 +12,7 @@ use crate::{
     init::set_up::{PROGRAM, WITHHELD},
 };
 
-/// Keeps the sidecar from installing its rules when it starts, also after a reboot.
+/// Adds a drop-in that prevents the sidecar from installing its interception rules at startup. It persists across reboots.
 pub fn withhold(shell: &mut Shell) -> Result<(), Error> {
     let file = shell.instance.drop_in(WITHHELD);
     shell.succeed(&format!(r#"mkdir -p "$(dirname {file})" && printf '[Service]\nExecStartPost=\n' >{file}"#))
@@ -29,19 +30,21 @@ fn install(shell: &mut Shell) -> Result<(), Error> {
     ))
 }
 
-/// A sidecar that stops removes its rules, and resets the connections that depended on them.
+/// Removes a sidecar's interception rules by withholding them and restarting it. On shutdown, the sidecar deletes its rules and
+/// resets the connections that depended on them.
 fn withdraw(shell: &mut Shell) -> Result<(), Error> {
     withhold(shell)?;
     shell.succeed(&format!("systemctl daemon-reload && systemctl restart {}", shell.instance.name()))
 }
 
-/// What the cluster is doing, which decides the meaning of a failed check.
+/// The cluster's current state, which determines how a failed check is interpreted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Situation {
     Uniform,
-    /// Some checks pass only once the translation has begun, so only a broken path counts.
+    /// The servers run different releases. Some checks can't pass until translation is active, so only connectivity failures
+    /// count.
     Mixed,
-    /// As `Mixed`, but the upgrade also restarts servers while they are checked.
+    /// An upgrade is running. This is like `Mixed`, but servers may also restart while they are being checked.
     Upgrading,
 }
 
@@ -62,8 +65,9 @@ impl Situation {
         findings
     }
 
-    /// Checks until the replicas have had the time to reconnect. On a quiet cluster, new rules break a link only with the replica's
-    /// next acknowledgement, so it can be up when a check starts and down when it runs.
+    /// Repeats the checks until they pass or the replicas have had enough time to reconnect. On an idle cluster, new rules don't
+    /// break a link until the replica's next acknowledgement, so a link can be up when a check starts and down by the time it is
+    /// tested.
     fn check_after_installing(self, fleet: &mut Fleet) -> Vec<Finding> {
         let reconnected_by = Instant::now() + RECONNECT_TIME_MAX;
         loop {
@@ -89,7 +93,8 @@ fn restarting_nodes(fleet: &mut Fleet) -> BTreeSet<String> {
     pending.map(|step| step.node).chain(down.map(|node| node.id)).collect()
 }
 
-/// Returns whether an open upgrade explains a failed check. It explains a broken path only to a server that it restarts.
+/// Returns whether a failed check can be attributed to the running upgrade. A connectivity failure qualifies only if the upgrade
+/// is restarting the server in question.
 fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
     if finding.result != Outcome::Failed || [MESH, RULES].contains(&&*finding.check) {
         return false;
@@ -97,7 +102,7 @@ fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
     !PATHS.contains(&&*finding.check) || restarting.contains(&finding.node)
 }
 
-/// Checks all nodes, and installs the rules of those whose rules are withheld unless that would do harm.
+/// Checks all nodes, then installs the withheld interception rules if the checks show that it is safe.
 pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<Finding>, Error> {
     let forbids_rules = |finding: &Finding| situation.forbids_rules(finding);
     let mut new = BTreeSet::new();

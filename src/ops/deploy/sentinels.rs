@@ -1,5 +1,5 @@
-//! The Sentinels on the hosts of a cluster's witnesses. They have no data and work with servers of any release, so they are upgraded
-//! after `finalize`, and never need a rollback.
+//! Upgrades the Sentinels on a cluster's witness hosts. Sentinels hold no data and work with servers of any release, so they are
+//! upgraded after `finalize` and never need a rollback.
 
 use segue_config::StoreAddress;
 use segue_core::Release;
@@ -22,13 +22,14 @@ fn run_hook(shell: &mut Shell, verb: &str, cluster: &Cluster, to: &Release) -> R
     shell.run(&format!("{PROGRAM} hook sentinels {verb} {}", arguments.join(" ")))
 }
 
-/// Returns whether a host has a package of Segue 0.3, which leaves Sentinels as they are.
+/// Returns whether the output shows that the host lacks the `sentinels` hook. That is the case with a Segue 0.3 package, which
+/// doesn't upgrade Sentinels.
 fn is_unknown_hook(output: &Output) -> bool {
     output.stderr.contains("wrong arguments")
 }
 
 impl Fleet {
-    /// Checks that the witnesses' hosts can install a release for their Sentinels.
+    /// Checks that the witness hosts can install the release `to` for their Sentinels.
     pub fn check_sentinels(&mut self, cluster: &Cluster, to: &Release) -> Vec<Finding> {
         let check = |id: &str, shell: &mut Shell| {
             cluster.host(id).filter(|host| host.is_witness())?;
@@ -47,10 +48,10 @@ impl Fleet {
     }
 }
 
-/// Upgrades the Sentinels one host at a time, so that the others keep their majority.
+/// Upgrades the Sentinels one host at a time, so that the remaining ones keep their majority.
 ///
 /// # Errors
-/// A host can't be reached, or its Sentinel keeps its release. Later hosts are not touched then.
+/// A host can't be reached, or its Sentinel could not be upgraded. The remaining hosts are left untouched.
 pub fn upgrade_sentinels(
     cluster: &Cluster,
     witnesses: &[&Host],

@@ -1,4 +1,4 @@
-//! Plans the config of each sidecar from the discovered servers, and merges it with the config that a host already has.
+//! Generates each sidecar's config from the discovered servers, and merges it with any config that the host already has.
 
 use std::path::PathBuf;
 
@@ -52,7 +52,8 @@ pub fn plan(hosts: &[Named], cluster: &Cluster, context: &Context<'_>) -> Result
     init::Plan::for_deployment(nodes, members, access, cluster.program.as_deref(), context)
 }
 
-/// Refuses the layouts that are neither a plain single server nor a replicated set.
+/// Rejects unsupported single-server layouts: one with a witness, a one-node cluster, or a server that was deployed standalone
+/// and has since gained a replica.
 fn check_single(hosts: &[Named], servers: &[&Server]) -> Result<(), Error> {
     match servers {
         [_] if hosts.len() > 1 => Err(Error::failed("a single server needs no witness: omit --witness")),
@@ -76,7 +77,8 @@ fn node_of(Named { id, address, .. }: &Named, server: &Server) -> Result<Node, E
     Ok(Node { id: id.clone(), address: store, description: server.description.clone() })
 }
 
-/// Returns the IP addresses to which the hosts resolve a name. This machine may resolve it differently, or not at all.
+/// Returns the IP addresses that `name` resolves to on the cluster's hosts. The operator's machine may resolve it differently, or
+/// not at all.
 fn addresses_of(name: &str, hosts: &[Named]) -> Vec<std::net::IpAddr> {
     let neighbours = hosts.iter().flat_map(|named| &named.host.inspection.neighbours);
     neighbours
@@ -89,7 +91,7 @@ fn credentials(Login { username, password }: Login) -> Credentials {
     Credentials { username, password_file: PathBuf::new(), password: Secret::new(password) }
 }
 
-/// Returns the config that a host is to have, and what changes there.
+/// Returns the config to install on a host, and the list of changes that the deployment makes there.
 pub fn config_and_changes(
     host: &Visited,
     generated: &str,

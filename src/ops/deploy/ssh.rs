@@ -1,7 +1,7 @@
-//! A shell on another host, through the system's `ssh`.
+//! A remote shell that uses the system's `ssh` client.
 //!
-//! One connection serves all commands, so the operator authenticates once per host. Commands and their input travel on the shell's
-//! standard input, which keeps secrets off every command line.
+//! All commands share one connection, so the operator authenticates only once per host. Commands and their input are sent over
+//! the shell's standard input, so secrets never appear on a command line.
 
 use std::{
     fmt,
@@ -18,20 +18,20 @@ use crate::{
     init::{Instance, Questions},
 };
 
-/// Line that separates the parts of the shell's output.
+/// Delimiter line that separates the sections of the remote shell's output.
 const MARK: &str = "--segue-4f1c9a7e--";
-/// Number of times that the operator is asked for sudo's password, as by sudo itself.
+/// Maximum number of prompts for the sudo password. This matches sudo's own default.
 const PASSWORD_TRIES_MAX: usize = 3;
 const OPTIONS: [&str; 4] =
     ["ConnectTimeout=10", "ServerAliveInterval=10", "RemoteCommand=none", "RequestTTY=no"];
 
-/// The arguments with which `ssh` reaches a host.
+/// The host, user and jump hosts that `ssh` needs to connect to a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
-    /// An alias of the SSH config, a host name or an address.
+    /// An alias from the SSH config, a host name or an IP address.
     pub host: String,
     pub user: Option<String>,
-    /// Jump hosts, for a host that the SSH config doesn't cover.
+    /// Jump hosts to pass to `ssh -J`, for a host that the SSH config doesn't cover.
     pub jump: Option<String>,
 }
 
@@ -60,7 +60,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// Returns the error message of a command that has failed.
+    /// Returns a failed command's standard error, cleaned up for use in an error message.
     #[must_use]
     pub fn reason(&self) -> String {
         let lines = self.stderr.lines().map(|line| escape_control(line.trim_start_matches("segue: ")));
@@ -68,24 +68,25 @@ impl Output {
     }
 }
 
-/// The connection closes when this value is dropped.
+/// A shell on a remote host. Dropping it closes the SSH connection.
 pub struct Shell {
     pub destination: Destination,
-    /// The sidecar on that host which this shell's commands concern.
+    /// The sidecar instance on the remote host that commands apply to.
     pub instance: Instance,
     ssh: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
-    /// Yields the messages of `ssh` once it has exited.
+    /// The thread that collects `ssh`'s standard error. It finishes when `ssh` exits.
     errors: Option<JoinHandle<String>>,
     has_upload: bool,
 }
 
 impl Shell {
-    /// Connects with further `options` of ssh. Unless `may_prompt`, ssh asks for no password and confirms no host key.
+    /// Opens a shell on `destination`, passing the extra `options` to ssh. Unless `may_prompt` is set, ssh doesn't prompt for a
+    /// password or to confirm a host key.
     ///
     /// # Errors
-    /// The message has the reason from ssh, and a remedy.
+    /// The connection fails. The message includes ssh's error and a suggested fix.
     pub fn open(destination: &Destination, options: &[&str], may_prompt: bool) -> Result<Self, Error> {
         let settings = OPTIONS.into_iter().chain((!may_prompt).then_some("BatchMode=yes"));
         let options: Vec<_> =
@@ -128,10 +129,11 @@ impl Shell {
         }
     }
 
-    /// Makes this a shell of root. `password` is the one that sudo has accepted on another host.
+    /// Switches this shell to root with sudo, unless it is root already. `password` caches the sudo password across hosts: it is
+    /// tried first, and updated on success.
     ///
     /// # Errors
-    /// sudo refuses.
+    /// sudo denies access.
     pub fn become_root(
         &mut self,
         password: &mut Option<String>,
@@ -172,7 +174,7 @@ impl Shell {
         )))
     }
 
-    /// Runs a script without input.
+    /// Runs a script on the remote host, with standard input redirected from `/dev/null`.
     ///
     /// # Errors
     /// The connection is lost.
@@ -196,7 +198,7 @@ impl Shell {
         exchange().map_err(|_| self.lost())
     }
 
-    /// Runs a script that has to succeed.
+    /// Runs a script, and returns an error if its exit code is nonzero.
     pub(super) fn succeed(&mut self, script: &str) -> Result<(), Error> {
         let output = self.run(script)?;
         if output.code != 0 {
@@ -205,7 +207,8 @@ impl Shell {
         Ok(())
     }
 
-    /// Copies a program to a new file in a directory, and returns its path. The shell removes that file when it exits.
+    /// Uploads an executable to a temporary file in `directory`, and returns its path. The remote shell deletes the file when it
+    /// exits.
     ///
     /// # Errors
     /// The file can't be written, or the connection is lost.
@@ -228,13 +231,13 @@ impl Shell {
         Err(Error::failed(format_args!("cannot write to {directory} on {}: {why}", self.destination)))
     }
 
-    /// Waits until the connection is lost.
+    /// Blocks until the connection is lost, and returns the resulting error.
     pub fn wait(mut self) -> Error {
         let _closed = self.receive();
         self.lost()
     }
 
-    /// Sends a line, and waits for the mark.
+    /// Sends a line to the remote shell, and waits for the next delimiter line.
     fn say(&mut self, line: &str) -> io::Result<()> {
         self.send(&mut format!("{line}\n").as_bytes())?;
         self.receive().map(drop)
@@ -245,7 +248,7 @@ impl Shell {
         io::copy(bytes, input).and_then(|_| input.flush())
     }
 
-    /// Returns the lines up to the next mark.
+    /// Reads the remote shell's output up to the next delimiter line.
     fn receive(&mut self) -> io::Result<String> {
         let mut text = Vec::new();
         loop {
@@ -258,7 +261,7 @@ impl Shell {
         }
     }
 
-    /// Returns the last messages of ssh.
+    /// Closes the connection and returns the last lines of ssh's standard error.
     fn close(&mut self) -> String {
         self.input = None;
         let _exited = self.ssh.wait();
@@ -272,7 +275,8 @@ impl Shell {
 }
 
 impl Drop for Shell {
-    /// Lets the shell remove its upload. A tunnel would outlive its shell as long as a connection uses it.
+    /// Closes the connection. If the shell has an upload, it is allowed to exit normally so that it deletes the file. Otherwise
+    /// ssh is killed, because a tunnel with open connections would keep it running.
     fn drop(&mut self) {
         self.input = None;
         let _has_exited = (!self.has_upload).then(|| self.ssh.kill());
@@ -280,7 +284,7 @@ impl Drop for Shell {
     }
 }
 
-/// Explains why ssh has not connected. It exits with 255 for every cause, so only its words identify that.
+/// Builds the error for a failed SSH connection. ssh exits with 255 whatever the cause, so the remedy is chosen from its message.
 fn refusal(destination: &Destination, why: &str) -> Error {
     let remedy = if why.contains("Host key verification failed") {
         format!("verify its host key by connecting once with ssh {destination}")
@@ -299,7 +303,7 @@ fn refusal(destination: &Destination, why: &str) -> Error {
     ))
 }
 
-/// Returns a text as one word of a shell.
+/// Quotes `text` as a single shell word.
 #[must_use]
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))

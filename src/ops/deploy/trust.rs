@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::naming::Named;
 
-/// The CAs that the mesh accepts. Each machine that deploys has one of its own, whose key never leaves it.
+/// The set of CAs that the mesh trusts. Each machine that runs `segue deploy` has its own CA, whose private key never leaves that
+/// machine.
 pub struct Trust {
-    /// Their certificates, in PEM.
+    /// The trusted CA certificates, in PEM format.
     accepted: BTreeSet<String>,
-    /// True if every deployed host accepts this machine's, so that it can renew their certificates.
+    /// Whether every deployed host already trusts this machine's CA, which allows this machine to renew their certificates.
     pub includes_own: bool,
 }
 
@@ -29,7 +30,7 @@ impl Trust {
         }
     }
 
-    /// Returns the content of a host's CA file.
+    /// Returns the contents of the CA bundle to install on each host: all trusted CAs, plus this machine's `own`.
     pub fn bundle(&self, own: &str) -> String {
         let all: BTreeSet<_> = self.accepted.iter().map(String::as_str).chain([own.trim()]).collect();
         all.into_iter().map(|pem| format!("{pem}\n")).collect()

@@ -1,4 +1,4 @@
-//! An SSH tunnel to a sidecar's admin API. Its local end is a socket that only this user can reach.
+//! An SSH tunnel to a sidecar's admin API. Its local end is a Unix socket that only the current user can access.
 
 use std::{
     fs::{self, Permissions},
@@ -23,23 +23,23 @@ use crate::Error;
 
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
-/// The tunnel closes when this value is dropped.
+/// An SSH port forward from a local Unix socket to a sidecar's admin API. Dropping it cancels the forward.
 pub struct Tunnel {
     pub socket: PathBuf,
     destination: Destination,
-    /// The value of ssh's `-L`.
+    /// The argument to `ssh -L`.
     forward: String,
     directory: Arc<TempDir>,
 }
 
-/// A tunnel that is reopened whenever its connection ends, until this value is dropped.
+/// A tunnel that reconnects whenever its SSH connection is lost, until this value is dropped.
 pub struct LastingTunnel {
     stop: mpsc::Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Tunnel {
-    /// Returns the tunnel, and the shell whose connection carries it.
+    /// Opens a tunnel to a host's sidecar. Also returns the shell whose SSH connection carries the tunnel.
     ///
     /// # Errors
     /// The host can't be reached.
@@ -59,7 +59,8 @@ impl Tunnel {
         Ok((Self { socket, destination: host.ssh.clone(), forward, directory }, shell))
     }
 
-    /// Keeps the socket leading to the sidecar of one of these hosts, so that a wait for an upgrade survives the loss of its own.
+    /// Keeps the tunnel open in the background, failing over to the next of `hosts` whenever the connection is lost. This lets a
+    /// command keep watching an upgrade when the host that it was connected to goes down.
     #[must_use]
     pub fn keep_open(self, shell: Shell, mut hosts: Vec<Host>) -> LastingTunnel {
         let (stop, stopped) = mpsc::channel();
@@ -87,8 +88,9 @@ impl Drop for LastingTunnel {
 }
 
 impl Drop for Tunnel {
-    /// Under `ControlPersist`, the forward belongs to a master connection that outlives the shell. The forwards of the operator's SSH
-    /// config must stay, so the request goes to that master's socket without reading the config.
+    /// Cancels the port forward. With `ControlPersist`, the forward belongs to an SSH master connection that outlives the shell.
+    /// The request goes straight to that master's control socket and bypasses the SSH config, so that forwards defined there are
+    /// not cancelled too.
     fn drop(&mut self) {
         let Ok(settings) = self.destination.command(&["-G"]).stdin(Stdio::null()).output() else { return };
         let settings = String::from_utf8_lossy(&settings.stdout);

@@ -1,4 +1,4 @@
-//! Finds all servers of a cluster from one of them.
+//! Discovers all servers in a cluster, starting from one of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,13 +15,13 @@ use segue_store::{
 
 use crate::Error;
 
-/// Time limit for each step of a conversation with a server.
+/// Timeout for each connection attempt or request to a server.
 const STORE_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A server that was found.
+/// A discovered server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Name that its sidecar gets.
+    /// The node ID assigned to the server's sidecar.
     pub id: String,
     pub address: StoreAddress,
     pub description: StoreDescription,
@@ -33,12 +33,12 @@ impl Node {
     }
 }
 
-/// Returns true if a server refuses to describe itself without a login.
+/// Returns whether the server requires authentication.
 pub async fn wants_login(store: &StoreAddress, keys: Option<&Arc<Keys>>, probe: &dyn Probe) -> bool {
     matches!(probe.describe(&options(store.clone(), None, keys)).await, Err(DriverError::NoLogin(_)))
 }
 
-/// Returns the master that a manager at this address monitors, or else the address itself.
+/// If `address` is a manager such as a Sentinel, returns the master that it monitors. Otherwise returns `address` unchanged.
 pub async fn behind_manager(
     address: &StoreAddress,
     login: Option<&Credentials>,
@@ -73,10 +73,11 @@ pub fn options(
     }
 }
 
-/// Asks one server after the other for the nodes that it knows, and returns all in the order of their addresses.
+/// Discovers the cluster by querying each server for its neighbors, starting from `first`. Returns all servers, sorted by
+/// address.
 ///
 /// # Errors
-/// A server can't be reached from here, or not in the way in which the others reach it, or there are too many.
+/// A server is unreachable, its TLS usage doesn't match the options, or there are too many servers.
 pub async fn find(
     first: &StoreAddress,
     credentials: Option<&Credentials>,
@@ -127,7 +128,8 @@ pub async fn find(
     Ok(named(found.into_values().collect()))
 }
 
-/// Refuses a server that others reach at another port than this command, because sidecars need the same one as they.
+/// Fails if this command and the other servers differ in whether they use TLS to reach a server. Sidecars must use the same port
+/// as the servers do.
 fn check_tls(
     address: &StoreAddress,
     uses_tls: Option<bool>,
@@ -163,7 +165,7 @@ fn unreachable(error: &DriverError, named_by: Option<StoreAddress>) -> Error {
     })
 }
 
-/// Names the servers `n1`, `n2` and so on, in the order of their addresses.
+/// Names the servers `n1`, `n2` and so on, in address order.
 fn named(mut stores: Vec<(StoreAddress, StoreDescription)>) -> Vec<Node> {
     stores.sort_by_key(|(address, _)| (address.socket_addr(), address.clone()));
     let node = |(at, (address, description))| Node { id: format!("n{at}"), address, description };

@@ -1,4 +1,4 @@
-//! Writes the config file of each sidecar.
+//! Generates each sidecar's config file.
 
 use std::{
     collections::BTreeSet,
@@ -20,30 +20,30 @@ use super::{
     keys, tls,
 };
 
-/// Ports of a sidecar.
+/// The ports that a sidecar listens on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     pub link: u16,
-    /// Only used for nodes of a cluster with shards.
+    /// The port of the cluster bus link. Only used in a sharded cluster.
     pub bus_link: u16,
     pub mesh: u16,
     pub admin: u16,
     pub metrics: u16,
-    /// The sidecar's number on its host, from which the ports and marks of its interception follow.
+    /// The sidecar's index on its host, which determines its interception ports and packet marks.
     pub slot: u16,
 }
 
-/// Ports of the first sidecar of a host. The admin API and the metrics have their defaults.
+/// The default ports, used by the first sidecar on a host.
 pub const USUAL: Ports =
     Ports { link: 7401, bus_link: 17401, mesh: 9902, admin: 9901, metrics: 9464, slot: 0 };
-/// Number of sidecars on a host up to which their usual ports and marks don't collide.
+/// Maximum number of sidecars per host whose default ports and packet marks don't collide.
 pub const SLOTS_MAX: u16 = 32;
-/// Distance between the usual ports of two sidecars on one host.
+/// Offset between the default ports of consecutive sidecars on one host.
 const STEP: u16 = 10;
 
 impl Ports {
-    /// Returns the ports of a host's sidecar with this number, from 0 on. `first` is the first of all ports, if they shall
-    /// not be the usual ones. Returns `None` above 65535.
+    /// Returns the ports for the sidecar with the zero-based index `number` on its host. If `first` is set, ports are allocated
+    /// consecutively from there instead of from the defaults. Returns `None` if a port would exceed 65535.
     pub fn of(number: u16, first: Option<u16>, has_shards: bool) -> Option<Self> {
         if let Some(first) = first {
             let link = first.checked_add(number.checked_mul(if has_shards { 5 } else { 4 })?)?;
@@ -68,34 +68,34 @@ impl Ports {
         })
     }
 
-    /// Returns the usual ports of each sidecar that a host can have.
+    /// Returns the default ports for every possible sidecar slot on a host.
     pub fn of_all_slots() -> impl Iterator<Item = Self> {
         (0..SLOTS_MAX).filter_map(|slot| Self::of(slot, None, false))
     }
 
-    /// Returns the usual ports that include this mesh port.
+    /// Finds the slot whose default mesh port is `mesh`, and returns its ports.
     pub fn with_mesh_port(mesh: u16) -> Option<Self> {
         Self::of_all_slots().find(|ports| ports.mesh == mesh)
     }
 
-    /// Returns the ports at which the sidecar accepts intercepted connections, inbound and outbound.
+    /// Returns the ports on which the sidecar accepts intercepted inbound and outbound connections.
     pub fn intercepting(self) -> [u16; 2] {
         [INBOUND_LISTEN_PORT_DEFAULT, OUTBOUND_LISTEN_PORT_DEFAULT]
             .map(|port| port.saturating_add(STEP.saturating_mul(self.slot)))
     }
 
-    /// Returns its packet mark. It uses the next number too.
+    /// Returns the sidecar's packet mark. Each sidecar uses two consecutive marks, and this is the first.
     fn mark(self) -> u32 {
         MARK_DEFAULT + 2 * u32::from(self.slot)
     }
 }
 
-/// Route by which the servers reach each other through the sidecars.
+/// How traffic between the servers is routed through the sidecars.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// Servers connect to the links of the sidecars.
+    /// The servers are configured to connect to the sidecars' links.
     Links,
-    /// The kernel redirects their connections.
+    /// The kernel transparently redirects the servers' connections to the sidecars.
     Interception { store_user: String, bus: bool },
 }
 
@@ -103,19 +103,19 @@ pub enum Way {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: String,
-    /// The server; `None` for a witness.
+    /// The address of the member's server, or `None` for a witness.
     pub store: Option<StoreAddress>,
-    /// Port of the server's cluster bus, unless it is the usual one.
+    /// The port of the server's cluster bus, if it differs from the default.
     pub bus_port: Option<u16>,
-    /// Host of its sidecar.
+    /// The host that the member's sidecar runs on.
     pub host: String,
-    /// IP addresses of its server.
+    /// The IP addresses of the member's server.
     pub addresses: Vec<IpAddr>,
-    /// The user that its server runs as, if that has been observed.
+    /// The OS user that the server runs as, if known.
     pub user: Option<String>,
     pub ports: Ports,
     pub instance: Instance,
-    /// True if its host has other servers, whose outgoing connections can't be told from those of its own.
+    /// Whether the host runs other servers, whose outgoing connections can't be distinguished from those of this member's server.
     pub has_neighbours: bool,
 }
 
@@ -157,34 +157,35 @@ impl Member {
         }
     }
 
-    /// Returns the address of a port for others.
+    /// Returns the `host:port` address that other nodes use to reach `port` on this member.
     fn at(&self, port: u16) -> String {
         StoreAddress::from_parts(&self.host, &port.to_string())
             .map_or_else(|| format!("{}:{port}", self.host), |address| address.to_string())
     }
 
-    /// Returns the address to listen at. Where the host is a name, only its own system knows its address.
+    /// Returns the listen address for `port`. If the host is given by name, this is the wildcard address, because the name may
+    /// resolve differently on the host itself.
     fn listen(&self, port: u16) -> String {
         let ip = self.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         SocketAddr::new(ip, port).to_string()
     }
 }
 
-/// Parts of a config file that are not the same for all sidecars.
+/// The inputs for generating one sidecar's config file.
 pub struct Content<'a> {
     pub own: &'a Member,
     pub members: &'a [Member],
     pub way: &'a Way,
-    /// True if the servers connect to each other by TLS.
+    /// Whether the servers use TLS between each other.
     pub uses_tls: bool,
     pub has_login: bool,
     pub username: Option<&'a str>,
-    /// Name of the file with the managers' password, if they have one.
+    /// The name of the file that holds the managers' (Sentinels') password, if they have one.
     pub manager_password_file: Option<&'a str>,
     pub data_dir: Option<String>,
-    /// True for a cluster with shards, whose servers can't be told their master when they start.
+    /// Whether the cluster is sharded, in which case a server can't be given its master at startup.
     pub has_shards: bool,
-    /// See [`Plan::keeps_address`](super::Plan::keeps_address).
+    /// Whether to keep the master's address usable during an upgrade. See [`Plan::keeps_address`](super::Plan::keeps_address).
     pub keeps_address: bool,
     pub starter: &'a Starter,
     pub uses_systemd: bool,
@@ -385,7 +386,7 @@ fn write_bus_port(text: &mut String, member: &Member) -> std::fmt::Result {
     member.bus_port.map_or(Ok(()), |port| writeln!(text, "bus_port = {port}"))
 }
 
-/// Writes the keys for a certificate, its key and the CA.
+/// Writes the `certificate_file`, `key_file` and `ca_file` config keys.
 fn write_files(text: &mut String, files: [&str; 3]) -> std::fmt::Result {
     for (key, file) in ["certificate_file", "key_file", "ca_file"].into_iter().zip(files) {
         writeln!(text, "{key} = {}", quoted(file))?;

@@ -1,4 +1,4 @@
-//! Writes files and directories with their final permissions.
+//! Creates files and directories with the correct permissions from the start.
 
 use std::{
     fs,
@@ -18,7 +18,7 @@ pub fn create_directory(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Writes a file that does not exist yet, with its mode from the beginning.
+/// Creates a file with the given mode and writes `text` to it. Fails if the file already exists.
 pub fn write_new(file: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut created = fs::File::options().write(true).create_new(true).mode(mode).open(file)?;
     created.write_all(text.as_bytes())

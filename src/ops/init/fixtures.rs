@@ -9,7 +9,7 @@ use segue_config::StoreAddress;
 use segue_core::Capabilities;
 use segue_store::driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription};
 
-/// Returns what a server of 7.0 from a Debian package says.
+/// Returns the description of a typical Redis 7.0 server installed from a Debian package.
 pub fn description(run_id: &str, neighbours: &[&str]) -> StoreDescription {
     StoreDescription {
         version: ServerVersion {

@@ -1,36 +1,36 @@
-//! The host and the hooks that `segue init` writes into a config file.
+//! The `[upgrade.host]` and `[upgrade.hooks]` settings that `segue init` writes to a config file.
 
 pub use segue_config::host::VERSION;
 
 use super::cluster::Node;
 use crate::split_command;
 
-/// Directory of the sidecar's files on a host with systemd.
+/// The directory for the sidecar's config files on a host with systemd.
 pub const SYSTEM_DIRECTORY: &str = "/etc/segue";
 
-/// Names of the hooks that every upgrade needs, as in `[upgrade.hooks]`.
+/// The `[upgrade.hooks]` keys of the hooks that every upgrade needs.
 pub const REQUIRED: [&str; 4] = ["stop", "install", "start", "set_aside"];
 const OPTIONAL: [&str; 4] = ["check_start", "save_snapshot", "master_moved", "event"];
 
-/// Method by which a server is started.
+/// How a server is installed and started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Starter {
-    /// From a package, as this user.
+    /// The server is installed from a package, and runs as the given user.
     Package(String),
-    /// Path of the program, with [`VERSION`] in place of its number.
+    /// The server runs from a versioned path. Holds the binary's path, with [`VERSION`] in place of the version number.
     Program(String),
-    /// Only the operator knows.
+    /// Segue can't tell how the server is started, so the operator has to provide hooks.
     Unknown,
 }
 
-/// A command of `[upgrade.hooks]`.
+/// A named hook command for `[upgrade.hooks]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hook {
     pub name: &'static str,
     pub words: Vec<String>,
 }
 
-/// Parses `NAME=COMMAND`. Words of the command are separated by spaces, or it is a list in JSON.
+/// Parses a `NAME=COMMAND` hook definition. The command is either space-separated words or a JSON array.
 pub fn parse_hook(text: &str) -> Result<Hook, String> {
     let (name, command) = text.split_once('=').unwrap_or((text, ""));
     let known = REQUIRED.iter().chain(&OPTIONAL).find(|known| **known == name.replace('-', "_"));
@@ -45,15 +45,15 @@ pub fn parse_hook(text: &str) -> Result<Hook, String> {
     Ok(Hook { name, words })
 }
 
-/// Name of the file with the servers' password, beside the config.
+/// Name of the file, next to the config, that holds the servers' password.
 pub const PASSWORD_FILE: &str = "store.password";
 
-/// A family's knowledge of how its servers are installed and started.
+/// Family-specific knowledge of how servers are installed and started.
 pub trait Recipes {
-    /// Recognizes how a server was started. `program` is the path that the operator has given, if any.
+    /// Detects how a server was started. `program` is the binary path that the operator specified, if any.
     fn starter(&self, node: &Node, program: Option<&str>) -> Starter;
 
-    /// Returns the names of the sample scripts that the operator's own hooks may call on such a host.
+    /// Returns the names of the sample scripts that the operator's hooks can call on a host that uses `starter`.
     fn scripts(&self, starter: &Starter) -> &'static [&'static str];
 }
 

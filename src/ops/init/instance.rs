@@ -1,4 +1,4 @@
-//! The names of one sidecar's files and units under systemd. A host has a sidecar for each server.
+//! Names and paths of a sidecar's files and systemd units. A host runs one sidecar per server.
 
 use std::{fs, path::Path};
 
@@ -8,7 +8,8 @@ use super::CONFIG_FILE;
 
 const NAME: &str = "segue";
 
-/// The sidecar of a host's only server is `segue`. Any other has a server's port in its name, as in `segue-7001`.
+/// Identifies one sidecar on a host. On a host with a single server, the sidecar is called `segue`. Otherwise its name includes
+/// the server's port, as in `segue-7001`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Instance(pub Option<u16>);
 
@@ -23,7 +24,7 @@ impl Instance {
         installed
     }
 
-    /// Returns the instance whose [`Self::directory`] this is.
+    /// Returns the instance that a config directory belongs to. This is the inverse of [`Self::directory`].
     #[must_use]
     pub fn of_directory(directory: &Path) -> Option<Self> {
         let port = directory.to_str()?.rsplit_once('-').and_then(|(_, port)| port.parse().ok());
@@ -35,7 +36,7 @@ impl Instance {
         self.0.is_none()
     }
 
-    /// Returns the name of its service, without `.service`.
+    /// Returns the name of the instance's systemd service, without the `.service` suffix.
     #[must_use]
     pub fn name(self) -> String {
         self.0.map_or_else(|| NAME.to_owned(), |port| format!("{NAME}-{port}"))
@@ -56,25 +57,26 @@ impl Instance {
         format!("/var/lib/{}", self.name())
     }
 
-    /// Returns the socket at which root carries out its steps.
+    /// Returns the path of the socket for the helper that runs this instance's upgrade steps as root.
     #[must_use]
     pub fn host_socket(self) -> String {
         format!("/run/{}-host.sock", self.name())
     }
 
-    /// Returns the path of one of its service's drop-ins.
+    /// Returns the path of the drop-in file `name` for this instance's service.
     #[must_use]
     pub fn drop_in(self, name: &str) -> String {
         format!("/etc/systemd/system/{}.service.d/{name}", self.name())
     }
 
-    /// Returns the name of one of the sample units for this instance.
+    /// Converts the name of a sample unit to the corresponding unit name for this instance.
     #[must_use]
     pub fn unit(self, sample: &str) -> String {
         sample.replacen(NAME, &self.name(), 1)
     }
 
-    /// Adapts the text of a sample unit or drop-in. All instances share the user and the binary.
+    /// Rewrites the paths and unit names in a sample unit or drop-in for this instance. The user and the binary are unchanged,
+    /// because all instances share them.
     #[must_use]
     pub fn adapt(self, sample: &str) -> String {
         let own = [

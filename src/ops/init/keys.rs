@@ -1,4 +1,4 @@
-//! Makes the certificates by which the sidecars of a mesh know each other.
+//! Generates the certificates with which the sidecars in a mesh authenticate each other.
 
 use std::{
     fs, io,
@@ -15,13 +15,13 @@ use super::files::write_new;
 use crate::Error;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// The CA lasts longer than most clusters, because all sidecars would have to get a new one at once.
+/// Validity of the mesh CA. It is meant to outlive most clusters, because replacing it requires updating all sidecars at once.
 const CA_DAYS: u32 = 20 * 365;
 pub const CERTIFICATE_DAYS: u32 = 365;
-/// Hosts whose clocks are late accept the certificates too.
+/// How far certificates are backdated, so that hosts with slow clocks accept them.
 const CLOCK_DIFFERENCE: Duration = DAY;
 
-/// Name of the CA in its certificate. Renewals need it, so it never changes.
+/// The common name of the CA. It must never change, because renewing certificates depends on it.
 const CA_NAME: &str = "Segue mesh CA";
 const CA_KEY_FILE: &str = "mesh-ca.key";
 pub const CA_FILE: &str = "mesh-ca.crt";
@@ -31,18 +31,18 @@ pub const KEY_FILE: &str = "mesh.key";
 /// The CA of one mesh.
 pub struct MeshCa {
     issuer: Issuer<'static, KeyPair>,
-    /// Certificate of the CA, in PEM.
+    /// The CA's certificate, in PEM format.
     pub certificate: String,
 }
 
-/// A certificate with its key, in PEM.
+/// A certificate and its private key, in PEM format.
 pub struct Identity {
     pub certificate: String,
     pub key: String,
 }
 
 impl MeshCa {
-    /// Makes a CA, and keeps it in a new directory.
+    /// Generates a CA and saves its key and certificate in `directory`.
     ///
     /// # Errors
     /// The directory can't be written.
@@ -55,10 +55,10 @@ impl MeshCa {
         Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
     }
 
-    /// Reads the CA that [`Self::create`] has kept in a directory.
+    /// Loads the CA that [`Self::create`] saved in `directory`.
     ///
     /// # Errors
-    /// A file is missing or damaged.
+    /// A file is missing or corrupt.
     pub fn read(directory: &Path) -> Result<Self, Error> {
         let text = |name: &str| {
             let file = directory.join(name);
@@ -72,10 +72,10 @@ impl MeshCa {
         Ok(Self { issuer: Issuer::new(ca_params(), key), certificate })
     }
 
-    /// Makes a certificate for the sidecar of this node.
+    /// Issues a certificate for a node's sidecar.
     ///
     /// # Errors
-    /// The node's id can't be put into a certificate.
+    /// The node ID can't be encoded in a certificate.
     pub fn issue(&self, node: &str) -> Result<Identity, Error> {
         let key = KeyPair::generate().map_err(Error::failed)?;
         let mut params = params(node, CERTIFICATE_DAYS);
@@ -85,7 +85,7 @@ impl MeshCa {
         Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
     }
 
-    /// Issues a certificate, and returns the name, text and mode of each file that a sidecar needs for the mesh.
+    /// Issues a certificate, and returns the name, contents and mode of each TLS file that a sidecar needs for the mesh.
     pub fn files(&self, node: &str) -> Result<[(String, String, u32); 3], Error> {
         let Identity { certificate, key } = self.issue(node)?;
         let files = [

@@ -1,15 +1,15 @@
-//! `segue init`: writes what the sidecars of a running cluster need. Nothing in the cluster is changed.
+//! `segue init`, which generates the sidecar configs and keys for a running cluster. It doesn't change anything in the cluster.
 //!
-//! | module | holds |
+//! | module | purpose |
 //! |---|---|
-//! | `cluster` | finds all servers from one of them |
-//! | `hooks` | hooks, and the trait by which a family recognizes the kind of host |
-//! | `set_up` | installs a written directory under systemd |
-//! | `instance` | the names of a sidecar's files and units there |
-//! | `config` | the text of each config file |
-//! | `ports` | finds out whether the ports of the new sidecars are free |
-//! | `keys` | the CA of the mesh, and its certificates |
-//! | `tls` | files for servers that use TLS |
+//! | `cluster` | discovers all servers, starting from one |
+//! | `hooks` | hook definitions, and the trait that a family implements to detect how its servers are started |
+//! | `set_up` | installs a generated directory as a systemd service |
+//! | `instance` | names and paths of a sidecar's files and systemd units |
+//! | `config` | generates each config file |
+//! | `ports` | checks that the new sidecars' ports are free |
+//! | `keys` | the mesh CA and its certificates |
+//! | `tls` | TLS files for connecting to the servers |
 
 mod cluster;
 mod config;
@@ -64,13 +64,13 @@ use keys::MeshCa;
 
 pub const CONFIG_FILE: &str = "segue.toml";
 pub const CA_DIRECTORY: &str = "ca";
-/// Name of the file with the managers' password, beside the config.
+/// Name of the file, next to the config, that holds the managers' (Sentinels') password.
 const MANAGER_PASSWORD_FILE: &str = "sentinel.password";
 const WITNESS: &str = "w1";
-/// Starts a sidecar under systemd from the written directory.
+/// The script that installs a generated directory and starts its sidecar under systemd.
 const SET_UP: &str = "set-up.sh";
 
-/// Options of `segue init`; its help describes them.
+/// The options of `segue init`. See the command's help for details.
 pub struct InitOptions {
     pub store: StoreAddress,
     pub username: Option<String>,
@@ -87,17 +87,17 @@ pub struct InitOptions {
     pub ports: Option<u16>,
 }
 
-/// Source of the answers that neither the options nor the servers give.
+/// Prompts the operator for information that is available neither from the options nor from the servers.
 pub trait Questions {
-    /// Returns false if there is no operator to answer.
+    /// Returns whether an operator is present to answer prompts.
     fn is_interactive(&self) -> bool;
-    /// Returns the answer, or `None` without one.
+    /// Prompts with `question`. Returns `None` if no answer is given.
     fn ask(&self, question: &str) -> Option<String>;
-    /// Same as [`Self::ask`], but hides the answer and keeps its spaces.
+    /// Like [`Self::ask`], but doesn't echo the answer or trim its whitespace.
     fn ask_secretly(&self, question: &str) -> Option<String>;
 }
 
-/// The family of the cluster, and the caller's services.
+/// The dependencies that the caller supplies: the cluster's server family, sample scripts, and a way to prompt the operator.
 pub struct Context<'a> {
     pub protocol: &'a str,
     pub probe: &'a dyn Probe,
@@ -105,7 +105,7 @@ pub struct Context<'a> {
     pub wording: &'a Wording,
     /// Protocols against which the written config files are validated.
     pub protocols: &'a [KnownProtocol<'a>],
-    /// Returns the text of a script in `config/hooks`.
+    /// Looks up the contents of a sample script in `config/hooks` by name.
     pub script: fn(&str) -> Option<&'static str>,
     pub questions: &'a dyn Questions,
 }
@@ -156,7 +156,7 @@ pub(crate) fn password(file: &Path) -> Result<Secret, Error> {
     })
 }
 
-/// Asks for the login of the servers, which want one.
+/// Prompts for credentials when the server requires them.
 fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
     let password = questions.ask_secretly("The server wants a password:")?;
     Some(Credentials {
@@ -166,35 +166,35 @@ fn asked_login(questions: &dyn Questions, out: &Path) -> Option<Credentials> {
     })
 }
 
-/// Logins and keys with which the sidecars reach the servers and their managers.
+/// The credentials and TLS keys that the sidecars use to connect to the servers and their managers.
 pub struct Access {
     pub credentials: Option<Credentials>,
     pub(crate) manager_password: Option<Secret>,
-    /// Absent for servers without TLS.
+    /// The TLS keys, or `None` if the servers don't use TLS.
     pub keys: Option<Arc<Keys>>,
-    /// True if each sidecar uses the TLS files of its own server instead.
+    /// Whether each sidecar reuses its own server's TLS files instead of `keys`.
     pub(crate) has_own_keys: bool,
 }
 
-/// The sidecars of a cluster, and the choices made for their files.
+/// The planned sidecars for a cluster, and the settings from which their files are generated.
 pub struct Plan {
     pub nodes: Vec<PlannedNode>,
     pub members: Vec<Member>,
     pub way: Way,
     pub access: Access,
     pub has_shards: bool,
-    /// True if `config/hooks/set-up.sh` starts the sidecars.
+    /// Whether the sidecars run under systemd, installed by `config/hooks/set-up.sh`.
     pub uses_systemd: bool,
-    /// True if the sidecars stop or start the servers' processes directly.
+    /// Whether the sidecars stop or start the server processes directly.
     pub runs_stores: bool,
-    /// `Unknown` if the operator's hooks do everything.
+    /// How the servers are started. `Unknown` if the operator's hooks handle every step.
     starter: Starter,
     hooks: Vec<Hook>,
 }
 
 pub struct PlannedNode {
     pub node: Node,
-    /// Directory of its files on its host.
+    /// The directory on the node's host that its files belong in.
     pub directory: PathBuf,
 }
 
@@ -263,7 +263,7 @@ impl Plan {
         })
     }
 
-    /// Returns the plan of a deployment: under systemd and with interception, so that no server is reconfigured.
+    /// Builds the plan for `segue deploy`, which always uses systemd and interception so that no server has to be reconfigured.
     pub(crate) fn for_deployment(
         nodes: Vec<Node>,
         members: Vec<Member>,
@@ -291,13 +291,13 @@ impl Plan {
         })
     }
 
-    /// Returns whether the only server is upgraded by a restart.
+    /// Returns whether this is a standalone server, which is upgraded by restarting it in place.
     #[must_use]
     pub fn is_single(&self) -> bool {
         self.nodes.len() == 1 && !self.has_shards
     }
 
-    /// Returns whether any host has more than one of the sidecars.
+    /// Returns whether any host runs more than one of the planned sidecars.
     #[must_use]
     pub fn shares_host(&self) -> bool {
         let hosts: BTreeSet<_> = self.members.iter().map(|member| &member.host).collect();
@@ -309,13 +309,14 @@ impl Plan {
         self.nodes.iter().find(|planned| planned.node.id == member.id)
     }
 
-    /// Returns the number of managers that watch the servers.
+    /// Returns the number of managers (such as Sentinels) that monitor the servers.
     #[must_use]
     pub fn managers(&self) -> u64 {
         self.nodes.iter().map(|planned| planned.node.description.sentinels).max().unwrap_or_default()
     }
 
-    /// Returns whether the sidecars keep the master's address working, because nothing else leads clients to a new master.
+    /// Returns whether the sidecars should keep the master's address usable during an upgrade, because nothing else directs
+    /// clients to a new master.
     #[must_use]
     pub fn keeps_address(&self) -> bool {
         let has_hook = self.hooks.iter().any(|hook| hook.name == "master_moved");
@@ -326,8 +327,8 @@ impl Plan {
             && !has_hook
     }
 
-    /// Returns the replicas that have to replicate from another address, with the sidecar at which it is. Under managers there are
-    /// none, because those would make the master a replica of its own sidecar.
+    /// Returns the replicas that must be repointed at a sidecar link, each with the member whose link to use. This is empty if
+    /// managers are present, because they would make the master a replica of its own sidecar.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
         let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
         let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
@@ -348,7 +349,7 @@ impl Plan {
         secondaries.map(|secondary| (secondary, source(secondary))).collect()
     }
 
-    /// Writes all directories, or none.
+    /// Writes all sidecars' directories to `out` atomically.
     fn write(&self, out: &Path, context: &Context<'_>) -> Result<(), Error> {
         let failed = Error::cannot("write", out);
         let parent = out.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -376,7 +377,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Returns the name, text and mode of each file of a sidecar, except for its keys of the mesh and its token.
+    /// Returns the name, contents and mode of each of a sidecar's files, except for its mesh keys and admin token.
     pub(crate) fn files(
         &self,
         member: &Member,
@@ -418,7 +419,7 @@ impl Plan {
         .text()
     }
 
-    /// Returns the name, text and mode of each script for a sidecar.
+    /// Returns the name, contents and mode of each script that a sidecar needs.
     fn scripts(&self, has_server: bool, context: &Context<'_>) -> Vec<(String, String, u32)> {
         let of_server = context.recipes.scripts(&self.starter).iter().copied().filter(|_| has_server);
         let names = self.uses_systemd.then_some(SET_UP).into_iter().chain(of_server);
@@ -426,7 +427,8 @@ impl Plan {
     }
 }
 
-/// Explains an error in a generated config without its file, which is deleted.
+/// Converts a validation error in a generated config into an error about the options. The file name is omitted because the file
+/// gets deleted.
 fn rejected_options(error: ConfigError) -> Error {
     let ConfigErrorKind::Problems(problems) = &error.why else { return error.into() };
     let problems: Vec<_> =
@@ -437,7 +439,8 @@ fn rejected_options(error: ConfigError) -> Error {
     ))
 }
 
-/// Checks that Segue can restart the servers itself. `hooks` is the alternative that a refusal offers.
+/// Checks that Segue can restart the servers without hooks. `hooks` is the suggestion that is appended to the error message if it
+/// can't.
 fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording, hooks: &str) -> Result<Starter, Error> {
     if let Some(Node { address, .. }) = nodes.iter().find(|node| node.description.config_file.is_none()) {
         return Err(Error::failed(format_args!(
@@ -457,7 +460,7 @@ fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording, hooks: &st
     }
 }
 
-/// Finds out how the servers are started. Where they don't report it, the operator is asked.
+/// Determines how the servers are started, prompting the operator if that can't be detected.
 fn starter(options: &InitOptions, nodes: &[Node], shares_host: bool, context: &Context<'_>) -> Starter {
     let Some(first) = nodes.first() else { return Starter::Unknown };
     let starter = match context.recipes.starter(first, options.program.as_deref()) {
@@ -474,7 +477,7 @@ fn starter(options: &InitOptions, nodes: &[Node], shares_host: bool, context: &C
     program.map_or(Starter::Unknown, Starter::Program)
 }
 
-/// Chooses how servers reach each other through the sidecars.
+/// Chooses between explicit links and interception for routing server traffic through the sidecars.
 fn way(
     options: &InitOptions,
     nodes: &[Node],
@@ -511,7 +514,8 @@ fn way(
     }
 }
 
-/// Returns the directory of a node's files on its host. On this one, they stay where they are written.
+/// Returns the directory that a node's files belong in on its host. For a node on the local host, that is where they were
+/// generated.
 fn directory(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
     if node.is_on_loopback() {
         let out = std::path::absolute(out).map_err(Error::failed)?;
@@ -521,7 +525,7 @@ fn directory(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Erro
         .into())
 }
 
-/// Issues new certificates for all directories that have one, and returns the names of their nodes.
+/// Renews the mesh certificate in each node directory under `out`, and returns the names of those nodes.
 pub fn renew(out: &Path) -> Result<Vec<String>, Error> {
     let failed = Error::cannot("renew", out);
     let ca = MeshCa::read(&out.join(CA_DIRECTORY))?;

@@ -1,4 +1,5 @@
-//! Finds out whether the ports of the new sidecars are free. Those of another cluster's sidecars would lead replicas to its data.
+//! Checks that the new sidecars' ports are free. If another cluster's sidecar were using one, replicas would sync from the wrong
+//! cluster.
 
 use futures_util::future::join_all;
 use segue_config::{StoreAddress, intercept::INBOUND_LISTEN_PORT_DEFAULT};
@@ -10,18 +11,18 @@ use super::{
 };
 use crate::Error;
 
-/// What a host already has.
+/// What a probe found already running on a member's host.
 enum Found {
     Nothing,
-    /// Another sidecar, on the usual ports.
+    /// Another sidecar is using the default ports.
     Sidecar,
-    /// A listener on a port that the member needs.
+    /// A port that the member needs is in use.
     Taken(u16),
-    /// Another sidecar that intercepts.
+    /// Another sidecar is already intercepting connections.
     Interception,
 }
 
-/// Refuses ports that are in use, and keeps the files of a host's second sidecar apart from those of its first.
+/// Fails if a required port is in use. If a host already has a sidecar on other ports, the new one is given a separate directory.
 pub async fn check(plan: &mut Plan, probe: &dyn Probe) -> Result<(), Error> {
     const OWN: &str = "If that is this cluster's own sidecar, stop it first";
     let found = join_all(plan.members.iter().map(|member| examine(plan, member, probe))).await;
@@ -81,7 +82,8 @@ async fn examine(plan: &Plan, member: &Member, probe: &dyn Probe) -> Found {
     if may_have_other && is_in_use(USUAL.mesh).await { Found::Sidecar } else { Found::Nothing }
 }
 
-/// Returns whether an address is the link of a sidecar that this member has already.
+/// Returns whether `link` already leads to this member's own server, which means that it belongs to the member's existing
+/// sidecar.
 async fn leads_to_own_server(plan: &Plan, member: &Member, link: &StoreAddress, probe: &dyn Probe) -> bool {
     let options = cluster::options(link.clone(), plan.access.credentials.as_ref(), plan.access.keys.as_ref());
     let behind = probe.describe(&options).await.ok().zip(plan.node(member));

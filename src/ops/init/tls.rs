@@ -1,4 +1,4 @@
-//! The files by which sidecars connect to servers that use TLS.
+//! The certificate and key files that sidecars need in order to connect to TLS-enabled servers.
 
 use std::{fs, path::PathBuf, sync::Arc};
 
@@ -18,7 +18,7 @@ pub fn keys(files: &Files) -> Result<Arc<Keys>, Error> {
     })
 }
 
-/// Returns the copies of the files for a sidecar: name, text and mode of each.
+/// Returns the name, contents and mode of each TLS file to copy into a sidecar's directory.
 ///
 /// # Errors
 /// A file can no longer be read.
