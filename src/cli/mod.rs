@@ -36,7 +36,8 @@
 //! The logic behind `init`, `check`, `leave`, `rehearse` and `convert` lives in `segue-ops` and the Redis family. The modules
 //! here only forward the arguments and render the reports.
 //!
-//! These modules don't read the environment directly: `main.rs` reads it and passes the values in.
+//! Apart from the `container` commands, these modules don't read environment variables: `main.rs` reads them and passes the
+//! values in.
 
 pub(crate) mod added;
 mod brief;
