@@ -27,8 +27,8 @@ struct Kind {
 }
 
 impl LogThrottle {
-    /// Returns `None` if a line of this kind must be suppressed now, otherwise the number of lines that were suppressed
-    /// since the last one. The caller logs it in the field `unsaid`.
+    /// Decides whether a line of this kind may be logged now. Returns `None` if it must be suppressed. Otherwise returns how many
+    /// such lines were suppressed since the last one logged, which the caller reports in the log field `unsaid`.
     pub fn allow(&self, kind: &str, now: Instant) -> Option<u64> {
         let is_fresh = |kind: &Kind| now.saturating_duration_since(kind.logged) < PERIOD;
         let mut kinds = self.kinds.lock();

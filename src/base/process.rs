@@ -87,7 +87,7 @@ pub async fn run_noted_with_fault(
     run_noted_within(note, program, arguments, &|| time_max).await
 }
 
-/// A timeout that may be extended while it is running.
+/// A timeout that may be extended while it is running, given as a function that returns its current length.
 pub type Limit<'a> = &'a (dyn Fn() -> Duration + Sync);
 
 /// Awaits `task`, and returns `None` if the timeout expires first.

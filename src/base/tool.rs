@@ -9,11 +9,11 @@ use std::{
 #[derive(Debug)]
 pub enum ToolError {
     NotStarted(io::Error),
-    /// It exited with an error. The text is its stderr, or else its stdout, or else its exit status.
+    /// The tool exited with an error. Holds its stderr or, if that is empty, its stdout or its exit status.
     Failed(String),
 }
 
-/// Returns a command that asks no questions, and whose output doesn't depend on the locale.
+/// Builds a command that runs non-interactively and in the C locale, so that its output is predictable.
 #[must_use]
 pub fn command(program: &str) -> Command {
     let mut command = Command::new(program);

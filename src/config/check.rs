@@ -103,7 +103,8 @@ pub(super) fn state_dir(raw: Option<Located<String>>, directory: &Path) -> PathB
     directory.join(raw.map_or(STATE_FOLDER_DEFAULT.to_owned(), |dir| dir.value))
 }
 
-/// Returns `None` for an optional table that is present but invalid.
+/// Converts the result of validating an optional table: `Some(None)` if the table is absent, `Some(Some(_))` if it is valid, and
+/// `None` if it is invalid.
 fn optional<T>(table: Option<Option<T>>) -> Option<Option<T>> {
     table.map_or(Some(None), |checked| checked.map(Some))
 }

@@ -9,13 +9,15 @@ pub const VERSION: &str = "VERSION";
 /// Path of the socket provided by the systemd unit `segue-host.socket`.
 pub const SOCKET: &str = "/run/segue-host.sock";
 
-/// A host on which Segue stops, replaces and starts the server itself.
+/// Settings for a host on which Segue stops, replaces and starts the server itself, without operator-supplied hooks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
     pub kind: HostKind,
-    /// Socket of the systemd unit that runs the steps as root. If `None`, the steps run as the sidecar's user.
+    /// Socket of the systemd unit that stops, installs and starts the server as root. If `None`, these steps run as the sidecar's
+    /// user.
     pub socket: Option<PathBuf>,
-    /// Path of the config file that contains this table. The process that runs the steps rereads it.
+    /// Path of the config file that contains `[upgrade.host]`. The process that stops, installs and starts the server rereads
+    /// this file.
     pub config_file: PathBuf,
 }
 

@@ -31,7 +31,8 @@ pub struct Intercept {
     pub inbound_ports: Vec<u16>,
     /// The peer servers' ports, in ascending order. Empty if there is no peer to dial.
     pub outbound_ports: Vec<u16>,
-    /// Ports that stay unencrypted even though `[tls]` is set. Applies only to ports that don't belong to a configured server.
+    /// Ports whose connections stay unencrypted even though the config has a `[tls]` table. The list doesn't affect the ports of
+    /// configured servers.
     pub plain_ports: Vec<u16>,
     /// The local server's cluster bus ports, if the bus is intercepted. Bus connections are redirected to the same listen ports
     /// as other connections.

@@ -86,7 +86,7 @@ pub struct Config {
     /// Explicitly configured links. May be empty only with an [`Intercept`], on a witness, or for a single server that is
     /// upgraded in place.
     pub links: Vec<Link>,
-    /// Listen addresses of the `to = "master"` links that keep client connections open across a switchover.
+    /// Listen addresses of the links with `to = "master"` that keep their client connections open across a switchover.
     pub carrying_links: Vec<SocketAddr>,
     pub intercept: Option<Intercept>,
     /// The built-in Raft mesh, if one is configured.
@@ -122,7 +122,7 @@ pub struct Node {
     pub credentials: Option<Credentials>,
     /// True if the server's port uses TLS.
     pub tls: bool,
-    /// This node's position in the order of replicas. If unset, the position is derived from the node ID.
+    /// This node's position in the order in which replicas are upgraded, lowest first. If unset, replicas are ordered by node ID.
     pub number: Option<u32>,
     /// Credentials for the Sentinels that monitor the server.
     pub sentinel_login: Option<Credentials>,
@@ -167,8 +167,8 @@ pub struct Credentials {
 pub struct Link {
     pub listen: SocketAddr,
     pub to: LinkTarget,
-    /// The peer that connects to this link, for when its source address doesn't identify it. Valid only on a link to the local
-    /// server.
+    /// The peer that connects to this link. Needed only if the connection's source address doesn't identify the peer, and valid
+    /// only on a link to the local server.
     pub peer: Option<PeerName>,
     /// True if the dialer uses TLS.
     pub tls: bool,
@@ -224,7 +224,8 @@ pub struct StateDir {
 pub struct Limits {
     /// Maximum number of open links, including those that are still connecting.
     pub links_max: usize,
-    /// Maximum number of links whose session has not yet chosen between copying and translating.
+    /// Maximum number of links that are still in their handshake, before the sidecar has decided whether to translate them or
+    /// copy them unchanged.
     pub undecided_links_max: usize,
     /// Time allowed between the first and the last byte of a handshake command.
     pub handshake_timeout: Duration,
@@ -238,7 +239,8 @@ pub struct Limits {
     pub probe_timeout: Duration,
     /// Timeout for a TLS handshake, as client or server.
     pub tls_handshake_timeout: Duration,
-    /// How long the stream connection of a dual-channel sync waits for the metadata of its snapshot.
+    /// In a dual-channel sync, how long the connection that carries the command stream waits for the snapshot connection to
+    /// report the snapshot's metadata.
     pub pairing_timeout: Duration,
     /// How long an in-progress snapshot transfer may continue when links are being drained.
     pub drain_time: Duration,
@@ -349,7 +351,7 @@ impl Config {
         self.peers.iter().find(|peer| &*peer.id == id)
     }
 
-    /// Returns the peer that `address` leads to, either directly as its server's address or through a link.
+    /// Returns the peer that a connection to `address` would reach, either directly or through a link.
     #[must_use]
     pub fn peer_at(&self, address: &StoreAddress) -> Option<&Peer> {
         let leads_to = |peer: &&Peer| peer.store == *address || self.dial(&peer.id).as_ref() == Some(address);

@@ -30,18 +30,18 @@ pub struct Upgrade {
     pub strategy: UpgradeStrategy,
     pub driver: DriverKind,
     pub hooks: Hooks,
-    /// Settings for the built-in steps, which are used wherever no hook is configured.
+    /// Settings with which Segue stops, installs and starts the server itself, for each of these steps that has no hook.
     pub host: Option<Host>,
     /// Server settings and users that are allowed to differ after a restart or between nodes.
     pub ignore_settings: Vec<String>,
-    /// True if the master role is handed back to the original master.
+    /// True if the node that was master before the upgrade becomes master again afterwards.
     pub return_master: bool,
     pub fixed_limits: FixedLimits,
-    /// Maximum number of losses that a gate tolerates.
+    /// Maximum number of losses that a gate, the health check before and after each node's upgrade, tolerates.
     pub losses_max: u64,
     /// Maximum replication lag at which a server still counts as in sync.
     pub lag_bytes_max: u64,
-    /// Number of keys that a gate samples and compares against the master.
+    /// Number of keys that each health check (gate) samples and compares against the master.
     pub sample_keys: usize,
     /// Free space required in the state directory and in [`Self::data_dir`].
     pub disk_free_bytes_min: u64,
@@ -51,8 +51,8 @@ pub struct Upgrade {
     pub pause_time_max: Duration,
 }
 
-/// Which timeouts the config sets explicitly. A timeout left at its default is measured from the most recent progress of a save,
-/// load or sync.
+/// Records which of the step, gate and hook timeouts the config sets explicitly. A timeout that is left at its default restarts
+/// whenever a save, load or sync makes progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FixedLimits {
     pub step: bool,
@@ -225,8 +225,9 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     }
 }
 
-/// Enables in-place restarts by default for a server without peers. This applies only to the built-in steps, which can guarantee
-/// that the data is kept. With hooks, `restart_master_within` must be set explicitly.
+/// Enables in-place restarts by default for a server without peers. This applies only if Segue manages the server itself
+/// (`[upgrade.host]`), because it can then guarantee that the data is kept. With hooks, `restart_master_within` must be set
+/// explicitly.
 pub(super) fn with_restart(mut upgrade: Upgrade) -> Upgrade {
     const SINGLE_RESTART_TIME_MAX: Duration = Duration::from_secs(3600);
     if upgrade.host.is_some() && upgrade.hooks.set_aside.is_built_in() {

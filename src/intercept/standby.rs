@@ -18,13 +18,14 @@ use super::{
     cgroup,
 };
 
-/// How long to wait for `nft` to add the table.
+/// How long to wait for `nft` to add the standby table, the copy of the rules that survives a firewall flush.
 const ADD_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long to wait for a running guard to notice that the rules were removed on purpose, even if it missed the event.
+/// How long to wait for a running guard process to notice that the rules were removed on purpose. This is long enough even if the
+/// guard missed the nftables event.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 const POLL_PERIOD: Duration = Duration::from_millis(5);
-/// How often the table is given a new name. The kernel refuses to load a saved ruleset that contains a table owned by another
-/// process.
+/// How often the standby table is given a new name. The kernel refuses to load a saved ruleset that contains a table owned by
+/// another process, so the name must not stay the same as in a saved copy.
 const RENAMING_PERIOD: Duration = Duration::from_secs(600);
 
 /// The guard's standby table, if one is installed. Dropping this value removes the table.

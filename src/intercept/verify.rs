@@ -46,7 +46,7 @@ pub struct Proof {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Proved,
-    /// The rule is installed, but has no effect while the sidecar is running.
+    /// The rule is installed but can't be tested now, because it only rejects connections while the sidecar is down.
     StandsBy,
     /// No connection can ever match the rule, for the given reason.
     Unneeded(&'static str),

@@ -170,7 +170,7 @@ pub struct Watch<'a> {
     tell: &'a dyn Fn(&str),
     last_failure: String,
     standby: Standby,
-    /// True if the lack of a standby table has already been logged.
+    /// True once the failure to create the standby table, the copy of the rules that survives a firewall flush, has been logged.
     is_standby_missed: bool,
     /// The ruleset that the standby table mirrors.
     guarded: Option<String>,
@@ -303,7 +303,8 @@ impl<'a> Watch<'a> {
     }
 }
 
-/// Waits for the next event. Returns `None` after [`CHECK_PERIOD`], or as soon as the cgroup has been recreated with a new ID.
+/// Waits for the next event. Returns `None` after [`CHECK_PERIOD`], or as soon as the server's cgroup has been recreated with a
+/// new ID.
 fn await_event(
     events: &Receiver<Event>,
     cgroup: Option<&Path>,

@@ -23,7 +23,7 @@ const LINK_FILES: usize = 2;
 /// File descriptors reserved for everything except links and pipes: listeners, admin API connections, probes, state files and the
 /// runtimes.
 const OTHER_FILES: usize = 256;
-/// When there aren't enough file descriptors for both links and pipes, pipes may use one in this many.
+/// When file descriptors are too scarce for both links and pipes, pipes get the available number divided by this value.
 const PIPES_PART: usize = 4;
 
 /// One of the relay's limits. Per-session limits are instead identified by the faults that the session reports.
@@ -161,13 +161,15 @@ impl Admission {
         }
     }
 
-    /// Admits a carried client's standby connection to a second server, if the open links leave a file descriptor for it.
+    /// Admits a second connection for a client, which is opened to the future master ahead of a switchover. Returns `None` if the
+    /// open links leave no file descriptor for it.
     pub fn admit_standby(&self) -> Option<LinkPermit<'_>> {
         self.standbys
             .acquire(self.relay_files().saturating_sub(self.open.acquired().saturating_mul(LINK_FILES)))
     }
 
-    /// Admits a new connection, and returns its permits as an open link and as an undecided link.
+    /// Admits a new connection and returns two permits: one counts it as an open link, and the other as a link that is still in
+    /// its handshake.
     ///
     /// # Errors
     /// Returns the limit that was reached, with a description.

@@ -73,14 +73,15 @@ pub struct RelayContext {
     pub(super) stop: CancellationToken,
 }
 
-/// Shared services that handle the queries and notes from link sessions.
+/// Shared services that answer the queries of protocol sessions and record the events that they report.
 pub struct SessionServices {
     pub stream_states: StreamStates,
     pub pairing: Pairing,
     pub role_orders: RoleOrders,
     pub refusals: Refusals,
     pub losses: LossReport,
-    /// Losses that translating for another release would cause. These are only counted: the replicas still receive everything.
+    /// Losses found by shadow translation, a dry run for another release. They are only counted: the replicas still receive
+    /// everything.
     pub shadow_losses: LossReport,
     pub translation: Translation,
 }

@@ -11,16 +11,16 @@ use super::link::{Link, LinkTable};
 pub enum Followed {
     /// The link copies the stream unchanged.
     Unchanged,
-    /// The link rewrites the stream. The position is `None` until streaming starts.
+    /// The link translates the replication stream. Holds the current stream position, or `None` until streaming starts.
     Rewritten(Option<StreamPosition>),
     /// The replication link does not pass through this sidecar.
     Unknown,
 }
 
 impl LinkTable {
-    /// Returns whether the dialer's server, which is to take over from the listener's, can detect that it has caught up. It can
-    /// if it uses the same replication offsets as its master, or if the master's bus messages to it also pass through this
-    /// sidecar.
+    /// Returns whether the replica that dialed `link` can detect that it has caught up with its master, which it must do before
+    /// taking over. It can if both use the same replication offsets, or if the master's cluster bus messages to the replica also
+    /// pass through this sidecar.
     pub fn can_hand_over(&self, link: &Link) -> bool {
         let [dialer, listener] = link.names();
         let streams = self.other_rewritten(link, dialer.as_ref(), listener.as_ref());

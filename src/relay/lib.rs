@@ -244,13 +244,15 @@ impl RelayContext {
         status::replication_status(self)
     }
 
-    /// Returns how many client connections have been carried across a switchover since startup, and how many were closed instead.
+    /// Returns two counts since startup: the client connections that were moved to a new master, and those that had to be closed
+    /// instead.
     pub fn carried_and_closed(&self) -> [u64; 2] {
         ["carried", "closed"]
             .map(|outcome| self.metrics.master_link_moves.with_label_values(&[outcome]).get())
     }
 
-    /// Forwards new clients of these local server addresses to the master. An empty list lets them reach the local server again.
+    /// Starts forwarding new clients that connect to these addresses of the local server to the current master. An empty list
+    /// lets clients reach the local server again.
     #[doc(hidden)]
     pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
         self.fixed_address.set(addresses, replica_hosts);
@@ -261,7 +263,7 @@ impl RelayContext {
         self.fixed_address.is_served()
     }
 
-    /// See [`fixed_address::would_divert`].
+    /// Returns whether a new connection from this address would be forwarded to the master; see [`fixed_address::would_divert`].
     #[doc(hidden)]
     pub fn would_divert(&self, from: IpAddr) -> bool {
         fixed_address::would_divert(self, from)
@@ -277,17 +279,18 @@ impl RelayContext {
         self.sessions.losses.data_totals().all
     }
 
-    /// Like [`Self::data_losses`], but also returns how many of the losses only a rollback would cause.
+    /// Like [`Self::data_losses`], but also returns how many of those losses would occur only on a rollback.
     pub fn data_totals(&self) -> DataLosses {
         self.sessions.losses.data_totals()
     }
 
-    /// Returns the connected peers whose links have dropped content that an older server can't hold.
+    /// Returns the connected peers that are missing content, because translation for an older release had to drop it.
     pub fn lacking(&self) -> Vec<PeerName> {
         toggle::lacking(self)
     }
 
-    /// See [`upgrade_pin::yield_pin`].
+    /// Lifts an upgrade's limit on the release whose formats links may carry, because that release can't hold `content`; see
+    /// [`upgrade_pin::yield_pin`].
     pub fn yield_pin(self: &Arc<Self>, content: &str) {
         upgrade_pin::yield_pin(self, content, None);
     }
@@ -371,7 +374,7 @@ impl RelayContext {
         }
     }
 
-    /// See [`toggle::set_translation`].
+    /// Changes the translation settings and closes the affected links; see [`toggle::set_translation`].
     ///
     /// # Errors
     /// A value is invalid, or the change is not forced and would disconnect a peer that runs an older release.
@@ -415,7 +418,7 @@ impl RelayContext {
         toggle::end_temporary(self, |term| term.who == who);
     }
 
-    /// See [`reload::reload`].
+    /// Applies a new config while links are up; see [`reload::reload`].
     ///
     /// # Errors
     /// The config can't be applied while links are up. In that case nothing is changed.
@@ -431,23 +434,25 @@ impl RelayContext {
         reload::record_reload(self, outcome)
     }
 
-    /// See [`upgrade_pin::pin_release`].
+    /// Limits all links to the formats of `release`, or lifts the limit if it is `None`; see [`upgrade_pin::pin_release`].
     pub fn pin_release(self: &Arc<Self>, release: Option<Release>, who: &str) {
         upgrade_pin::pin_release(self, release, who);
     }
 
-    /// See [`upgrade_pin::unpin`].
+    /// Lifts an upgrade's limit on the formats that links may carry, without closing replication links yet; see
+    /// [`upgrade_pin::unpin`].
     pub fn unpin(self: &Arc<Self>, who: &str) {
         upgrade_pin::unpin(self, who);
     }
 
-    /// See [`upgrade_pin::reconnect_replica`].
+    /// Closes this replica's links if they still translate for an outdated release; see [`upgrade_pin::reconnect_replica`].
     pub fn reconnect_replica(self: &Arc<Self>, replica: Option<PeerName>) {
         upgrade_pin::reconnect_replica(self, replica);
     }
 
-    /// Treats the config as a guess: if a server can't be queried or TLS fails, replication passes through unchanged, as it would
-    /// without Segue. The local server is expected to start after the sidecar.
+    /// Marks the config as inferred rather than written by an operator, so it may be wrong. If a server can't be queried or TLS
+    /// fails, replication then passes through unchanged, as it would without Segue. The local server is expected to start after
+    /// the sidecar.
     #[doc(hidden)]
     pub fn distrust_config(&self) {
         self.step_aside.allow();

@@ -26,7 +26,7 @@ pub const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 /// Why a link closed.
 #[derive(Debug)]
 pub enum EndReason {
-    /// The link was closed by both sides, or by one side that the link can't continue without.
+    /// Both sides closed the connection, or one side closed it and the link can't continue half-closed.
     Closed,
     /// The sidecar closed the link, because a setting changed, the same replica opened a newer link, the session requested it, or
     /// the process is shutting down.
@@ -87,8 +87,8 @@ impl LinkTable {
         })
     }
 
-    /// Closes older rewritten links between the same two servers, and waits until their state is saved. A replica that reconnects
-    /// has abandoned those links.
+    /// Closes any older translated replication links between the same two servers, and waits until their state is saved. The
+    /// replica has reconnected on `link`, so it no longer uses them.
     pub async fn supersede(&self, link: &Link, dialer: &PeerName, listener: &PeerName, time_max: Duration) {
         for other in self.other_rewritten(link, Some(dialer), Some(listener)) {
             other.end.cancel();
@@ -137,9 +137,9 @@ pub struct Link {
     /// The buffer budget shared by all links.
     pub buffers: Arc<BufferBudget>,
     pub shift_bytes: AtomicI64,
-    /// True if the replica uses its own replication ID, and therefore its own offsets.
+    /// True if the replica was given a replication ID of its own, so that its offsets may differ from its master's.
     pub own_offsets: AtomicBool,
-    /// True if a shadow translation on this link counts the content that a rollback would lose.
+    /// True if this link also translates its traffic as a dry run, to count the content that a rollback would lose.
     pub counts_way_back: AtomicBool,
     /// The position up to which the replica's stream has been rewritten.
     position: Mutex<Option<StreamPosition>>,
@@ -185,7 +185,7 @@ pub struct EndInfo {
     pub known: Option<ResolvedRelease>,
     /// The TLS version, if this end uses TLS.
     pub tls: Option<Version>,
-    /// Why the server's command names could not be retrieved, if that failed.
+    /// Why the server couldn't be queried for its renamed commands, if that query failed.
     pub names_unknown: Option<String>,
 }
 

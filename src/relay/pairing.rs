@@ -1,6 +1,7 @@
 //! Pairs the two links of a dual-channel sync: the main link carries the command stream, and the other carries the snapshot.
 //!
-//! The main link registers an offer. The snapshot link looks it up by key and sends one message back.
+//! The main link registers an *offer*: a key, and data to share with the snapshot link. The snapshot link looks the offer up by
+//! its key and sends messages back.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -11,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::link::Link;
 
-/// The pairing offers of live links, keyed by link ID. Each link has at most one.
+/// Matches up the two links of each dual-channel sync. Holds at most one offer to pair per main link, keyed by link ID.
 #[derive(Debug, Default)]
 pub struct Pairing {
     offers: Mutex<BTreeMap<u64, Offer>>,
@@ -25,20 +26,21 @@ struct Offer {
     dialer: IpAddr,
     listener: String,
     is_taken: bool,
-    /// The message sent back by the link that accepted the offer.
+    /// The message that the snapshot link has sent to the main link of a dual-channel sync, if any.
     message: Option<Bytes>,
 }
 
 impl Pairing {
-    /// Registers a link's offer, replacing any earlier one.
+    /// Registers `link` as the main link of a dual-channel sync, so that the snapshot link can find it by `key` and receive
+    /// `content`. Replaces any earlier registration of this link.
     pub fn offer(&self, link: &Link, key: String, content: Bytes) {
         let (dialer, listener) = ends(link);
         let offer = Offer { key, content, dialer, listener, is_taken: false, message: None };
         self.offers().insert(link.id, offer);
     }
 
-    /// Accepts the newest open offer with this key from another link between the same two endpoints. Returns that link's ID and
-    /// the offer's content.
+    /// Pairs the snapshot link `link` with the newest unpaired main link that registered `key` and has the same two endpoints.
+    /// Returns the main link's ID and the data that it registered.
     pub fn join(&self, link: &Link, key: &str) -> Option<(u64, Bytes)> {
         let (dialer, listener) = ends(link);
         let mut offers = self.offers();
@@ -49,7 +51,7 @@ impl Pairing {
         Some((*main_link, offer.content.clone()))
     }
 
-    /// Sends a message to the link that made the offer.
+    /// Sends a message from the snapshot link of a dual-channel sync to its main link.
     pub fn send(&self, main_link: u64, message: Bytes) {
         if let Some(offer) = self.offers().get_mut(&main_link) {
             offer.message = Some(message);
@@ -74,12 +76,13 @@ impl Pairing {
         tokio::time::timeout(time_max, received).await.ok()
     }
 
-    /// Returns whether this link has an offer, meaning that another link carries or will carry its snapshot.
+    /// Returns whether this link is registered as the main link of a dual-channel sync, so that another link carries or will
+    /// carry its snapshot.
     pub fn has_offer(&self, main_link: u64) -> bool {
         self.offers().contains_key(&main_link)
     }
 
-    /// Removes a link's offer once its sync is complete or the link has closed.
+    /// Unregisters the main link of a dual-channel sync, once the sync is complete or the link has closed.
     pub fn withdraw(&self, main_link: u64) {
         self.offers().remove(&main_link);
     }

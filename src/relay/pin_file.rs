@@ -1,4 +1,4 @@
-//! The release that an upgrade pins the links to, and the file that persists it across restarts.
+//! The *pin*, which limits links to the formats of one release during an upgrade, and the file that persists it across restarts.
 
 use std::{
     fmt::Display,
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 const PIN_FILE: &str = "spoken.json";
 
-/// A release that links are pinned to, and who requested the pin.
+/// A pin, which limits links to the formats of one release, and who requested it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleasePin {
     pub release: Release,
@@ -33,14 +33,15 @@ impl ReleasePin {
     }
 }
 
-/// The file that persists the pin across restarts.
+/// The file that persists an upgrade's pin, the release whose formats links are limited to, across restarts.
 #[derive(Debug)]
 pub struct PinFile {
     dir: PathBuf,
     saved: Mutex<Option<KeptPin>>,
 }
 
-/// A pin, along with the content that exceeded it and caused it to be suspended, if any.
+/// A saved pin, which limits links to the formats of one release. If the pin was suspended because that release can't hold some
+/// content, this also describes that content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptPin {
     pub pin: ReleasePin,

@@ -117,7 +117,8 @@ struct SessionPump<'a, 's> {
     /// The protocol session, or `None` once the link has switched to plain copying.
     session: Option<Box<dyn Session>>,
     effects: Effects,
-    /// The link's permit as an undecided link. Released once it is known to be a replication link and has a verdict.
+    /// The permit that counts this link against `undecided_links_max`. It is released once the link is known to be a replication
+    /// link and the session has decided whether to translate it.
     undecided: Option<LinkPermit<'a>>,
     /// When an incomplete handshake command started arriving, and from which side.
     partial_command: Option<(Instant, Side)>,
@@ -355,7 +356,8 @@ impl<'a, 's> SessionPump<'a, 's> {
         Ok(had_effects)
     }
 
-    /// Writes a role announcement, serialized with those that other links write from the same sender to the same server.
+    /// Writes a cluster bus message in which a server announces its role. The write is kept in order with the announcements that
+    /// the same server sends to the same receiver on other links.
     async fn send_role(&mut self, to: Side, message: RoleMessage) {
         let turn = self.host.role_turn(self.link, to, message).await;
         let end = &mut self.ends[usize::from(to == Side::Listener)];

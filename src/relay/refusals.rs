@@ -18,10 +18,12 @@ use super::step_aside::Streak;
 
 /// Initial backoff for a refused peer. It doubles with each further refused attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
-/// Maximum backoff. While the offending content remains, a peer costs its master at most one full sync per this period. The
-/// backoff resets to [`BACKOFF_MIN`] once a peer has been connected, or has made no attempt, for this long.
+/// Maximum backoff for a refused peer. While the master still has the content that caused the refusal, the peer triggers at most
+/// one full sync in this period. The backoff resets to [`BACKOFF_MIN`] once a peer has been connected, or has made no attempt,
+/// for this long.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// Maximum backoff once the offending key is gone. It is not zero because the next attempt may run into another such key.
+/// Maximum backoff once the key that caused a refusal is gone from the master. It is not zero because the next attempt may run
+/// into another such key.
 const GONE_BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Maximum number of peers to track. When the limit is reached, the table is cleared.
 const PEERS_MAX: usize = 1024;
@@ -61,8 +63,9 @@ struct Backoff {
     /// When the peer may try again or, if it has connected, when it did so.
     until: Instant,
     time: Duration,
-    /// True once the offending content has been seen a second time. Only then may the backoff be cut short, or short-lived
-    /// content would cost the master a snapshot every few seconds.
+    /// True once a later check has found the content that caused the refusal still on the master. Only then may the backoff be
+    /// cut short when that content disappears; otherwise short-lived keys would make the master produce a snapshot every few
+    /// seconds.
     is_lasting: bool,
     /// The release and capabilities that the peer's server reported on its first attempt after the refusal.
     store: Option<(Release, Capabilities)>,
@@ -122,7 +125,8 @@ impl Refusals {
         inner.backoffs.insert(peer.clone(), backoff);
     }
 
-    /// Records whether the master still has the offending key, and shortens the peer's backoff if a long-lived key is gone.
+    /// Records whether the master still has the key that caused this peer's refusal. If a long-lived key is now gone, shortens
+    /// the peer's backoff.
     pub fn on_held(&self, peer: &PeerName, held: &Held) {
         let mut inner = self.inner.lock();
         let Some(backoff) = inner.backoffs.get_mut(peer) else { return };

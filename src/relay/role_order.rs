@@ -18,11 +18,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Timeout for a receiver to accept a message, and for it to read the messages that precede a promotion. A slower server gets
-/// them in arbitrary order, as it would without a sidecar.
+/// Timeout for a receiving server to accept a cluster bus message, and for it to read the messages that precede a promotion. A
+/// slower server gets the messages in arbitrary order, as it would without a sidecar.
 pub const RECEIVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long after a promotion a message with a lower epoch is treated as stale. After that, it means that the server has become
-/// the replica of a master with that epoch.
+/// How long after a server's promotion a message from it with a lower epoch is treated as stale. Later on, such a message means
+/// that the server has become the replica of a master with that epoch.
 const LATE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Identifies a pair of servers by the receiver's name and the sender's self-reported ID.

@@ -35,8 +35,8 @@ use super::{
 /// How long to wait for the same replica's previous link to save its state and close.
 const SUPERSEDE_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How long to wait for a stream to reach the offset at which its master has paused. Giving up is harmless, because the master
-/// repeats its message every 100 ms.
+/// During a manual failover, how long to wait for the replication stream to reach the offset at which the master has paused its
+/// clients. Giving up is harmless, because the master announces that offset again every 100 ms.
 const STREAM_DELAY_MAX: Duration = Duration::from_millis(50);
 const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(1);
 
@@ -54,9 +54,10 @@ pub struct SessionHost {
     settings: Arc<Settings>,
     /// ID of the main link, if this link carries the snapshot of a dual-channel sync.
     main_link: OnceLock<u64>,
-    /// The open journal of the most recently saved stream state.
+    /// The file of the most recently saved stream state, kept open for appending, and the key of that state.
     journal: Mutex<Option<(StreamKey, Journal)>>,
-    /// Keeps the role ordering state for the dialer and the listener alive between messages.
+    /// For the dialer and the listener, the state that keeps role announcements to that server in order. Holding it here keeps it
+    /// alive between messages.
     role_orders: Mutex<[Option<RoleOrder>; 2]>,
 }
 
@@ -145,8 +146,8 @@ impl SessionHost {
         true
     }
 
-    /// Returns the latest refusal of a replica that has not connected since. During its backoff, also checks whether the master
-    /// still has the offending key.
+    /// Returns the latest refusal of a replica that has not connected since. While the replica is in its backoff period, also
+    /// checks whether the master still has the key that caused the refusal.
     async fn last_refusal(&self, (name, known): &NamedStore, master: &PeerName) -> Option<LastRefusal> {
         let refusals = &self.context.sessions.refusals;
         let known = known.as_ref().map(|known| (&known.release, &known.capabilities));
@@ -160,7 +161,8 @@ impl SessionHost {
         refusals.last(name, known, Instant::now())
     }
 
-    /// Pairs a snapshot link with its main link, copying the main link's information about both servers.
+    /// Pairs the snapshot link of a dual-channel sync with its main link, and copies the main link's information about both
+    /// servers.
     fn join(&self, link: &Link, main_link: u64, offer: Bytes) -> Answer {
         let _ = self.main_link.set(main_link);
         let stores = self.context.links.get(main_link).map(|main_link| {
@@ -179,8 +181,8 @@ impl SessionHost {
         Answer::Ends { dialer, listener, refuse_early, refused_before: None, joined: Some(offer), settings }
     }
 
-    /// Returns the translation settings for whichever of these servers is the peer, if they differ from the defaults that the
-    /// session started with.
+    /// Returns the translation settings for the peer, which is whichever of the two named servers isn't this node's. Returns
+    /// `None` if they don't differ from the defaults that the session started with.
     fn settings_for(&self, names: [&PeerName; 2]) -> Option<Box<PeerSettings>> {
         let own = self.context.directory.own_name();
         let peer = names.into_iter().find(|name| *name != own)?;
@@ -211,7 +213,7 @@ impl SessionHost {
         }))
     }
 
-    /// Sends a message to the session of this snapshot link's main link.
+    /// Sends a message from the snapshot link of a dual-channel sync to the session on its main link.
     pub fn send_paired(&self, message: Bytes) {
         if let Some(main_link) = self.main_link.get() {
             self.context.sessions.pairing.send(*main_link, message);

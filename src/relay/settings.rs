@@ -55,7 +55,8 @@ struct Scope {
 pub struct Ended {
     pub peer: Option<PeerName>,
     pub who: String,
-    /// Peers on an older release that would have lost their links. If there are any, the temporary mode was kept.
+    /// Peers on an older release that would have been disconnected if the temporary translation mode had expired. If there are
+    /// any, the mode was made permanent instead.
     pub dependants: Vec<PeerName>,
 }
 

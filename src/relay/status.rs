@@ -19,17 +19,18 @@ use super::{
     upgrade_pin::{is_outdated, unpinnable},
 };
 
-/// The state of the replication links, as checked by an upgrade's gates.
+/// The state of the replication links, as read by the health checks (gates) of an upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationStatus {
     /// The local server's last known release. It is refreshed for each new link and every ten seconds.
     pub release: Option<Release>,
     pub links: Vec<ReplicationLink>,
-    /// Number of links that have to be closed because the pinned release has changed since they were opened.
+    /// Number of links that have to be closed because the release that an upgrade limits them to has changed since they were
+    /// opened.
     pub outdated: usize,
 }
 
-/// A replication link that has received a verdict and was not refused.
+/// A replication link that has been accepted, either to be translated or to be passed through unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationLink {
     pub replica: Option<PeerName>,
@@ -37,7 +38,7 @@ pub struct ReplicationLink {
     pub verdict: Verdict,
     /// True while the replica on a rewritten link is waiting for, receiving or loading its snapshot.
     pub snapshot_under_way: bool,
-    /// The release that the link should be pinned to, if pinning it is impossible.
+    /// The release that an upgrade requires this link to translate for, if the link can't do so.
     pub unspoken: Option<Release>,
     /// True if the link was set up for a different target release than a new link would get.
     pub outdated: bool,

@@ -1,4 +1,5 @@
-//! Passes a link through unchanged if a sidecar with a guessed config would otherwise refuse it forever.
+//! Passes a link through unchanged if the sidecar would otherwise refuse it forever. This applies only if the config was
+//! inferred, as in a Kubernetes pod, and so may be wrong.
 //!
 //! Such a link is still refused for a short while first, because the cause may be a server that is starting up or a secret that
 //! has just been rotated.

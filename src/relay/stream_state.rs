@@ -38,9 +38,9 @@ pub const UNWRITTEN_BYTES_MAX: usize = 64;
 pub struct StreamStates {
     dir: PathBuf,
     files_max: usize,
-    /// Small states that could not be written to disk. A link may close just so that the next one starts from its new state, and
-    /// without that state the next link would close for the same reason. The lock also serializes writers, because two links of
-    /// the same replica may close concurrently.
+    /// Small states that could not be written to disk. They are kept in memory because a link may close only so that the next
+    /// link starts from the state it has just saved; if that state were lost, the next link would close for the same reason. The
+    /// lock also serializes writers, because two links of the same replica may close concurrently.
     unwritten: Mutex<HashMap<PathBuf, Bytes>>,
 }
 

@@ -146,7 +146,8 @@ pub async fn watch_temporary(context: Arc<RelayContext>, stop: CancellationToken
     stop.run_until_cancelled(watch).await;
 }
 
-/// Removes the temporary settings selected by `is_over`. A mode that peers depend on is kept, unless it was set with force.
+/// Removes the temporary settings selected by `is_over`. A temporary translation mode is kept if removing it would disconnect a
+/// peer, unless the operator forced the setting.
 pub fn end_temporary(context: &RelayContext, is_over: impl Fn(&Term) -> bool) {
     let translation = &context.sessions.translation;
     let before = translation.settings();
@@ -208,7 +209,7 @@ fn dependants(context: &RelayContext) -> Vec<PeerName> {
     names
 }
 
-/// Returns the connected peers whose links have dropped content that an older server can't hold.
+/// Returns the connected peers that are missing content, because translation for an older release had to drop it.
 pub fn lacking(context: &RelayContext) -> Vec<PeerName> {
     let own = context.directory.own_name();
     let lost = context.sessions.losses.peers();

@@ -21,7 +21,8 @@ use super::{
     temporary_file::TemporaryFile,
 };
 
-/// The operator's translation settings and the current upgrade's pin.
+/// The operator's translation settings, and the pin with which an upgrade in progress limits links to the formats of its source
+/// release.
 #[derive(Debug)]
 pub struct Translation {
     inner: Mutex<Inner>,
@@ -34,9 +35,10 @@ pub struct Translation {
 struct Inner {
     /// The current settings. Each link keeps a reference to its snapshot, in order to detect later changes.
     settings: Arc<Settings>,
-    /// The pin of the upgrade in progress, if any.
+    /// The pin with which an upgrade in progress limits links to the formats of its source release, if any.
     pin: Option<ReleasePin>,
-    /// Describes the first content seen that the pinned release can't hold. Once this is set, the pin no longer applies.
+    /// Describes the first content seen that the upgrade's source release can't hold. Once this is set, links are no longer
+    /// limited to that release's formats.
     exceeded_by: Option<String>,
     /// True during a rollback whose losses the operator has accepted.
     accepts_losses: bool,
@@ -117,15 +119,16 @@ impl Translation {
         }
     }
 
-    /// Returns the source release of the upgrade in progress, unless an operator's mode overrides its pin for this peer.
+    /// Returns the release that the upgrade in progress started from, to whose formats it limits this peer's links. Returns
+    /// `None` if there is no such limit, or if an operator's translation mode overrides it.
     pub fn governing_pin(&self, peer: Option<&PeerName>) -> Option<Release> {
         let inner = self.inner.lock();
         let is_automatic = matches!(inner.settings.of(peer).mode, Mode::Auto | Mode::Shadow(_));
         inner.pin.as_ref().filter(|_| is_automatic).map(|pin| pin.release.clone())
     }
 
-    /// Suspends an upgrade's pin because the pinned release can't hold `content`. Returns that release, or `None` if no pin was
-    /// in effect.
+    /// Stops limiting links to the formats of the upgrade's source release, because that release can't hold `content`. Returns
+    /// the release, or `None` if no such limit was in effect.
     pub fn exceed_pin(&self, content: &str) -> Option<Release> {
         let mut inner = self.inner.lock();
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
@@ -133,8 +136,9 @@ impl Translation {
         Some(release)
     }
 
-    /// If the pin has been exceeded, returns the release that a rollback would return to and the content that exceeded it.
-    /// Returns `None` if an operator has set a mode for this peer, since the link then doesn't track rollback losses.
+    /// If upgraded nodes have exchanged content that the upgrade's source release can't hold, returns that release and a
+    /// description of the content. Returns `None` if an operator has set a translation mode for this peer, since its link then
+    /// doesn't track what a rollback would lose.
     pub fn way_back(&self, peer: Option<&PeerName>) -> Option<(Release, String)> {
         let inner = self.inner.lock();
         let (pin, content) = inner.pin.as_ref().zip(inner.exceeded_by.as_ref())?;

@@ -1,4 +1,4 @@
-//! Pins the links to an upgrade's source release until the upgrade is finalized.
+//! Pins the links to an upgrade's source release, so that they carry only that release's formats until the upgrade is finalized.
 //!
 //! Links that the pin doesn't affect stay open.
 
@@ -35,8 +35,8 @@ pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>)
     end_outdated(context, move |link| link.is_replication() && link.info().dialer.name == replica);
 }
 
-/// Unpins all links because a server sent content that the receiver can hold but the pinned release can't. The content is
-/// recorded as a rollback loss.
+/// Stops limiting links to the formats of the upgrade's source release, because a server sent content that the receiver can hold
+/// but that release can't. The content is recorded as something that a rollback would lose.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
         let peer = link.peer(context.directory.own_name());
@@ -44,8 +44,9 @@ pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     }
 }
 
-/// Unpins all links because upgraded nodes have content that the pinned release can't hold. Returns that release, or `None` if no
-/// pin was in effect. `link` is the ID of the link that carried the content, if it passes through this node.
+/// Stops limiting links to the formats of the upgrade's source release, because upgraded nodes have content that it can't hold.
+/// Returns that release, or `None` if no such limit was in effect. `link` is the ID of the link that carried the content, if that
+/// link passes through this node.
 pub fn yield_pin(context: &Arc<RelayContext>, content: &str, link: Option<u64>) -> Option<Release> {
     let release = context.sessions.translation.exceed_pin(content)?;
     tracing::warn!(link, %release, content,
@@ -86,8 +87,8 @@ fn end_outdated(context: &Arc<RelayContext>, is_concerned: impl Fn(&Link) -> boo
     });
 }
 
-/// Checks a link that has just received its verdict: closes it if the pin has changed since it opened, and warns if it can't be
-/// pinned.
+/// Checks a link against the upgrade's pin, the release whose formats links are limited to, once its handshake is decided. Closes
+/// the link if the pin has changed since it opened, and logs a warning if the link can't honor the pin.
 pub fn check_pin(context: &RelayContext, link: &Link) {
     if is_outdated(context, link) {
         link.end.cancel();
@@ -130,7 +131,8 @@ pub fn is_outdated(context: &RelayContext, link: &Link) -> bool {
     !is_for_target && (verdict, &verdict_now) != (&Verdict::Same, &Verdict::Same)
 }
 
-/// Returns the pinned release if this link can't be pinned to it, because it shares no common release with the receiver.
+/// Returns the upgrade's source release if this link can't be limited to its formats, because no release's format is readable by
+/// both it and the receiver.
 pub fn unpinnable(context: &RelayContext, link: &Link) -> Option<Release> {
     let peer = link.peer(context.directory.own_name());
     let info = link.info();

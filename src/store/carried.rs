@@ -41,7 +41,8 @@ pub trait CarriedClients: Send + Sync {
     /// Returns the script bodies first seen since the last call to [`Self::scripts`].
     fn new_scripts(&self) -> Vec<Bytes>;
 
-    /// Waits for each connection to reach a safe point once, to verify that it can. Clients continue to be served.
+    /// Waits until each connection has once reached a point at which it could move, to verify that all of them can. Clients
+    /// continue to be served.
     async fn settle(&self) -> Result<(), NotReady>;
 
     /// Opens a standby connection to the successor for each client, and restores its login and settings there.
@@ -49,16 +50,16 @@ pub trait CarriedClients: Send + Sync {
 
     fn has_subscribers(&self) -> bool;
 
-    /// Subscribes the standbys of subscribers that have received no message since [`Self::connect`], so that they need no work
-    /// during the write pause. The successor must already have replicated everything that was published before `connect`
-    /// returned.
+    /// Restores subscriptions on the future master for the subscribers that have received no message since [`Self::connect`], so
+    /// that they need no work during the write pause. That server must already have replicated everything that was published
+    /// before `connect` returned.
     async fn subscribe_quiet(&self, successor: &Master) -> Result<(), NotReady>;
 
     /// Starts holding new commands, and waits until all earlier ones have been answered.
     async fn hold(&self, stall_time_max: Duration) -> Result<(), NotReady>;
 
-    /// Drains the remaining subscribers' last messages from the old master, and subscribes their standbys. Neither server may
-    /// publish anything during this step.
+    /// Moves the subscribers that [`Self::subscribe_quiet`] didn't cover: receives their last messages from the old master, and
+    /// restores their subscriptions on the new one. Neither server may publish anything during this step.
     async fn subscribe(&self, successor: &Master) -> Result<(), NotReady>;
 
     /// Reissues the clients' pending blocking commands on the new master.

@@ -25,8 +25,8 @@ pub trait Store: Send + Sync {
     /// Returns the status of another node's server, given the address that the sidecar uses to reach it.
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError>;
 
-    /// Returns the replication offset at which a server's current history branched off when it was promoted. `None` selects the
-    /// local server.
+    /// Returns the replication offset at which a server was promoted, which is where its history diverges from that of its former
+    /// master. A `store` of `None` selects the local server.
     async fn branch_offset(&self, _store: Option<&StoreAddress>) -> Option<u64> {
         None
     }
@@ -55,7 +55,7 @@ pub trait Store: Send + Sync {
     /// Promotes the server to master. Called only when there is no other master.
     async fn promote(&self) -> Result<(), DriverError>;
 
-    /// Returns whether the server, now a master, has been a replica at any point since it was master under this replication ID.
+    /// Returns whether the server has been demoted and promoted again since it was master under this replication ID.
     async fn has_followed_since(&self, replication_id: &str) -> bool;
 
     /// Moves the master role to a replica: pauses writes until the replica has caught up, demotes this server, then promotes the
@@ -87,8 +87,8 @@ pub enum DataPlan {
 }
 
 impl DataPlan {
-    /// Chooses the plan for servers that can read another release's data files exactly when they can read its replication stream
-    /// untranslated.
+    /// Decides whether data files can be kept, for servers whose files are readable by another release exactly when their
+    /// replication stream needs no translation for it.
     pub fn by_link(protocol: &dyn Protocol, writer: &Release, reader: &Release) -> Self {
         match protocol.verdict(writer, reader) {
             Verdict::Same => Self::Keep,
@@ -130,11 +130,11 @@ pub trait Setup: Send + Sync {
 /// Tracks managers: systems other than Segue, such as Sentinel, that decide which server is master.
 #[async_trait]
 pub trait Managers: Send + Sync {
-    /// Sets the credentials for managers that require authentication.
+    /// Sets the credentials for failover managers, such as Sentinel, that require authentication.
     fn set_login(&self, login: Option<&Credentials>);
 
-    /// Continuously discovers managers. When another node's sidecar promotes this server, also calls `listener`, and holds that
-    /// sidecar's clients until the call returns.
+    /// Continuously discovers failover managers such as Sentinel. Also calls `listener` when another node's sidecar promotes this
+    /// server; that sidecar holds back its clients until the call returns.
     async fn watch(&self, listener: &(dyn RoleListener + '_));
 
     /// Returns the managers that [`Managers::watch`] has discovered.
@@ -143,16 +143,19 @@ pub trait Managers: Send + Sync {
     /// Performs a one-off discovery of the managers, for processes that don't run [`Managers::watch`].
     async fn find(&self) -> Result<Vec<Manager>, DriverError>;
 
-    /// Describes a known manager process that has not been heard from recently, or not since `since`, along with a suggested fix.
+    /// Returns a message and a suggested fix if a known manager process, such as a Sentinel, has not been heard from recently or
+    /// since `since`.
     fn silent(&self, since: Option<Instant>) -> Option<String>;
 
-    /// Returns whether a manager process runs on this host, where it may be restarted along with the server.
+    /// Returns whether a manager process, such as a Sentinel, runs on this host, where it may be restarted along with the server.
     fn are_on_own_host(&self) -> bool;
 
-    /// Describes an unresponsive manager process that must come back before the one on this host can safely be restarted.
+    /// Returns a message if the manager process on this host, such as a Sentinel, can't safely be restarted yet because one on
+    /// another host is unresponsive.
     fn needed(&self) -> Option<String>;
 
-    /// If an unknown party keeps reassigning the server's master, describes the commands that it sends.
+    /// If an unidentified client keeps changing which master the server replicates from, returns a description of the commands
+    /// that it sends.
     fn foreign_orders(&self) -> Option<String>;
 
     /// Queries the manager processes that [`Managers::watch`] has discovered.
@@ -161,7 +164,8 @@ pub trait Managers: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the message that explains why managers need the server to announce its address when interception hides it.
+    /// Returns the message for a setup in which interception hides a replica's address from managers such as Sentinel. It
+    /// explains why the server must announce its address.
     fn hidden_address(&self) -> &'static str;
 }
 

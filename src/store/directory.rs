@@ -33,7 +33,8 @@ mod hosts;
 
 /// Maximum size of a reply from a server that isn't in the config. The largest reply that the sidecar requests is a 1 MiB value.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
-/// Maximum number of unlisted peers remembered as requiring a login. Any others are probed again when they connect.
+/// Maximum number of servers outside the config that are remembered as needing this node's credentials. Any others are probed
+/// again when they connect.
 const SHARED_LOGINS_MAX: usize = 1024;
 /// How long to cache whether a server rejects remote clients.
 const TRUST_AGE_MAX: Duration = Duration::from_secs(1);
@@ -115,7 +116,7 @@ pub struct NodeDirectory {
     /// The local server's run ID at the time its release was last detected.
     own_run: Mutex<Option<String>>,
     hosts: Hosts,
-    /// Unlisted peers that need this node's login, most recent first.
+    /// Servers outside the config that need this node's credentials, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
 }
 

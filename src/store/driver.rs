@@ -87,9 +87,9 @@ pub trait Probe: Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Tests whether a server accepts remote clients, by connecting from `from`, a non-loopback address of this host. If
-    /// `is_direct` is set, only the server itself can be listening at its address. Otherwise the response may come from a sidecar
-    /// that trusts this one.
+    /// Tests whether a server accepts remote clients, by connecting from `from`, a non-loopback address of this host. Set
+    /// `is_direct` if only the server itself can be listening at its address. Otherwise the connection may reach another sidecar,
+    /// which trusts this one and so may accept it when the server would not.
     ///
     /// # Errors
     /// The server is unreachable from that address, or the response may not have come from the server itself.
@@ -111,8 +111,8 @@ pub trait Probe: Send + Sync + 'static {
         Err(DriverError::Failed(format!("{} can't be queried for its cluster", options.address)))
     }
 
-    /// Returns the masters monitored by the manager at this address. The list is empty if the address belongs to an ordinary
-    /// server.
+    /// If a failover manager such as Sentinel listens at this address, returns the masters that it monitors. The list is empty
+    /// for an ordinary server.
     async fn monitored(&self, _options: &ConnectOptions) -> Vec<StoreAddress> {
         Vec::new()
     }
@@ -170,8 +170,8 @@ pub trait Probe: Send + Sync + 'static {
         false
     }
 
-    /// Queries whether a server still holds the given content. The query must be cheap, because it is repeated every second while
-    /// a replica is being refused.
+    /// Queries whether a server still holds the given content, such as a key that made Segue refuse a replica. The query must be
+    /// cheap, because it is repeated every second while that replica is being refused.
     ///
     /// # Errors
     /// The server is unreachable or rejects the query.
@@ -261,7 +261,7 @@ pub struct Survey {
     pub missing_rights: Vec<String>,
     /// The command that an operator can run to grant the missing permissions.
     pub grant: String,
-    /// Number of managers that monitor the server, if it reports that.
+    /// Number of failover managers, such as Sentinels, that monitor the server, if the server reports that.
     pub sentinels: Option<u64>,
     /// How far the server's clock is ahead of this host's, in milliseconds, if the server reports its time.
     pub clock_ahead_ms: Option<i64>,

@@ -323,7 +323,8 @@ fn program(command: &[String]) -> &str {
     command.first().map(String::as_str).unwrap_or_default()
 }
 
-/// The control used outside of a switchover. It replies "no" if a command sends the `still-wanted` query.
+/// The [`SwitchoverControl`] for commands that run outside of a switchover. If such a command sends the `still-wanted` query, the
+/// reply is "no".
 struct NoSwitchover;
 
 #[async_trait]

@@ -42,7 +42,8 @@ impl<'a> Position<'a> {
         self.history == other.history
     }
 
-    /// Returns the value that the agreed topology uses to rank servers with the same replication history.
+    /// Returns a number for choosing among servers with the same replication history: the higher it is, the newer the server's
+    /// data.
     #[must_use]
     pub const fn rank(&self) -> u64 {
         self.offset

@@ -30,12 +30,12 @@ pub trait Fencing: Send + Sync {
     /// commands can run afterwards.
     async fn open(&self, server: Option<&StoreAddress>) -> Result<Box<dyn Session + '_>, DriverError>;
 
-    /// Queries the managers directly for their view of the master, waiting at most `time_max`. Returns `None` if there are no
-    /// managers.
+    /// Queries the failover managers, such as Sentinels, for which server they consider master, waiting at most `time_max`.
+    /// Returns `None` if there are no managers.
     async fn verdict(&self, time_max: Duration) -> Option<Verdict>;
 }
 
-/// The managers' view of which server is master.
+/// Which server the failover managers, such as Sentinels, consider to be master.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
     pub master: Option<StoreAddress>,
@@ -63,7 +63,7 @@ pub trait Session: Send {
     /// Lifts any write pause or hold on the server.
     async fn release(&mut self) -> Result<(), DriverError>;
 
-    /// Notifies the managers that the server is now master.
+    /// Notifies the failover managers, such as Sentinels, that the server is now master.
     async fn announce(&mut self) -> Result<(), DriverError>;
 }
 
@@ -97,14 +97,14 @@ pub trait Pair: Send {
     /// Demotes the old master by pointing it at [`parking_address`]. Fails unless the successor has every write.
     async fn demote(&mut self) -> Result<(), StepError>;
 
-    /// Blocks writes on the successor until it is released, regardless of its role. Returns false if the server doesn't support
-    /// this.
+    /// Blocks writes on the future master, even after its promotion, until [`Session::release`] is called. Returns false if the
+    /// server doesn't support this.
     async fn hold(&mut self) -> Result<bool, StepError>;
 
     /// Makes the old master replicate from the successor.
     async fn follow(&mut self) -> Result<(), StepError>;
 
-    /// Waits until the successor accepts writes, then moves the carried client connections to it.
+    /// Waits until the new master accepts writes, then moves the client connections that pass through sidecars over to it.
     async fn move_carried(&mut self) {}
 
     /// Notifies the systems that direct clients to the master, then disconnects the old master's clients.
@@ -130,7 +130,8 @@ pub trait Agreement: Send + Sync {
     /// Commits the successor as the agreed master. If this returns false, the commit may still take effect later.
     async fn commit(&self) -> bool;
 
-    /// Marks the switchover as finished. If `is_released` is false, the successor's own sidecar has to lift its write hold.
+    /// Marks the switchover as finished. If `is_released` is false, writes are still blocked on the new master, and that node's
+    /// own sidecar has to unblock them.
     async fn end(&self, is_released: bool);
 }
 
@@ -208,8 +209,8 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     Ok(())
 }
 
-/// Promotes the successor with its writes held, and returns true. If the server can't hold writes, returns false and leaves it a
-/// replica until the commit.
+/// Blocks writes on the future master, promotes it, and returns true. If the server can't block writes, returns false and leaves
+/// it a replica until the switchover is committed.
 async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool, StepError> {
     permit(control).await?;
     let is_held = pair.hold().await?;
@@ -238,8 +239,8 @@ async fn tell(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError
     Ok(())
 }
 
-/// Reports the duration of a write pause that has just ended. Fails instead if this sidecar has lost its authority, because
-/// another sidecar will have lifted the pause earlier.
+/// Reports the duration of a write pause that has just ended. Fails instead if this sidecar is no longer in charge of the
+/// switchover, because the sidecar that took over will have lifted the pause earlier.
 async fn report_pause(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
     let time = pair.paused_for();
     permit(control).await?;
@@ -256,7 +257,7 @@ async fn undo(pair: &mut dyn Pair, control: Control<'_>, why: &StepError, is_rel
     error
 }
 
-/// Undoes a failed switchover by promoting the parked master again, and returns the error to report.
+/// Undoes a failed switchover by promoting the demoted old master again, and returns the error to report.
 pub async fn restore(old_master: &mut dyn Session, control: Control<'_>, why: &str) -> StepError {
     let restored = async {
         permit(control).await?;

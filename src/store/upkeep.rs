@@ -37,8 +37,9 @@ pub trait Upkeep: Send + Sync {
     /// Estimates how long any node's server takes to stop and start, based on its dataset size.
     async fn restart_time(&self, server: &StoreAddress) -> Option<Duration>;
 
-    /// Enlarges the replication backlog to cover a replica's restart at the given write rate, and returns the new size in bytes.
-    /// `is_calm` is false if a replica still depends on the backlog's current content.
+    /// Enlarges the replication backlog to cover a replica's restart at the given write rate. Returns the new size in bytes, or
+    /// `None` if it wasn't changed. `is_calm` is false if a replica still depends on the backlog's current content, which
+    /// resizing may discard.
     async fn reserve_backlog(&self, bytes_per_s: u64, is_calm: bool) -> Result<Option<u64>, DriverError>;
 
     /// Undoes [`Upkeep::reserve_backlog`].

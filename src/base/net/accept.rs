@@ -107,7 +107,8 @@ impl Places {
 }
 
 impl Place {
-    /// Awaits the response to a fully received request. The connection can't be evicted in the meantime.
+    /// Awaits `answer`, the future that handles a fully received request, and protects this connection from eviction until it
+    /// completes.
     pub async fn answer<T>(&self, answer: impl Future<Output = T>) -> T {
         self.places.silent().remove(&self.silence());
         let answer = answer.await;

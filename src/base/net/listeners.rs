@@ -81,8 +81,8 @@ impl Listeners {
         Ok(accepting)
     }
 
-    /// Closes this set's duplicate of the socket. The kernel starts refusing connections once the accepting duplicate is closed
-    /// too.
+    /// Closes the duplicate of the listening socket that this set keeps for `address`. The kernel starts refusing connections
+    /// once the caller has also closed the socket that [`Self::open`] returned.
     pub fn close(&self, address: SocketAddr) {
         self.inner.lock().open.remove(&address);
     }
@@ -91,7 +91,7 @@ impl Listeners {
         self.inner.lock().open.clear();
     }
 
-    /// Closes the inherited sockets that were not requested, and returns their addresses.
+    /// Closes the inherited sockets that no call to [`Self::open`] has claimed, and returns their addresses.
     pub fn close_unclaimed(&self) -> Vec<SocketAddr> {
         let unclaimed = std::mem::take(&mut self.inner.lock().inherited);
         unclaimed.iter().filter_map(|socket| socket.local_addr().ok()).collect()

@@ -1,4 +1,4 @@
-//! Sockets for intercepted connections, with a firewall mark or a foreign address.
+//! Sockets for intercepted connections, which carry a firewall mark or are bound to another host's address.
 //!
 //! Both need CAP_NET_ADMIN.
 
@@ -96,7 +96,8 @@ pub async fn dial_as_other_host(
     within(limit, dial).await
 }
 
-/// Connects to an address of this host with a firewall mark, and with the foreign address `from` as its source.
+/// Connects to `to`, an address of this host, so that the connection appears to come from the remote address `from`. The socket
+/// carries the firewall mark `mark`.
 ///
 /// # Errors
 /// The connection fails, no source port is free (`AddrInUse`), or it takes longer than `limit` (`TimedOut`).

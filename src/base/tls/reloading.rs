@@ -18,13 +18,13 @@ const CHECK_PERIOD: Duration = Duration::from_secs(5);
 pub struct ReloadingKeys {
     pub(super) keys: ArcSwapOption<Keys>,
     last_check: Mutex<Check>,
-    /// Number of renewals by outcome.
+    /// Counts the reloads of changed certificate files, by outcome.
     renewals: IntCounterVec,
 }
 
 struct Check {
     at: Instant,
-    /// Stamps of the files that last failed to load, so that the failure is logged only once.
+    /// Modification times, sizes and inodes of the files that last failed to load, so that the failure is logged only once.
     refused: Option<Stamps>,
 }
 
@@ -68,8 +68,8 @@ impl ReloadingKeys {
         is_due
     }
 
-    /// Reloads the files if they have changed. If a renewal has replaced only some of them so far, they don't match and the old
-    /// keys stay in use.
+    /// Reloads the certificate, key and CA files if they have changed. If a renewal has replaced only some of them so far, they
+    /// don't match each other and the old keys stay in use.
     pub(super) fn reload_changed(&self, keys: &Arc<Keys>) {
         let stamps = keys.options().files.stamps();
         if stamps == *keys.stamps() || self.last_check().refused == Some(stamps) {

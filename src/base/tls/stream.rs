@@ -120,8 +120,8 @@ pub enum ReadHalf<'s> {
 }
 
 impl ReadHalf<'_> {
-    /// Reads up to `bytes_max()` bytes into `into`. On a plain connection, the limit is evaluated only once data is available.
-    /// While the read is pending, an empty `into` releases its allocation.
+    /// Appends up to `bytes_max()` received bytes to the buffer `into`. On a plain connection, `bytes_max` is called only once
+    /// data is available. While the read is pending, the buffer's memory is freed if it is empty.
     pub fn poll_read_into(
         &mut self,
         cx: &mut Context<'_>,

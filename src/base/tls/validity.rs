@@ -12,12 +12,12 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Returns the range in which all certificates are valid, or `None` if there are none.
+    /// Returns the period during which all of the certificates are valid, or `None` if the list is empty.
     pub(super) fn of_all(certificates: &[CertificateDer<'_>]) -> Result<Option<Self>, String> {
         merged(certificates, |a, b| Self { from: a.from.max(b.from), to: a.to.min(b.to) })
     }
 
-    /// Returns the range in which at least one of the certificates may be valid, or `None` if there are none.
+    /// Returns the period from the earliest start to the latest expiry among the certificates, or `None` if the list is empty.
     pub(super) fn of_any(certificates: &[CertificateDer<'_>]) -> Result<Option<Self>, String> {
         merged(certificates, |a, b| Self { from: a.from.min(b.from), to: a.to.max(b.to) })
     }

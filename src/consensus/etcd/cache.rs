@@ -33,8 +33,8 @@ pub(super) struct KeyCache {
     member_set: BTreeSet<PeerName>,
     keys: Keys,
     cached: Mutex<CachedKeys>,
-    /// True while the leader key is attached to this sidecar's lease. The sidecar acts as leader only once it has also loaded the
-    /// reports.
+    /// True while etcd's leader key is attached to this sidecar's lease. The sidecar acts as leader only once it has also loaded
+    /// the other sidecars' status reports.
     elected: watch::Sender<bool>,
     status: watch::Sender<Arc<ConsensusStatus>>,
     /// Whether this sidecar has been admitted to the cluster, or the reason it was excluded. `None` until that is decided.
@@ -59,7 +59,8 @@ struct CachedKeys {
     unwatched: BTreeSet<Watched>,
     /// True if this sidecar has loaded all node reports and is watching them.
     follows_nodes: bool,
-    /// Last known number of sidecars registered in etcd. Used when this sidecar isn't watching the node keys.
+    /// Last known number of sidecars registered in etcd. Used when this sidecar isn't watching their keys and so can't count them
+    /// locally.
     connected: usize,
     own_report: Option<(Bytes, Instant)>,
 }
@@ -78,7 +79,7 @@ struct Node {
     mod_revision: i64,
     report: Bytes,
     received: Instant,
-    /// When etcd last returned this report, whether or not it had changed.
+    /// When this status report was last read from etcd, whether or not it had changed.
     confirmed: Instant,
 }
 
@@ -149,7 +150,7 @@ impl KeyCache {
         self.status.subscribe()
     }
 
-    /// Admits this sidecar to the cluster, now that it owns its node key.
+    /// Records that this sidecar may take part in the cluster, because it now holds its node's key in etcd.
     pub fn admit(&self) {
         if self.admission.send_replace(Some(Ok(()))) != Some(Ok(())) {
             self.publish(&self.cached.lock());
@@ -197,7 +198,8 @@ impl KeyCache {
         self.status.borrow().leads
     }
 
-    /// Returns the other sidecars that could become leader, with their lease IDs, ordered by most recent report.
+    /// Returns the other sidecars that could become leader, with their etcd lease IDs. The sidecar with the most recent status
+    /// report comes first.
     pub fn successors(&self) -> Vec<(PeerName, i64)> {
         let cached = self.cached.lock();
         let successors = cached.nodes.iter().filter(|(name, node)| **name != self.own && node.lease != 0);

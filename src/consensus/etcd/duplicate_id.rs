@@ -12,24 +12,26 @@ use tokio::time::Instant;
 use super::messages::KeyValue;
 use crate::ProposeError;
 
-/// How long a live namesake must have been absent before this sidecar takes over the key. This is longer than a host reboot.
+/// How long to wait after last seeing another live sidecar with this node's ID before taking over the node's key in etcd. This is
+/// longer than a host reboot.
 const FREE_TIME_MIN: Duration = Duration::from_secs(600);
-/// Number of writes that prove that a namesake is alive. A single write may have been in flight when its process was killed.
+/// Number of writes to this node's key that prove that another sidecar with the same ID is alive. A single write proves nothing,
+/// because it may have been in flight when its process was killed.
 const LIVING_WRITES: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct DuplicateId {
-    /// Revision of the namesake's latest write.
+    /// The etcd revision at which the sidecar with the duplicate ID last wrote this node's key.
     revision: i64,
-    /// Number of writes observed since the namesake was first seen.
+    /// Number of writes observed from the sidecar with the duplicate ID since it was first seen.
     writes: u32,
     seen_at: Instant,
-    /// Address of the namesake's server, if it has reported one.
+    /// Address of the server that the sidecar with the duplicate ID manages, if it has reported one.
     store: Option<String>,
 }
 
 impl DuplicateId {
-    /// Records a sighting of the other sidecar that wrote `key`. `before` is the previous sighting, if any.
+    /// Records that another sidecar with this node's ID has written `key`. `before` is the previous such observation, if any.
     pub fn seen(before: Option<Self>, key: &KeyValue, now: Instant) -> Self {
         let revision = key.mod_revision.0;
         let count = |before: Self| before.writes.saturating_add(u32::from(before.revision != revision));
@@ -42,7 +44,8 @@ impl DuplicateId {
         self.writes >= LIVING_WRITES
     }
 
-    /// Returns whether the key is still reserved for the namesake, so that this sidecar must not take it even if it is free.
+    /// Returns whether this node's key is still reserved for the other sidecar with the same ID. If so, this sidecar must not
+    /// take the key even if it is free.
     pub fn keeps_key(&self, now: Instant) -> bool {
         self.lives() && now.saturating_duration_since(self.seen_at) < FREE_TIME_MIN
     }

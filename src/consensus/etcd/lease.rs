@@ -22,7 +22,7 @@ use super::{
     },
 };
 
-/// Minimum interval between status reports, because etcd keeps every version until it is compacted.
+/// Minimum interval between status reports, because etcd keeps every version of a key until its history is compacted.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an unchanged report is rewritten, so that the leader can see that it is still current.
 const REPORT_REPEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,8 +37,8 @@ const LEASE_FILE: &str = "etcd-lease.json";
 pub(super) struct LeaseKeeper {
     own: PeerName,
     folder: PathBuf,
-    /// IDs of the current and the previous lease. This node's key may still be attached to the previous one, for example after a
-    /// crash.
+    /// IDs of this sidecar's current and previous etcd lease. This node's key may still be attached to the previous lease, for
+    /// example after a crash.
     own_leases: [Option<i64>; 2],
     cache: Arc<KeyCache>,
     gateway: Arc<Gateway>,

@@ -21,15 +21,16 @@ use crate::StateMachine;
 pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Size at which a batch is written without waiting for further proposals.
 const BATCH_BYTES_FULL: usize = 256 << 10;
-/// Minimum interval between batches, multiplied by the number of members. This caps etcd's log traffic at 10,000 messages per
-/// second.
+/// Multiplied by the number of members to give the minimum interval between batches of log entries. Every member receives every
+/// batch, so this caps etcd's log traffic at 10,000 messages per second.
 const BATCH_PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);
 /// Log size at which the log is compacted into a snapshot.
 const LOG_BYTES_MAX: u64 = 512 << 10;
 
 pub(super) struct LogKeeper<M: StateMachine>(pub Arc<Watcher<M>>);
 
-/// A compare-and-swap writer. Its writes succeed only while the same log is in use and nobody else has modified `key`.
+/// Writes one etcd key with compare-and-swap. A write succeeds only if the log hasn't been replaced and nobody else has modified
+/// `key`.
 struct Writer {
     channel: Channel,
     same_log: Compare,
@@ -150,8 +151,8 @@ impl<M: StateMachine> LogKeeper<M> {
         }
     }
 
-    /// Writes a snapshot one part at a time. The final request activates it and deletes the old snapshot and the batches it
-    /// replaces.
+    /// Stores a snapshot of the agreed state in etcd, one part per request. The final request activates the new snapshot, and
+    /// deletes the old one along with the log batches that are now redundant.
     async fn save(&self, base: &VersionedState<M>) -> Result<(), WatchError> {
         let keys = self.0.cache.keys();
         let found = self.0.gateway.channel().range(&RangeRequest::one(&keys.snapshot())).await?.kvs.pop();

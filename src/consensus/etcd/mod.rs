@@ -69,8 +69,8 @@ use watcher::Watcher;
 
 /// Name of this consensus backend, as shown in the status output.
 pub const BACKEND: &str = "etcd";
-/// Maximum size of a status report. Reports are normally under 1 KiB and are written every second during an upgrade. The limit
-/// keeps a faulty sidecar from filling up etcd, which keeps every version until it is compacted.
+/// Maximum size of a status report. Reports are normally under 1 KiB and are written every second during an upgrade. etcd keeps
+/// every version until its history is compacted, so without a limit a faulty sidecar could fill it up.
 pub const REPORT_BYTES_MAX: usize = 64 << 10;
 /// Largest cluster in which every member receives every report and every full copy of the state.
 pub const SMALL_MEMBERS_MAX: usize = 16;

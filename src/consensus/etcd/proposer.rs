@@ -45,8 +45,8 @@ pub(super) struct Proposer<M: StateMachine> {
     cache: Arc<KeyCache>,
     replica: Arc<Replica<M>>,
     channel: Channel,
-    /// When the current backoff after a conflict expires, and the bound it was drawn from. It persists past a request's deadline,
-    /// because callers retry.
+    /// The expiry time of the current random backoff after a compare-and-swap conflict, and the upper bound that its length was
+    /// drawn from. The backoff outlasts a request's deadline, because callers retry.
     backoff: Option<(Instant, Duration)>,
     /// Last known revision of this node's most recent log proposal.
     proposal_revision: i64,

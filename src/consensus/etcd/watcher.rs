@@ -16,12 +16,13 @@ use super::{
 };
 use crate::StateMachine;
 
-/// Maximum delay between non-urgent updates of the full state in a large cluster, multiplied by the number of members. This
-/// limits etcd to sending about 200 states per second, however many sidecars register.
+/// Multiplied by the number of members to give the maximum delay before a sidecar in a large cluster fetches a non-urgent update
+/// of the agreed state. This limits etcd to sending about 200 copies of the state per second, however many sidecars register.
 const STATE_PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
-/// Maximum jitter added to the retry delay, multiplied by the number of members, so that sidecars don't all reconnect at once.
+/// Multiplied by the number of members to give the maximum jitter added to the retry delay, so that sidecars don't all reconnect
+/// at once.
 const RETRY_SPREAD_PER_MEMBER: Duration = Duration::from_millis(1);
-/// How often a sidecar that isn't watching the reports counts the connected sidecars.
+/// How often a sidecar that isn't watching the other sidecars' status reports counts how many of them are connected to etcd.
 const COUNT_PERIOD: Duration = Duration::from_secs(8);
 
 pub(super) struct Watcher<M: StateMachine> {

@@ -15,8 +15,8 @@ use super::{
     types::Id,
 };
 
-/// Interval between status reports to a member that is not the leader. Followers show the reports to operators, and wait for one
-/// before stopping an old master's server.
+/// Interval between status reports sent to a Raft follower. Followers need the reports to show them to operators, and wait for a
+/// report before stopping the server of a former master.
 const FOLLOWER_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
 /// Builds this node's heartbeat message.
@@ -37,9 +37,9 @@ impl Member {
         Ok(())
     }
 
-    /// Returns whether the sidecar at a member's address belongs to `mesh`. If its last heartbeat doesn't confirm this, it is
-    /// queried again, because it may have joined since. The query is limited to half a heartbeat interval, because the remote
-    /// caller waits for only one.
+    /// Returns whether the sidecar at the address of member `other` belongs to `mesh`. If its last heartbeat doesn't confirm
+    /// this, it is queried again, because it may have joined since. The query times out after half a heartbeat interval, because
+    /// the member whose request is being checked waits only one interval for the response.
     pub async fn is_in_mesh(&self, other: Id, mesh: u64) -> bool {
         let answered = || self.liveness.hello(other).is_some_and(|hello| hello.mesh == Some(mesh));
         answered() || (self.greet(other, self.timing.heartbeat / 2).await.is_ok() && answered())

@@ -16,8 +16,8 @@ use super::{
     types::{Id, LogId, Types},
 };
 
-/// Returns whether an election must wait for complete voters, given the total number of voters and how many are incomplete. It
-/// must if a committed entry might survive only on the complete ones.
+/// Returns whether an election must be postponed because `incomplete` of the `voters` may have lost log entries, for example with
+/// a replaced disk. That is the case if a committed entry might survive only on the other voters.
 const fn must_wait(voters: usize, incomplete: usize) -> bool {
     let majority = voters / 2 + 1;
     incomplete > 0 && incomplete < majority && voters > majority
@@ -29,8 +29,8 @@ impl Member {
         self.lacks_entries.load(Relaxed) || mesh_of(&self.raft_metrics()).is_none()
     }
 
-    /// Returns a vote rejection if the candidate must not be elected now because of an incomplete member, or `None` to leave the
-    /// decision to Raft.
+    /// Returns a vote rejection if the candidate must not be elected now because a member may have lost committed entries.
+    /// Returns `None` to leave the decision to Raft.
     pub fn refused_vote(&self, candidate: Id, request: &VoteRequest<Id>) -> Option<VoteResponse<Id>> {
         // A member that does not answer has its data, as far as anybody knows.
         let is_incomplete = |voter: &Id| {
@@ -52,7 +52,7 @@ impl Member {
         Some(VoteResponse { vote: request.vote, vote_granted: false, last_log_id: None })
     }
 
-    /// Durably marks this member as missing entries, before it receives its first ones.
+    /// Records on disk that this member may be missing committed entries. Called before it receives its first log entries.
     pub async fn note_first_entries(&self) -> Result<(), LogStorageError> {
         if mesh_of(&self.raft_metrics()).is_none() && !self.lacks_entries.swap(true, Relaxed) {
             self.storage.set_lacks_entries(true).await?;
@@ -74,8 +74,9 @@ impl Member {
     }
 }
 
-/// Returns the last entry that a member holds after this request, the leader's commit point, and whether that commit point is
-/// from the leader's own term. A commit point from an earlier term may not be the latest one.
+/// Extracts a follower's progress from an append request: the last entry that the follower holds afterwards, the leader's commit
+/// point, and whether that commit point is from the leader's own term. A commit point from an earlier term may not be the latest
+/// one.
 pub fn progress(request: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>, bool) {
     let up_to = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     let agreed = request.leader_commit;

@@ -45,8 +45,8 @@ pub async fn run(member: Arc<Member>) {
     }
 }
 
-/// Bootstraps the mesh if this node is the first voter. All voters must first confirm that they belong to no mesh, so that a
-/// sidecar that has lost its disk can't form a second one.
+/// Bootstraps the mesh if this node is the voter with the lowest ID. All voters must first confirm that they belong to no mesh,
+/// so that a sidecar that has lost its disk can't form a second one.
 async fn form(member: &Member) -> Result<(), String> {
     let roster = &member.roster;
     let mut unreachable = Vec::new();
@@ -82,8 +82,8 @@ async fn form(member: &Member) -> Result<(), String> {
     Ok(())
 }
 
-/// Makes one membership change towards the configured members and voters. All reachable members must have the same config, or
-/// each new leader would undo its predecessor's changes.
+/// Makes one Raft membership change that brings the members and voters closer to those in the config. All reachable members must
+/// have the same config, or each new leader would undo its predecessor's changes.
 async fn follow_config(member: &Member, raft: &RaftMetrics, mesh: u64) -> Result<(), String> {
     let roster = &member.roster;
     let current: BTreeSet<Id> = raft.membership_config.nodes().map(|(id, _)| *id).collect();

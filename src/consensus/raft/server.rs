@@ -228,8 +228,9 @@ fn identify_caller(
     Ok(id)
 }
 
-/// Rejects callers that are not in this node's mesh, so that their logs can't mix with ours and their operators' commands have no
-/// effect here. A sidecar that hasn't joined a mesh yet accepts only the mesh that it finds at its own configured peer addresses.
+/// Rejects callers from another mesh, so that two Raft logs can't mix and commands meant for that mesh have no effect here. If
+/// this sidecar hasn't joined a mesh yet, it accepts a caller's mesh only if the sidecar at the caller's configured address
+/// belongs to it.
 async fn check_same_mesh(request: &Request<Incoming>, caller: Id, member: &Member) -> Result<(), RpcError> {
     let theirs = request.headers().get(MESH_HEADER).and_then(|mesh| mesh.to_str().ok()?.parse().ok());
     let own = member.client.mesh().load(Relaxed);

@@ -31,16 +31,18 @@ use crate::{
     route::Route,
 };
 
-/// Permission to open a carried connection. No tickets are issued while a switchover is holding commands.
+/// Permission to open a client connection that can be moved to a new master. No tickets are issued while a switchover is holding
+/// back client commands.
 pub struct Ticket {
     carrier: Box<dyn Carrier>,
-    /// The switchover order in effect when the ticket was issued. It doesn't apply to this connection, which has yet to look up
-    /// the master.
+    /// The switchover step that was current when the ticket was issued. The new connection can skip this step, because it has yet
+    /// to look up the master.
     order: Arc<Order>,
 }
 
 impl Ticket {
-    /// Waits for a ticket. Returns `None` if the protocol can't carry connections or the sidecar is stopping.
+    /// Waits for permission to open a client connection. Returns `None` if the protocol can't move connections to a new master,
+    /// or if the sidecar is stopping.
     pub async fn get(context: &RelayContext) -> Option<Self> {
         let mut carrier = context.protocol().open_carrier()?;
         carrier.share(context.carried.memory.clone());
@@ -49,10 +51,10 @@ impl Ticket {
     }
 }
 
-/// How a carried connection finished.
+/// How the handling of a client connection to the master finished.
 pub enum Outcome {
     Ended(EndReason),
-    /// The connection turned out to need translation. Holds the unprocessed bytes from the dialer.
+    /// The dialer turned out to be a replica or a tool whose traffic needs translation. Holds its unprocessed bytes.
     Foreign(BytesMut),
 }
 
@@ -62,7 +64,7 @@ enum Event {
     Foreign,
     /// The session switches to its standby connection to the new master.
     Moves(Box<Standby>, Master),
-    /// The session can't be carried over, for the given reason.
+    /// The client's session can't be moved to the new master, for the given reason.
     Broken(String),
 }
 
@@ -156,7 +158,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Forwards bytes during a switchover, and makes as much progress as possible on the switchover's latest order.
+    /// Forwards bytes during a switchover, and advances this connection through the current switchover step as far as possible.
     fn take_turn(&mut self, cx: &mut Context<'_>, halves: &mut Halves<'_>) -> Option<Event> {
         self.progress.begin_turn(self.seat.begin_turn());
         // A session that can move has nothing more to read from the old master, so the first step comes before any I/O.

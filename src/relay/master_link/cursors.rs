@@ -11,8 +11,8 @@ use segue_core::{
     carry::{Cursor, Origin},
 };
 
-/// Number of cursors that are guaranteed to be remembered. Only active or abandoned scans count, and the oldest are evicted
-/// first.
+/// Number of scan cursors that are guaranteed to be remembered. Cursors of completed scans don't count towards the limit. Beyond
+/// it, the oldest cursors are evicted first.
 const CURSORS_MAX: u64 = 50_000;
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub struct Cursors {
     issued: u64,
 }
 
-/// Counts the scans that currently hold the same cursor, by which master issued it.
+/// Counts the scans that hold the same cursor value, separately for cursors issued by the current master and by earlier masters.
 #[derive(Default)]
 struct Holders {
     of_this_master: u32,

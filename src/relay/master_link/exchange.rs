@@ -1,4 +1,4 @@
-//! Moves a carried connection's bytes through its carrier.
+//! Moves bytes between a client and the master, passing them through the *carrier* that tracks the client's session.
 //!
 //! As in [`crate::copy`], connections share per-thread buffers, and one side is not read while the other still has unsent bytes.
 //! During a switchover, replies are exempt from this backpressure, so that the switchover doesn't depend on clients reading them.
@@ -31,8 +31,8 @@ use crate::{copy::CopyError, link::Link};
 const READ_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of read rounds before yielding to other connections.
 const ROUNDS_MAX: u32 = 32;
-/// Replies are buffered for slow clients only until usage reaches `held_bytes_total_max` divided by this, which leaves room for
-/// other links and new connections.
+/// During a switchover, replies are buffered for slow clients only until total buffer usage reaches `held_bytes_total_max`
+/// divided by this value. That leaves room for other links and new connections.
 const ABSORBED_PART: usize = 2;
 const CLIENT: usize = 0;
 const SERVER: usize = 1;
@@ -44,7 +44,7 @@ thread_local! {
 /// The read and write halves of the client connection and the server connection, in that order.
 pub type Halves<'s> = [(ReadHalf<'s>, WriteHalf<'s>); 2];
 
-/// The flow control mode of a carried connection.
+/// The flow control mode of a client connection, which becomes stricter as a switchover progresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
     Free,
@@ -79,13 +79,13 @@ pub struct Exchange<'a> {
 
 #[derive(Default)]
 struct End {
-    /// Bytes received from this side that the carrier has not consumed yet.
+    /// Bytes received from this side that the session tracker ([`Carrier`]) has not consumed yet.
     unread: BytesMut,
     /// Bytes waiting to be written to this side.
     unsent: BytesMut,
     has_closed: bool,
     is_shut_down: bool,
-    /// True once a read in this turn has returned `Pending` and registered the waker.
+    /// True once a read from this side has returned `Pending` during the current poll, so that the waker is registered.
     is_drained: bool,
 }
 
@@ -121,15 +121,15 @@ impl<'a> Exchange<'a> {
         client.unread
     }
 
-    /// See [`Carrier::flush`].
+    /// Asks the server to deliver any pending pub/sub messages; see [`Carrier::flush`].
     pub fn flush(&mut self) {
         let mut out = Output::default();
         self.carrier.flush(&mut out);
         self.ends[SERVER].unsent.extend_from_slice(&out.to_server);
     }
 
-    /// Switches the session to a standby connection. `replayed` is the part of the session already restored there, and `unread`
-    /// holds the bytes received on it since.
+    /// Moves the client's session to its standby connection on the new master. `replayed` is the last part of the session already
+    /// restored there, and `unread` holds the bytes received on that connection since.
     pub fn attach(
         &mut self,
         replayed: Option<Part>,
@@ -201,7 +201,8 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Reads once from one side and feeds the bytes to the carrier. Returns whether any progress was made.
+    /// Reads once from the client or the server and feeds the bytes to the session tracker ([`Carrier`]). Returns whether any
+    /// progress was made.
     fn receive(
         &mut self,
         cx: &mut Context<'_>,

@@ -18,7 +18,7 @@ pub enum Stage {
     Marked,
     Subscribing,
     Flushing,
-    /// The standby receives exactly the messages that the client has not yet seen.
+    /// The standby connection on the future master receives exactly the messages that the client has not yet seen.
     Aligned,
 }
 
@@ -29,7 +29,8 @@ pub struct HeadStart {
 }
 
 impl HeadStart {
-    /// Begins a head start, or returns `None` if the connection is not an eligible subscriber.
+    /// Starts preparing a subscriber's move ahead of the write pause. Returns `None` unless the client is a subscriber that would
+    /// receive the same messages from a replica as from the master.
     pub fn begin(carrier: &dyn Carrier) -> Option<Self> {
         Some(Self { mark: carrier.quiet_mark()?, stage: Stage::Marked })
     }

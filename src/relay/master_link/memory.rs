@@ -15,7 +15,7 @@ pub struct SharedMemory {
 }
 
 impl SharedMemory {
-    /// Records which node a connection has just been routed to as the master.
+    /// Records that `node` is the current master, so that scan cursors issued by an earlier master can be recognized.
     pub fn set_master(&self, node: &PeerName) {
         self.cursors.lock().set_master(node);
     }

@@ -104,8 +104,8 @@ impl Carried {
         self.has_stragglers.store(false, Relaxed);
     }
 
-    /// Returns whether a switchover is still in progress, so that connections to a server that is no longer master can still be
-    /// carried.
+    /// Returns whether a switchover is still in progress. Until it finishes, connections to the old master can still be moved and
+    /// need not be closed.
     fn is_moving(&self) -> bool {
         self.roster.order().phase.holds_commands() || self.has_stragglers.load(Relaxed)
     }
@@ -166,7 +166,8 @@ impl CarriedClients for Carried {
     }
 }
 
-/// Closes a link that can't be carried. Both the connection and the watcher may call this, but the close is counted only once.
+/// Closes a client's link that can't be moved to the new master. Both the connection's own task and the task that monitors the
+/// master may call this, but the close is counted only once.
 fn close(context: &RelayContext, link: &Link, why: &str) {
     {
         let _exclusive = link.info();

@@ -1,4 +1,4 @@
-//! How a single connection handles each order of a switchover.
+//! How a single client connection performs the steps of a switchover. Each step is announced to the connections as an *order*.
 //!
 //! An idle connection may skip any number of orders that don't affect it. Each step therefore depends only on the latest order
 //! and the connection's current state, never on the previous order.
@@ -31,7 +31,7 @@ pub struct Mover<'a, 'b> {
     pub link: &'b Link,
     pub route: &'b Route,
     pub exchange: &'b mut Exchange<'a>,
-    /// True if the connection has already read the input that arrived before this turn.
+    /// True if the connection has already read the input that arrived before its task was last woken.
     pub has_advanced: bool,
 }
 
@@ -57,7 +57,7 @@ enum Feed {
     Flushing,
     /// The subscriber has received all of the old master's messages.
     Flushed,
-    /// The standby subscribed before the switchover proceeded, so it receives every later message.
+    /// The standby connection subscribed on the future master ahead of the write pause, so it receives every later message.
     InPlace,
 }
 
@@ -71,7 +71,7 @@ pub struct Move<'a> {
 }
 
 impl<'a> Move<'a> {
-    /// Creates the state for a connection that has nothing left to do for `order`.
+    /// Creates the switchover state for a connection that has nothing left to do in the step `order`.
     pub fn after(order: Arc<Order>) -> Self {
         let turn = Turn { order, is_awaited: false, is_called: false, is_late: false };
         Self { turn, is_done: true, standby: None, feed: Feed::Flowing, head_start: None }
@@ -119,7 +119,8 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Returns the connection's status for the roster, and registers the waker for any activity on the standby.
+    /// Returns the connection's status, from which a switchover decides whether to wake it and wait for it. Also registers the
+    /// waker for any activity on the standby connection.
     pub fn status(&mut self, cx: &mut Context<'_>, exchange: &Exchange<'_>) -> Status {
         let has_message = self.standby.as_mut().is_some_and(|slot| slot.has_news(cx));
         let carrier = exchange.carrier();
@@ -131,7 +132,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Executes as much of the current order as possible without doing I/O on the connection to the old master.
+    /// Performs as much of the current switchover step as is possible without I/O on the connection to the old master.
     pub fn step(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
         let order = self.turn.order.clone();
         let carrier = mover.exchange.carrier();
@@ -167,7 +168,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Advances the subscriber's [`HeadStart`] to its next stage.
+    /// Performs the next stage of subscribing on the future master ahead of the write pause; see [`HeadStart`].
     fn subscribe_quiet(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>) -> Next {
         let (Some(head_start), Some(slot)) = (&mut self.head_start, &mut self.standby) else { return DONE };
         let carrier = mover.exchange.carrier();
@@ -191,7 +192,8 @@ impl<'a> Move<'a> {
         Next::Advance
     }
 
-    /// Commits to the head start once the old master is parked, or abandons it if there was any activity before then.
+    /// Decides whether the subscriptions made early on the future master are still usable. They are kept once the old master has
+    /// been demoted, and cancelled if a message arrives or the session changes before then.
     fn review_head_start(&mut self, cx: &mut Context<'_>, carrier: &dyn Carrier) {
         let (Some(head_start), Some(slot)) = (self.head_start, &mut self.standby) else { return };
         let Order { phase, master, .. } = &*self.turn.order;
@@ -219,7 +221,8 @@ impl<'a> Move<'a> {
         (self.standby, self.feed, self.head_start) = (None, Feed::Flowing, None);
     }
 
-    /// Drains the old master's last messages while subscribing the standby on the successor.
+    /// Receives the old master's last pub/sub messages while restoring the client's subscriptions on its standby connection to
+    /// the new master.
     fn subscribe(&mut self, cx: &mut Context<'_>, mover: &mut Mover<'a, '_>, to: &Master) -> Next {
         match (self.feed, mover.exchange.carrier().standing()) {
             (Feed::InPlace, _) => return DONE,
@@ -241,8 +244,8 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Returns whether this connection is idle and can put off moving until the roster wakes it. The old master closes all idle
-    /// connections at once, and moving them all at that moment would delay the busy ones.
+    /// Returns whether this connection is idle and can put off moving until the switchover wakes it explicitly. The old master
+    /// closes all idle connections at once, and moving them all at that moment would delay the busy ones.
     fn can_wait_for_call(&mut self, cx: &mut Context<'_>, mover: &Mover<'a, '_>, to: &Master) -> bool {
         let exchange = &*mover.exchange;
         let carrier = mover.exchange.carrier();
@@ -308,7 +311,8 @@ impl<'a> Move<'a> {
         if mover.has_advanced { DONE } else { Next::Advance }
     }
 
-    /// Polls until a standby is ready that has the session's current state replayed, up to and including `part`.
+    /// Polls until the standby connection to `to` is open and the client's current session state has been restored on it, up to
+    /// and including `part`.
     fn poll_standby(
         &mut self,
         cx: &mut Context<'_>,
@@ -353,7 +357,7 @@ fn settle(mover: &Mover<'_, '_>) -> Next {
     if is_settled(carrier.standing()) { DONE } else { Next::Report(Progress::Pending(carrier.obstacle())) }
 }
 
-/// Returns whether a session in this state is settled, so that a switchover need not wait for it.
+/// Returns whether a session in this state has reached a point at which it can move, so that a switchover need not wait for it.
 const fn is_settled(standing: Standing) -> bool {
     !matches!(standing, Standing::Busy | Standing::Bound)
 }

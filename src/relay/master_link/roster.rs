@@ -1,4 +1,5 @@
-//! The registry of carried connections, through which a switchover issues orders and waits for their completion.
+//! The registry of client connections that move with the master. A switchover announces each of its steps here as an *order*, and
+//! waits for the connections to complete it.
 //!
 //! An order wakes only the connections that have work to do for it. The others see it the next time their client or server wakes
 //! them, so held clients never wait for idle connections.
@@ -21,8 +22,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Number of connections to wake per batch when the order isn't urgent. Batches are small because active clients on the same
-/// thread queue behind them.
+/// Number of connections to wake per batch for a switchover step that isn't urgent. Batches are small because active clients on
+/// the same thread queue behind them.
 const BATCH_CONNECTIONS: usize = 32;
 const BATCH_PAUSE: Duration = Duration::from_millis(1);
 
@@ -58,14 +59,14 @@ pub struct Order {
 pub struct Status {
     /// True if the connection's session is ready to move.
     pub is_settled: bool,
-    /// True if the connection is a subscriber whose standby isn't ready to take over yet.
+    /// True if the client is a pub/sub subscriber whose standby connection to the future master isn't ready to take over yet.
     pub is_subscriber: bool,
     pub is_blocked: bool,
     /// True if the connection is holding back a command or a message.
     pub is_waiting: bool,
 }
 
-/// A connection's progress on an order.
+/// A connection's progress on the current switchover step.
 #[derive(Debug)]
 pub enum Progress {
     Pending(&'static str),
@@ -73,12 +74,12 @@ pub enum Progress {
     Failed(String),
 }
 
-/// The connections that an order applies to.
+/// Selects the connections that must perform a switchover step.
 #[derive(Clone, Copy)]
 pub enum Audience {
     /// All connections, woken in batches.
     Everybody,
-    /// Connections whose status matches the predicate, plus all unsettled ones, woken all at once.
+    /// Connections whose status matches the predicate, plus all that aren't yet ready to move. They are all woken at once.
     Only(fn(&Status) -> bool),
 }
 
@@ -86,7 +87,8 @@ struct Entry {
     client: SocketAddr,
     waker: Waker,
     status: Status,
-    /// Why the connection has not yet completed the current order. `None` if the order isn't waiting for it.
+    /// Why the connection has not yet completed the current switchover step. `None` if the step isn't waiting for this
+    /// connection.
     obstacle: Option<&'static str>,
     is_late: bool,
 }
@@ -96,19 +98,19 @@ struct State {
     order: Arc<Order>,
     entries: BTreeMap<u64, Entry>,
     last_id: u64,
-    /// Number of connections that the current order is still waiting for.
+    /// Number of connections that have yet to complete the current switchover step.
     awaited: usize,
-    /// ID of the last connection woken for the current order. Batches are woken in ID order.
+    /// ID of the last connection woken for the current switchover step. Connections are woken in batches, by ascending ID.
     called_up_to: u64,
     failed: Option<NotReady>,
 }
 
 pub struct Roster {
     state: Mutex<State>,
-    /// The current order's sequence number, so that connections can check for a new order without locking.
+    /// The sequence number of the current switchover step, so that connections can check for a new step without locking.
     number: AtomicU64,
     completed: Notify,
-    /// False while commands are being held.
+    /// False while a switchover is holding back client commands.
     is_open: watch::Sender<bool>,
 }
 
@@ -136,7 +138,7 @@ impl Roster {
         self.state.lock().entries.values().any(|entry| is_wanted(&entry.status))
     }
 
-    /// Waits until commands are no longer being held, and returns the order in effect at that point.
+    /// Waits until client commands are no longer being held back, and returns the switchover step that is current at that point.
     pub async fn await_open(&self) -> Arc<Order> {
         loop {
             let order = self.order();
@@ -158,10 +160,10 @@ impl Roster {
         Seat { roster: self, id }
     }
 
-    /// Issues an order and waits until all connections in `audience` have completed it.
+    /// Announces a switchover step and waits until all connections in `audience` have completed it.
     ///
     /// # Errors
-    /// A connection failed, or `stall_time_max` passed without any further connection completing the order.
+    /// A connection failed, or `stall_time_max` passed without any further connection completing the step.
     pub async fn direct(
         &self,
         phase: Phase,
@@ -192,7 +194,7 @@ impl Roster {
         self.state.lock().conclude()
     }
 
-    /// Resumes all connections on their current server, unless they have already been ordered to resume.
+    /// Resumes all connections on their current server, unless the switchover has already told them to resume.
     pub fn release(&self) {
         if self.order().phase != Phase::Serve {
             self.call(&self.publish(Phase::Serve, None, Audience::Everybody));
@@ -206,7 +208,7 @@ impl Roster {
         batch.iter().for_each(|(_, waker)| waker.wake_by_ref());
     }
 
-    /// Replaces the current order, and returns the IDs and wakers of the connections that it applies to.
+    /// Makes `phase` the current switchover step, and returns the IDs and wakers of the connections that must perform it.
     fn publish(&self, phase: Phase, master: Option<&Master>, audience: Audience) -> Vec<(u64, Waker)> {
         let mut state = self.state.lock();
         let number = state.order.number + 1;
@@ -232,7 +234,8 @@ impl Roster {
 }
 
 impl State {
-    /// Stops waiting for the current order, marks unfinished connections as late, and returns the outcome.
+    /// Stops waiting for the current switchover step, marks the connections that haven't completed it as late, and returns the
+    /// outcome.
     fn conclude(&mut self) -> Result<(), NotReady> {
         let mut not_ready = self.failed.take();
         if std::mem::take(&mut self.awaited) > 0 {
@@ -251,18 +254,19 @@ fn count_in(not_ready: &mut Option<NotReady>, client: SocketAddr, why: &str) {
     not_ready.get_or_insert_with(|| NotReady { count: 0, client, why: why.to_owned() }).count += 1;
 }
 
-/// A connection's registration in the roster, which is removed on drop.
+/// A client connection's entry in the [`Roster`]. Dropping it removes the connection from the roster.
 pub struct Seat<'a> {
     roster: &'a Roster,
     id: u64,
 }
 
-/// The roster's state as seen by a connection at the start of its turn.
+/// The current switchover step and one connection's part in it, as read when that connection's task wakes up.
 pub struct Turn {
     pub order: Arc<Order>,
-    /// True if the order is waiting for this connection.
+    /// True if the switchover is waiting for this connection to complete the current step.
     pub is_awaited: bool,
-    /// True if the roster has woken this connection for the order, as opposed to only its client or server.
+    /// True if the switchover has woken this connection to perform the current step. False if only client or server traffic woke
+    /// it.
     pub is_called: bool,
     /// True if the switchover has proceeded without this connection.
     pub is_late: bool,
@@ -273,8 +277,8 @@ impl Seat<'_> {
         self.roster.number.load(Ordering::Acquire) != order.number
     }
 
-    /// Starts a turn and returns the current order. Until [`Self::end_turn`], the connection counts as unsettled, so any new
-    /// order applies to it.
+    /// Called when the connection's task wakes up, and returns the current switchover step. Until [`Self::end_turn`], the
+    /// connection counts as not ready to move, so any new step waits for it.
     pub fn begin_turn(&self) -> Turn {
         let mut state = self.roster.state.lock();
         let mut turn =
@@ -287,7 +291,8 @@ impl Seat<'_> {
         turn
     }
 
-    /// Reports the result of a turn. Returns false if the order has been superseded in the meantime.
+    /// Reports the connection's status and its progress on the switchover step `order`. Returns false if a newer step has been
+    /// announced in the meantime.
     pub fn end_turn(&self, order: &Order, status: Status, progress: &Progress) -> bool {
         let mut state = self.roster.state.lock();
         let State { order: current, entries, failed, .. } = &mut *state;

@@ -17,7 +17,7 @@ pub struct Scripts {
     ranks: HashMap<Bytes, Rank>,
     bytes: usize,
     uses: u64,
-    /// The value of `uses` when the scripts were last collected for a successor.
+    /// The value of the `uses` counter when [`Self::take`] last collected the scripts for loading on a new master.
     taken_at: u64,
     digests: HashSet<Bytes>,
     unsaved: Unsaved,

@@ -29,9 +29,10 @@ const READ_BYTES_MAX: usize = 512;
 pub struct Standby {
     pub stream: Stream,
     pub route: Route,
-    /// The last part of the session that was replayed on this connection, or `None` if the carrier can't replay any.
+    /// The last part of the client's session that was restored on this connection, or `None` if the protocol can't restore
+    /// sessions in advance.
     pub replayed: Option<Part>,
-    /// Bytes received since the replay, such as Pub/Sub messages.
+    /// Bytes received since the client's session was restored on this connection, such as pub/sub messages.
     pub unread: BytesMut,
     /// The commands that were replayed for [`Part::Settings`], kept to detect later changes by the client.
     settings: Vec<u8>,
@@ -42,7 +43,8 @@ pub struct Target<'a> {
     pub context: &'a RelayContext,
     pub link: config::Link,
     pub stranger: Option<Stranger>,
-    /// Set if the standby is opened ahead of the switchover, in which case it must not crowd out active clients.
+    /// Set if the connection is opened ahead of the switchover. The permit keeps such connections from using file descriptors
+    /// that active clients need.
     pub permit: Option<LinkPermit<'a>>,
 }
 
@@ -125,7 +127,8 @@ impl<'a> Slot<'a> {
         }
     }
 
-    /// Drives any pending setup, then calls [`Standby::has_news`] if the standby is ready.
+    /// Returns whether the server has sent anything on the standby connection or closed it; see [`Standby::has_news`]. Drives any
+    /// pending setup first, and returns false if the connection isn't ready.
     pub fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
         matches!(self.poll(cx).map_ok(|standby| standby.has_news(cx)), Poll::Ready(Ok(true)))
     }

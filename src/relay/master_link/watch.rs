@@ -13,7 +13,7 @@ use crate::{context::RelayContext, link::Link};
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between checks of the master's role while clients are idle.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// Delay before retrying when a reachable master has refused the request to follow its switchovers.
+/// Delay before retrying after a reachable master has refused to let this sidecar listen for its switchover notifications.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// How often new scripts are saved to disk.
 const SAVE_PERIOD: Duration = Duration::from_secs(5);
@@ -79,7 +79,8 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     }
 }
 
-/// Waits until `master` loses its role outside of a switchover that is being followed.
+/// Waits until `master` loses its role by any means other than a planned switchover that this sidecar is moving its clients
+/// through.
 async fn await_change(context: &RelayContext, master: &PeerName) {
     let mut bytes = 0;
     let mut checked = Instant::now();

@@ -24,11 +24,11 @@ pub struct Capability {
 /// Fallback for determining a capability when the server rejects the regular probe commands.
 #[derive(Debug)]
 pub enum Untold {
-    /// The fact is a number that can be found by trial and error.
+    /// The capability's value is a number that can be found by trial and error, such as the number of databases.
     Counted {
         /// A command that succeeds for every argument below the number being determined.
         by: &'static str,
-        /// Derives the fact from the server's other capabilities if the server rejects the `by` command too.
+        /// Derives the number from the server's other capabilities if the server rejects the `by` command too.
         otherwise: fn(&Capabilities) -> Option<Fact>,
     },
     /// Send an alternative probe command that is more expensive for the server.

@@ -45,7 +45,8 @@ pub trait Carrier: Send {
         false
     }
 
-    /// Returns the reason why a busy or bound session can't be migrated, phrased as a clause that describes the connection.
+    /// Returns why the session can't move to another server, either yet or at all. The text is a clause about the connection, for
+    /// use in a message.
     #[doc(hidden)]
     fn obstacle(&self) -> &'static str {
         "a command or reply is under way"
@@ -57,7 +58,8 @@ pub trait Carrier: Send {
         None
     }
 
-    /// Returns the commands that cancel [`Part::Subscriptions`] on a standby, or `None` if that is impossible.
+    /// Returns the commands that cancel the subscriptions restored on a standby connection ([`Part::Subscriptions`]), or `None`
+    /// if that is impossible.
     #[doc(hidden)]
     fn withdrawal(&self) -> Option<Replay> {
         None

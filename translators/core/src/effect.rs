@@ -15,10 +15,10 @@ pub enum Effect {
     SendRole(Side, RoleMessage),
     /// Asks the relay a question. The session pauses until the [`Answer`] arrives.
     Ask(Question),
-    /// Allows another connection between the same dialer and listener to pair with this one by presenting the key. The joining
-    /// connection receives the given bytes. Replaces any earlier offer.
+    /// Offers to pair this connection with a second one between the same two servers, as in a dual-channel sync. The second
+    /// connection presents the given key and receives the given bytes. Replaces any earlier offer.
     OfferPairing(String, Bytes),
-    /// Sends the bytes to the paired connection, whose offer this connection joined.
+    /// Sends the bytes from the second connection of a pair to the first, which issued [`Self::OfferPairing`].
     SendToPaired(Bytes),
     /// Persists a stream's state, replacing any earlier state, before any later bytes are sent. The write must survive a host
     /// crash.
@@ -53,7 +53,8 @@ pub struct RoleMessage {
 pub enum Note {
     /// One side's release was detected from its traffic.
     Learned(Side, Release),
-    /// The verdict for this link, and the release whose format is sent to the receiving server.
+    /// Reports whether the link is passed through, rewritten or refused, and the release whose format is sent to the receiving
+    /// server.
     Decided { verdict: Verdict, target: Option<Release> },
     /// A message was rewritten by this rule.
     Translated(&'static str),
@@ -93,7 +94,7 @@ pub enum Shadowed {
 pub enum Question {
     /// Asks the relay to identify the servers at both ends, using the port and address that the dialer announced as hints.
     /// `is_accepted` is false until the listener has accepted the dialer; until then, the relay must not probe an address that it
-    /// has only from the dialer. `joins` is the key of the pairing offer that this connection belongs to.
+    /// has only from the dialer. `joins` is set on the second connection of a pair, to the key from [`Effect::OfferPairing`].
     Ends { listening_port: Option<u16>, address: Option<String>, is_accepted: bool, joins: Option<String> },
     /// Waits for data from the connection that paired with this one. The answer may be delayed.
     AwaitPaired,
@@ -105,8 +106,7 @@ pub enum Question {
     Client,
     /// Requests this stream's saved state for the server at each end.
     Stream(String),
-    /// Asks whether the dialer's server, which is about to take over from the listener's server, can detect when it has fully
-    /// caught up.
+    /// Asks whether the dialer, a replica about to take over from its master, can detect when it has fully caught up.
     CanHandOver,
     /// Asks which offset the replica will report once it has applied its master's stream up to `offset`. `master` is the side the
     /// master is on. If stream data is still in flight, the answer may be delayed by a few milliseconds.

@@ -6,8 +6,9 @@ pub struct Limits {
     pub held_bytes_max: usize,
     /// Maximum size of a single handshake line or command, in bytes.
     pub handshake_bytes_max: usize,
-    /// Maximum number of marks in an offset map. Past this limit the oldest marks are merged: acknowledgements stay correct
-    /// because they round down, but a partial resync from within the merged range is denied.
+    /// Maximum number of entries in the map that converts a replica's replication offsets to its master's. Past this limit the
+    /// oldest entries are merged: acknowledgements stay correct because they round down, but a partial resync from within the
+    /// merged range is denied.
     pub offset_marks_max: usize,
 }
 

@@ -22,7 +22,7 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the verdict for a link from a master running `from` to a replica running `to`.
+    /// Returns whether a link from a master running `from` to a replica running `to` is passed through, rewritten or refused.
     fn verdict(&self, from: &Release, to: &Release) -> Verdict;
 
     /// Returns human-readable descriptions of what a session rewrites between two releases. Empty if nothing is rewritten or the
@@ -62,7 +62,8 @@ pub trait Protocol: Send + Sync {
     /// Opens a session for one connection.
     fn open(&self, hints: Hints, limits: Limits) -> Box<dyn Session>;
 
-    /// Opens a carrier for one client of the master; `None` if clients have to reconnect after a switchover.
+    /// Creates a [`Carrier`], which tracks one client's session so that it can move to a new master. Returns `None` if clients
+    /// have to reconnect after a switchover.
     fn open_carrier(&self) -> Option<Box<dyn Carrier>> {
         None
     }
@@ -176,12 +177,12 @@ pub struct PeerSettings {
     pub without_rules: Vec<String>,
 }
 
-/// How a rewritten link handles a replica's offer to receive the snapshot over a second connection.
+/// How a translated link responds when a replica offers to receive its snapshot over a second connection (dual-channel sync).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecondConnection {
-    /// Strip the offer, so that the snapshot is sent over the main connection.
+    /// Remove the replica's dual-channel capability from the handshake, so that the snapshot is sent over the main connection.
     Strip,
-    /// Accept the offer: both connections are rewritten.
+    /// Allow the dual-channel sync, and translate both connections.
     Translate,
 }
 

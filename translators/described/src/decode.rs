@@ -36,7 +36,8 @@ pub struct Decoded {
     pub release: Release,
     /// The number that the description assigns to `release`.
     pub release_number: i128,
-    /// Value of the parameter `request`.
+    /// The value that the description's `request` parameter had for this message, which identifies the kind of request that it
+    /// replies to.
     pub request: i128,
     /// The kind of the message.
     pub name: &'static str,

@@ -7,7 +7,7 @@ use crate::{diagnostic::Place, expression::Expression, number::NumberType};
 #[derive(Debug)]
 pub struct Model {
     pub id: String,
-    /// Sorted from the oldest to the newest.
+    /// The releases that the description covers, from oldest to newest.
     pub releases: Vec<ReleaseEntry>,
     /// All types. The first is the top-level message type.
     pub types: Vec<Type>,

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Plan {
     pub message: Piece,
-    /// The fixed-offset header fields that `answers` and `unframed` depend on.
+    /// The header fields at fixed offsets that are needed to match replies to requests and to detect unframed sections.
     pub head: Vec<HeadField>,
     pub answers: Option<AnswerPlan>,
     /// Plans for the unframed sections, in the order in which the description lists them.
@@ -37,9 +37,9 @@ pub struct Piece {
     pub shortcuts: Option<Shortcuts>,
     /// Operations that translate the message once its length is known.
     pub body: Vec<Op>,
-    /// Number of slots that the operations use.
+    /// Number of variables ([`Slot`]s) that the operations use.
     pub slots: usize,
-    /// Number of marks that the operations use.
+    /// Number of byte positions (marks) that the operations record to delimit checksummed fields.
     pub marks: usize,
     /// The slot that holds the message kind, and the index of the enum that lists the kinds.
     pub kind: Option<(Slot, usize)>,
@@ -102,7 +102,7 @@ pub enum Op {
     Keep(usize),
     /// Verifies and keeps these exact bytes. Any mismatch makes the message malformed.
     Constant(Box<[u8]>),
-    /// Keeps everything up to the end of the part.
+    /// Copies all remaining bytes of the enclosing nested type unchanged.
     KeepRest,
     KeepSized(Expr),
     /// Keeps a list of fixed-size elements, given the element count and the element size.
@@ -121,7 +121,8 @@ pub enum Op {
     InsertNumber(Box<InsertNumber>),
     /// Sets the size or count of a field that has no content: 0 for empty, or the sender's value for null.
     SetLength(Back, Expr, Name),
-    /// Refuses the message because its new length requires this field, which has no value to write.
+    /// Refuses the message, because its translated length makes the receiver expect this field and there is no value to write for
+    /// it.
     Unfounded(Name),
     /// Replaces the sender's constant with the receiver's equivalent constant.
     Replace(Box<[u8]>, Box<[u8]>),
@@ -149,7 +150,8 @@ pub enum Op {
 pub enum Harmless {
     All,
     Only(i128),
-    /// The `length` bits may have any value; all other bits must match `rest`.
+    /// A number that combines a length with other bits. It can be dropped without a loss if the bits outside the mask `length`
+    /// equal `rest`.
     Masked {
         length: i128,
         rest: i128,
@@ -197,7 +199,7 @@ pub type Name = Box<str>;
 /// Maps the sender's values of a numeric field to the receiver's.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ValueMap {
-    /// Sorted by number.
+    /// The outcome for each individually listed value, sorted by value.
     pub values: Vec<(i128, Outcome)>,
     /// Inclusive value ranges, as `(min, max, outcome)`.
     pub ranges: Vec<(i128, i128, Outcome)>,
@@ -242,7 +244,7 @@ pub struct Announcement {
     pub releases: Vec<(i128, usize)>,
     /// The sender release that the plan was compiled for.
     pub sender: usize,
-    /// The value to write instead, if the receiver runs a different release.
+    /// The release number to write in place of the sender's, if the receiver runs a different release.
     pub write: Option<i128>,
 }
 
@@ -264,11 +266,12 @@ pub enum Back {
     /// Patches the length field in `slot` in place, which is safe because nothing else depends on it. The content size is
     /// computed from the field as `value * times + plus`.
     Length { slot: Slot, number: NumberType, times: i128, plus: i128 },
-    /// Recomputes the listed slots from [`RESULT`], unless the expression already equals the size written.
+    /// Checks whether the size expression already equals the size that was written, which is in [`RESULT`]. If it doesn't,
+    /// assigns each listed slot the value of its paired expression.
     Solve(Expr, Vec<(Slot, Expr)>),
     /// Pads or trims the content.
     Fit(Box<Fit>),
-    /// Checks that this condition holds for the last list element and no other.
+    /// For a `repeat-until` list, checks that this condition holds for the last element written and for no other.
     Last(Expr),
 }
 
@@ -316,7 +319,7 @@ pub enum Cause {
 #[derive(Debug, PartialEq)]
 pub struct Cases {
     pub on: Expr,
-    /// Sorted by value.
+    /// The operations for each case of the switch, sorted by case value.
     pub cases: Vec<(i128, Vec<Op>)>,
     pub default: Vec<Op>,
 }
@@ -332,7 +335,7 @@ impl Cases {
 
 #[derive(Debug, PartialEq)]
 pub struct Sized {
-    /// `None` if the part extends to the end of the enclosing part.
+    /// The size of the nested type in bytes, or `None` if it extends to the end of the type that encloses it.
     pub size: Option<Expr>,
     pub back: Back,
     /// Whether the two releases express the size differently, so that the message changes even if the content does not.
@@ -360,7 +363,7 @@ pub struct Repeat {
 #[derive(Debug, PartialEq)]
 pub struct Checksum {
     pub algorithm: ChecksumAlgorithm,
-    /// The start and end marks of each covered field.
+    /// For each field that the checksum covers, the indices of the recorded byte positions (marks) at its start and end.
     pub over: Vec<(usize, usize)>,
     /// The slot of the checksum that was sent.
     pub source: Option<Slot>,
@@ -386,7 +389,8 @@ pub enum Expr {
     Read,
     /// `_io.pos`, evaluated on the output.
     Written,
-    /// The index of the slot's text in this list, or -1 if it isn't listed.
+    /// Compares the text field recorded in the slot with a list of strings. Evaluates to the index of the match, or -1 if there
+    /// is none.
     TextOf(Slot, Box<[Box<[u8]>]>),
     Unary(Unary, Box<Self>),
     Binary(Operator, Box<(Self, Self)>),

@@ -7,7 +7,7 @@ use std::{
 
 /// Maximum number of outstanding requests per side.
 pub const QUESTIONS_MAX: usize = 64 << 10;
-/// Slack before the queue is compacted: answered entries may outnumber the outstanding ones by this many.
+/// The request queue is compacted once its answered entries outnumber the outstanding ones by more than this.
 const GAPS_MAX: usize = 64;
 
 /// The kind of a request, as numbered by the requester's release (`asked`) and by the responder's (`received`).
@@ -154,7 +154,8 @@ impl Questions {
         self.is_unsorted &= !self.named.is_empty();
     }
 
-    /// Indexes a request whose key is out of order, switching to hash lookups and replacing any request with the same key.
+    /// Adds a request whose correlation key is out of ascending order to the index. This switches from direct lookups to the hash
+    /// map, and replaces any request with the same key.
     fn add_unsorted(&mut self, key: u64) {
         if !self.is_unsorted {
             self.is_unsorted = true;
@@ -192,7 +193,7 @@ impl Questions {
     }
 }
 
-/// Base-2 logarithm of the number of consecutive keys that hash to one block.
+/// Base-2 logarithm of the block size of the key hash. Consecutive correlation keys within a block hash to adjacent buckets.
 const BLOCK_BITS: u32 = 12;
 
 /// A seeded `BuildHasher` for integer keys.

@@ -112,7 +112,7 @@ struct Writer<'a> {
     needed: Vec<Slot>,
     /// Pairs of a receiver slot and the sender slot that holds the same value.
     aliases: Vec<(Slot, Slot)>,
-    /// Pairs of adjacent marks, with no bytes between them.
+    /// Pairs of marks (recorded byte positions for checksums) that have no bytes between them, and so denote the same position.
     joined: Vec<(usize, usize)>,
     /// The start and end marks of the checksummed range.
     covered: Option<(usize, usize)>,
@@ -160,7 +160,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns the sender slot that `slot` aliases, or `slot` itself.
+    /// If the receiver's `slot` holds a value copied from the sender, returns the sender's slot for that value. Otherwise returns
+    /// `slot` itself.
     fn sender_of(&self, slot: Slot) -> Slot {
         self.aliases.iter().find(|(target, _)| *target == slot).map_or(slot, |(_, source)| *source)
     }
@@ -176,7 +177,7 @@ impl Writer<'_> {
         Some(Length { register: self.register(slot)?, plus: i64::try_from(plus).ok()? })
     }
 
-    /// Emits the steps for a number that is copied unchanged.
+    /// Appends the fast-path steps that copy a number unchanged, and that load it into a register if its value is needed later.
     fn load(&self, number: NumberType, slot: Slot, steps: &mut Vec<Step>) -> Option<()> {
         match self.register(slot) {
             None => {}
@@ -344,7 +345,7 @@ impl Writer<'_> {
         Some(())
     }
 
-    /// Merges adjacent copies and removes marks that no checksum uses.
+    /// Merges adjacent copy steps, and removes steps that record a byte position which no checksum uses.
     fn tidy(&self, steps: Vec<Step>) -> Vec<Step> {
         let mut tidied: Vec<Step> = Vec::new();
         for step in steps {
@@ -423,7 +424,8 @@ fn write(bytes: &[u8], steps: &mut Vec<Step>) {
     steps.extend(bytes.chunks(WORD_BYTES).map(|part| Step::Write(steps::word(part, 0), part.len())));
 }
 
-/// Emits steps that compare the next bytes with a constant. A mismatch falls back to the plan interpreter, which reports it.
+/// Appends fast-path steps that compare the next input bytes with a constant. On a mismatch, the message goes to the plan
+/// interpreter, which reports the error.
 fn demand(constant: &[u8], steps: &mut Vec<Step>) {
     for (word, part) in constant.chunks(WORD_BYTES).enumerate() {
         let number = NumberType::unsigned(part.len() as u8, true);

@@ -105,14 +105,14 @@ pub struct Kind {
     needs_question: bool,
     /// The entry to record for reply matching, if messages of this kind are requests.
     pub question: Option<Question>,
-    /// The slot of the parameter `request` that the translation depends on.
+    /// The slot of the description's `request` parameter, which identifies the kind of request that a message replies to.
     request: Slot,
-    /// Values of the `request` slot that have their own shortcut. They are stored separately from the shortcuts so that a lookup
-    /// touches little memory.
+    /// The request kinds whose replies have a fast path of their own. They are stored separately from the fast paths so that a
+    /// lookup touches little memory.
     requests: Vec<i128>,
-    /// The shortcut for each entry of `requests`.
+    /// The fast path for replies to each request kind in `requests`, in the same order.
     of_requests: Vec<Shortcut>,
-    /// The shortcut for any value not listed in `requests`.
+    /// The fast path for messages that don't reply to one of the request kinds in `requests`.
     other: Shortcut,
 }
 
@@ -123,14 +123,15 @@ pub enum Shortcut {
     /// No fast path applies, so the plan interpreter must process the message.
     #[default]
     None,
-    /// The message passes through unchanged, provided that the guards hold.
+    /// The message passes through unchanged, provided that the fields and constants listed in the [`Guards`] have the expected
+    /// values.
     Unchanged(Guards),
     Recipe(Recipe),
 }
 
 #[derive(Debug)]
 pub struct Guards {
-    /// Stored inline rather than on the heap, to avoid a cache miss.
+    /// The numeric fields to check. They are stored inline rather than on the heap, to avoid a cache miss.
     numbers: [Option<Guard>; GUARDS_MAX],
     /// Constants specific to this message kind.
     constants: Constants,
@@ -210,7 +211,8 @@ impl Shortcuts {
         Some(Head { kind, key, length: self.length.read(input).ok()? })
     }
 
-    /// Returns whether the guarded fields of a message need no translation and its constants match.
+    /// Returns whether a message can pass through unchanged: the numeric fields in `guards` must have values that need no
+    /// translation, and its constants must match.
     #[inline]
     pub fn passes(&self, guards: &Guards, input: &[u8], length: usize) -> bool {
         let end = length - self.length.behind;
@@ -356,8 +358,8 @@ struct GuardFinder<'a> {
 }
 
 impl GuardFinder<'_> {
-    /// Returns the guards for messages with the `known` values, or `None` if such messages can change in ways that guards can't
-    /// detect.
+    /// Returns the checks that show that a message with the `known` field values is unchanged by translation. Returns `None` if
+    /// checks at fixed offsets can't establish that.
     fn find((length, constants): (Length, &Constants), body: &[Op], known: &Known) -> Option<Guards> {
         let guards = Vec::new();
         let own_constants = Vec::new();

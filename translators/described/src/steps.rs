@@ -1,4 +1,4 @@
-//! Executes the steps of a recipe.
+//! Executes the steps of a recipe, which is a translation specialized for one message kind.
 //!
 //! Numbers and short byte ranges are copied as fixed-size words and blocks, which is usually faster than calling a
 //! variable-length `memcpy`.
@@ -7,9 +7,10 @@ use bytes::BytesMut;
 
 use crate::{checksum::checksum, model::ChecksumAlgorithm, number::NumberType};
 
-/// Size of a word. Whole words are always written; any excess bytes are overwritten by the next write.
+/// Size of the words in which numbers are written to the output. A whole word is always written; any excess bytes are overwritten
+/// by the next write.
 pub const WORD_BYTES: usize = 8;
-/// Maximum number of values that steps can store for later steps.
+/// Number of registers, the variables in which one fast-path step stores a number for later steps.
 pub const REGISTERS_MAX: usize = 8;
 /// Block size for short copies. As with words, any excess bytes are overwritten by the next write.
 const SHORT_BYTES: usize = 32;
@@ -18,8 +19,8 @@ const LONGER_BYTES: usize = 64;
 const ROOM_BYTES: usize = 128;
 /// Maximum number of output bytes zero-filled at once for short messages.
 const ROOM_BYTES_MAX: usize = 4 << 10;
-/// Messages above this size count as long: they skip the template and are appended to the output instead of written into
-/// pre-filled space.
+/// Messages above this size count as long. They don't use the template fast path, and are appended to the output instead of being
+/// written into pre-filled space.
 pub const LONG_BYTES: usize = 512;
 /// Maximum output capacity reserved in advance for subsequent messages.
 const RESERVED_BYTES_MAX: usize = 64 << 10;
@@ -34,21 +35,23 @@ pub enum Step {
     CopySized(Length),
     /// Copies a list of elements of the given size, taking the element count from the register.
     CopyList(Register, u64),
-    /// Copies everything up to the end of the part.
+    /// Copies all remaining bytes of the enclosing nested type.
     CopyRest,
-    /// Writes the given number of bytes from the start of the word.
+    /// Inserts constant bytes into the output. Holds the bytes, padded to a word, and how many of them to write.
     Write([u8; WORD_BYTES], usize),
-    /// Replaces the given number of input bytes with as many bytes from the start of the word.
+    /// Replaces input bytes with the same number of constant bytes. Holds the new bytes, padded to a word, and their count.
     Replace([u8; WORD_BYTES], usize),
     Skip(usize),
     /// Drops a number, which must have the given value because dropping any other would be a loss.
     Expect(NumberType, u64),
-    /// Checks that the number at the given offset ahead has an allowed value. The last field is a bitmask of the allowed values
-    /// from 0 to 63.
+    /// Checks a number in the input without consuming it. Holds its offset from the current position, its encoding, and a bitmask
+    /// of the allowed values from 0 to 63.
     Check(usize, NumberType, u64),
-    /// Checks that the bytes at the given offset ahead, read as a number, equal a constant.
+    /// Checks that input bytes equal a constant, without consuming them. Holds their offset from the current position, the
+    /// encoding in which to read them as a number, and the expected value.
     Demand(usize, NumberType, u64),
-    /// Loads the number at the given offset ahead into a register without consuming it. A later step copies it.
+    /// Loads a number from the input into a register without consuming it; a later step copies it. The first field is the
+    /// number's offset from the current position.
     Read(usize, NumberType, Register),
     /// Loads the next number into a register and copies it to the output.
     Load(NumberType, Register),
@@ -60,8 +63,8 @@ pub enum Step {
     /// Repeats the steps as many times as the register specifies or, without a register, until the end of the part.
     List(Option<Register>, Vec<Step>),
     Part(Box<Part>),
-    /// Records a boundary of the checksummed range at the given offset ahead. The second field is 0 for the start and 1 for the
-    /// end.
+    /// Records a boundary of the checksummed range. The first field is its offset from the current position, and the second is 0
+    /// for the start of the range or 1 for its end.
     Mark(usize, usize),
     Checksum(ChecksumAlgorithm, Option<Register>, Option<(Register, NumberType)>),
     /// Verifies and recomputes a checksum that immediately follows the bytes it covers.
@@ -144,7 +147,7 @@ struct Run<'a> {
     /// Maximum size of the output, in bytes.
     output_bytes_max: usize,
     values: [u64; REGISTERS_MAX],
-    /// Output offset of each register's number.
+    /// For each register, the output offset at which its number was written, so that the number can be patched later.
     spots: [usize; REGISTERS_MAX],
     /// Start and end of the checksummed range, each as an input offset and an output offset.
     marks: [(usize, usize); 2],
@@ -440,7 +443,7 @@ impl Run<'_> {
     }
 }
 
-/// Returns whether the steps can change a message.
+/// Returns whether executing these fast-path steps can change a message.
 pub fn can_change(steps: &[Step]) -> bool {
     steps.iter().any(|step| match step {
         Step::Write(..) | Step::Replace(..) | Step::Skip(_) | Step::Expect(..) | Step::Number(..) => true,

@@ -24,7 +24,8 @@ const BLOCK_BYTES: usize = 64;
 pub struct Template {
     fields: Fields,
     list: Option<List>,
-    /// The length field in the output, and how many bytes before the end of its part it doesn't count.
+    /// The length field in the output, and the constant to subtract from the end offset of the data that it measures to get its
+    /// value.
     length: (Field, i64),
     /// The trailing checksum, which covers everything before it.
     sum: Option<(ChecksumAlgorithm, NumberType)>,
@@ -36,7 +37,7 @@ struct Fields {
     /// Total size of the fields in the input; `written` is their size in the output.
     read: usize,
     written: usize,
-    /// Input words that must match their constants.
+    /// Constants to verify: input words that must have a given value under a mask.
     demands: Vec<Word>,
     /// Input fields to validate, each with a bitmask of allowed values as in [`Step::Check`].
     checks: Vec<(Field, u64)>,
@@ -47,7 +48,8 @@ struct Fields {
     is_changed: bool,
 }
 
-/// A masked word of the input, paired with a constant to compare it with or merge into it.
+/// Selects bytes of the input by offset and bit mask, along with a constant that is either compared with them or merged into
+/// them.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     at: usize,
@@ -74,7 +76,8 @@ struct List {
 }
 
 impl Template {
-    /// Builds a template equivalent to `steps` for messages with this framing, if the steps have a supported shape.
+    /// Builds a template, the fastest translation path, that has the same effect as `steps` on messages whose length is given by
+    /// `frame`. Returns `None` if the steps don't have a supported shape.
     pub fn of(steps: &[Step], frame: Length) -> Option<Self> {
         let mut fields = Fields::default();
         let (part, sum) = match fields.follow(steps)? {
@@ -102,8 +105,8 @@ impl Template {
         (fields.read.max(fields.written) <= FIXED_BYTES_MAX).then_some(Self { fields, list, length, sum })
     }
 
-    /// Translates the message of `bytes` bytes at the start of `input`, and returns its output size. Returns `None` to fall back
-    /// to the steps, for example near the end of the input or output buffer.
+    /// Translates the message of `bytes` bytes at the start of `input`, and returns its output size. Returns `None` if the slower
+    /// step-by-step path must handle it, for example near the end of the input or output buffer.
     #[inline(always)]
     pub fn write(&self, input: &[u8], bytes: usize, out: &mut [u8]) -> Option<usize> {
         let window: &Window = input.first_chunk()?;
@@ -132,7 +135,7 @@ impl Template {
 }
 
 impl Fields {
-    /// Absorbs the leading steps that operate at fixed offsets, and returns the remaining steps.
+    /// Merges the leading steps that operate at fixed offsets into this template, and returns the remaining steps.
     fn follow<'a>(&mut self, mut steps: &'a [Step]) -> Option<&'a [Step]> {
         while let [step, rest @ ..] = steps {
             match *step {
@@ -228,7 +231,8 @@ impl Fields {
         self.registers.push((register, Field { at: self.read + offset, number }, self.written + offset));
     }
 
-    /// Returns the input field and the output offset of a register's number.
+    /// Returns where the number stored in a register comes from and goes to: its field in the input, and its offset in the
+    /// output.
     fn register(&self, wanted: Register) -> Option<(Field, usize)> {
         let found = self.registers.iter().rfind(|(register, ..)| *register == wanted);
         found.map(|(_, field, spot)| (*field, *spot))

@@ -45,15 +45,15 @@ pub struct CommandStream {
     lost: bool,
     /// Whether the first data loss still has to be recorded in the saved state.
     loss_unsaved: bool,
-    /// Whether the replica is missing keys that it could hold. While the saved state says so, its next link starts with a full
-    /// sync.
+    /// Whether keys are missing on the replica even though it supports their types. This is recorded in the saved state, so that
+    /// the replica's next link starts with a full sync.
     lacks_keys: bool,
     /// Number of bytes appended to the journal since the whole offset map was last saved.
     journal_bytes: usize,
-    /// Whether this stream resumes an earlier link. The master may then refer by hash to scripts that only the earlier link has
-    /// checked.
+    /// Whether this stream continues an earlier link after a partial resync. The master may then send `EVALSHA` for scripts whose
+    /// compatibility with the replica only the earlier link has checked.
     is_resumed: bool,
-    /// Whether the next command calls, by hash, a script that this link hasn't checked.
+    /// Whether the next command is an `EVALSHA` of a script that this link hasn't checked for compatibility with the replica.
     needs_script: bool,
     /// The output of one call, held back until the state that it depends on has been saved.
     output: Effects,
@@ -71,7 +71,8 @@ pub struct ReplicationIdentity {
     pub follower: String,
     /// A separate replication ID used only by this replica, if it has one.
     pub own_replid: Option<String>,
-    /// The key of the replica's previous private stream, kept until the replica acknowledges an offset in this one.
+    /// The key of the state saved under the replica's previous replica-specific replication ID. That state is kept until the
+    /// replica acknowledges an offset under the new ID.
     pub earlier: Option<StreamKey>,
     /// Whether the replica is missing content that the loss policy allowed to be dropped.
     pub incomplete: bool,
@@ -80,8 +81,8 @@ pub struct ReplicationIdentity {
 }
 
 impl ReplicationIdentity {
-    /// Returns the state key for a stream with a replica-specific ID. The key has no follower, because only one server ever
-    /// receives that ID.
+    /// Returns the key under which the state of a stream with a replica-specific replication ID is saved. The key doesn't include
+    /// the replica's name, because only one server ever receives that ID.
     pub const fn own_key(id: String) -> StreamKey {
         StreamKey { stream: id, follower: String::new() }
     }
@@ -117,8 +118,8 @@ pub enum Fed {
     NeedsOwnReplid,
     /// The next command can't be translated until these command names have been resolved by querying the servers.
     NeedsNames(Vec<Bytes>),
-    /// The next command calls, by hash, a script that only an earlier link has checked. A full sync makes the master resend the
-    /// script body.
+    /// The next command is an `EVALSHA` of a script that only an earlier link has checked for compatibility with the replica. A
+    /// full sync makes the master resend the script body.
     NeedsFullSync,
 }
 
@@ -440,7 +441,8 @@ impl CommandStream {
         out.send(REPLICA, raw);
     }
 
-    /// Sends `older` in place of `taken` input bytes, padded to that length less the current offset shift.
+    /// Sends the translated command `older` in place of `taken` input bytes. It is padded with blank lines to the original
+    /// length, minus however many bytes the replica's offset is already ahead of the master's.
     fn emit(&mut self, taken: usize, older: &[u8], out: &mut Effects) {
         let shift = self.map.shift();
         let room = usize::try_from(shift).unwrap_or(0);
@@ -460,8 +462,8 @@ impl CommandStream {
         }
     }
 
-    /// Replaces `taken` bytes that have no effect with fewer blank lines, to reduce the offset shift. At least `least` blank
-    /// lines are sent.
+    /// Replaces `taken` input bytes that have no effect with fewer blank lines, so that the replica's offset is less far ahead of
+    /// the master's. At least `least` blank lines are sent.
     fn absorb_shift(&mut self, taken: usize, least: usize, rule: &'static str, out: &mut Effects) {
         let room = usize::try_from(self.map.shift()).unwrap_or(0);
         let blank_lines = taken.saturating_sub(room).max(least);

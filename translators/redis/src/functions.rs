@@ -18,7 +18,8 @@ use crate::releases::{
 /// The loss kind for a dropped function library.
 pub const LIBRARY: &str = "function-library";
 
-/// The name of the Lua engine, which every server has except a Valkey without the module of the same name.
+/// The name of the Lua scripting engine. Every server has this engine, except Valkey 9.1 and later when the `lua` module isn't
+/// loaded.
 pub const LUA: &str = "lua";
 /// Releases in which Lua is a module, and so may not be loaded.
 const LUA_IS_MODULE: Since = valkey(9, 1);
@@ -29,8 +30,8 @@ pub const REDICT: Since = never().redict(7, 3);
 /// Fork-specific aliases for the `redis` table, with the releases that introduced them.
 const NAMES: [(&str, Since); 2] = [("server", SERVER), ("redict", REDICT)];
 
-/// Fields that forks add to the API table, with fallback values for servers that lack them. To a library, the fallbacks make such
-/// a server look older than the fork's first release.
+/// Fields that forks add to the Lua API table, such as `VALKEY_VERSION`, each with a fallback value for servers that lack it. A
+/// library that reads the fallbacks sees a version older than the fork's first release.
 const MEMBERS: [(&str, Since, &str); 5] = [
     ("SERVER_NAME", SERVER, "'redis'"),
     ("VALKEY_VERSION", SERVER, "''"),
@@ -83,7 +84,8 @@ pub fn is_lua(code: &[u8]) -> bool {
 pub struct Missing {
     names: Vec<&'static str>,
     members: Vec<&'static str>,
-    /// Lua source for the table entries of all fields that either the sender or the receiver has.
+    /// Lua source that defines the fork-specific fields of the API table, such as `VALKEY_VERSION`, that either the sender or the
+    /// receiver has.
     fields: String,
 }
 

@@ -150,11 +150,11 @@ const OPTIONS: &[&str] = &[
 /// `inband-repl`, which makes it interleave commands with the snapshot and omit the offset.
 const CAPABILITIES: &[&str] = &["eof", "psync2", "skip-rdb-checksum"];
 
-/// Prefix added to the name of a withheld option. The master doesn't recognize the result, so it replies with an error in the
-/// right sequence, just as an older master would.
+/// Prefix added to the name of a `REPLCONF` option that must not take effect on the master. The master doesn't recognize the
+/// prefixed name, so it replies with an error in the right sequence, just as an older master would.
 const WITHHELD: &str = "withheld-";
 
-/// Returns whether the link's verdict must be known before this command is forwarded to the master.
+/// Returns whether this `REPLCONF` must be held back until it is known whether the link will be translated.
 pub fn needs_decision(replconf: &Command) -> bool {
     options(replconf).any(|(option, _)| option.eq_ignore_ascii_case(b"capa") || !is_in(OPTIONS, option))
 }

@@ -112,8 +112,8 @@ const fn encodings(
     Encodings { module, type_name, newest }
 }
 
-/// For each module, the versions that added a write command or an option to one, according to its `commands.json`. For an
-/// unlisted module, every minor version is assumed to have done so.
+/// For each module, the versions that added a write command or extended one with a new option, according to the module's
+/// `commands.json`. For an unlisted module, every minor version is assumed to have done so.
 const GRAMMARS: &[(&str, &[u64])] = &[
     ("ReJSON", &[version(2, 0, 0), version(2, 6, 0), version(2, 6, 1), version(8, 7, 80)]),
     ("bf", &[version(2, 0, 0), version(2, 4, 0), version(2, 4, 1)]),
@@ -132,8 +132,8 @@ const GRAMMARS: &[(&str, &[u64])] = &[
 
 /// Module names that Redis and Valkey both use for unrelated modules.
 const NAMESAKES: &[&str] = &["bf", "search"];
-/// Distinguishes same-named modules by version: Valkey's are below this, and Redis's had long since passed it when Valkey's
-/// appeared.
+/// The version that separates Valkey's modules from the unrelated Redis modules of the same name. Valkey's versions are below it,
+/// and the Redis modules had long passed it when Valkey's first appeared.
 const VALKEYS_END: u64 = version(2, 0, 0);
 
 /// An equivalent module on the other server, which reads the same values but has a different name.
@@ -141,7 +141,8 @@ const VALKEYS_END: u64 = version(2, 0, 0);
 struct Counterpart {
     master: &'static str,
     replica: &'static str,
-    /// The command sets have been compared only for versions of the master's module below this one.
+    /// Upper bound (exclusive) on the versions of the master's module whose commands have been compared with those of the
+    /// replica's module.
     compared_below: u64,
     /// The first version of the replica's module that supports the master module's commands, except those in `lacking`.
     complete_from: u64,
@@ -419,8 +420,9 @@ impl MasterModules {
         self.support(|_| false, Loaded::is_understood)
     }
 
-    /// Determines the replica's support for a value or command. `is_owner` identifies the widely used module that provides it,
-    /// and `is_understood` checks that module on the replica. Without an owner, all unrecognized modules must be supported.
+    /// Determines whether the replica supports a module value or command. `is_owner` selects the widely used module that provides
+    /// it, and `is_understood` checks the replica's version of that module. If no widely used module provides it, the replica
+    /// must support all of the master's other modules.
     fn support(
         &self,
         is_owner: impl Fn(&Widespread) -> bool,

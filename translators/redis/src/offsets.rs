@@ -9,23 +9,23 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A point in the stream where the relationship between the two offsets changes.
+/// A point in the replication stream where the relationship between the replica's and the master's offset changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     replica: u64,
     master: u64,
     run: Run,
-    /// Whether commands after this mark are dropped because the replica lacks the selected database.
+    /// Whether the commands after this point in the stream are dropped because the replica lacks the selected database.
     left_out: bool,
 }
 
-/// How the offsets advance between one mark and the next.
+/// How the replica's and the master's offset advance between one [`Mark`] and the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
     /// Both offsets advance together, byte for byte.
     Verbatim,
-    /// Every replica offset maps to the mark's master offset, because a replica never stops in the middle of a translated
-    /// command.
+    /// The range covers a translated command. Every replica offset in it maps to the master offset at its start, because a
+    /// replica never stops in the middle of a translated command.
     Still,
 }
 
@@ -44,7 +44,8 @@ pub struct OffsetMap {
     unwritten: Unwritten,
 }
 
-/// Steps not yet written to the journal, and the offsets reached by the last recorded step.
+/// Encoded changes to the offset map that haven't been appended to the saved state yet, and the offsets reached by the last of
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unwritten {
     steps: BytesMut,
@@ -53,7 +54,8 @@ struct Unwritten {
 }
 
 impl OffsetMap {
-    /// The smallest usable mark limit: enough for a start, one translated command, and the data after it.
+    /// The smallest usable limit on the number of entries in an offset map: enough for the start of the stream, one translated
+    /// command, and the data after it.
     const MARKS_MIN: usize = 4;
 
     pub fn new(replica: u64, master: u64, marks_max: usize) -> Self {
@@ -178,14 +180,15 @@ impl OffsetMap {
         self.master
     }
 
-    /// Returns the last mark at or before `replica`. If several marks share that offset, the last is the most accurate.
+    /// Returns the last map entry at or before the replica offset `replica`. If several entries share that offset, the last is
+    /// the most accurate.
     fn mark_at(&self, replica: u64) -> Option<Mark> {
         let after = self.marks.partition_point(|mark| mark.replica <= replica);
         self.marks.get(after.checked_sub(1)?).copied()
     }
 
-    /// Halves the number of marks. Offsets between the remaining marks then round down and can't be resumed from. The newest mark
-    /// stays exact.
+    /// Halves the number of entries in the map. Offsets between the remaining entries then round down and can't be resumed from.
+    /// The newest entry stays exact.
     fn merge(&mut self) {
         let last = self.marks.len() - 1;
         let mut index = 0;
@@ -215,11 +218,12 @@ const STEP_PASSED: u8 = 1;
 const STEP_TRANSLATED: u8 = 2;
 const STEP_LEFT_OUT: u8 = 3;
 const STEP_KEPT: u8 = 4;
-/// Flag in a saved mark's run byte, set if commands are being dropped.
+/// Flag in the byte that encodes a saved entry's [`Run`]. It is set if commands are being dropped because the replica lacks the
+/// selected database.
 const LEFT_OUT: u8 = 2;
 
 impl OffsetMap {
-    /// Encodes the whole map, including the steps that are not in the journal yet.
+    /// Encodes the whole map for saving, including the changes that [`Self::take_steps`] hasn't returned yet.
     pub fn encode(&mut self) -> Bytes {
         self.unwritten = Unwritten::from(self.replica, self.master);
         let mut out = BytesMut::with_capacity(HEAD_BYTES + self.marks.len() * MARK_BYTES);
@@ -237,7 +241,8 @@ impl OffsetMap {
         out.freeze()
     }
 
-    /// Returns the encoded journal steps recorded since the last save, if there are any.
+    /// Returns the changes made to the map since it was last saved, encoded for appending to the saved state. Returns `None` if
+    /// there are none.
     pub fn take_steps(&mut self) -> Option<Bytes> {
         self.unwritten.reach(STEP_PASSED, self.replica, self.master);
         let steps = self.unwritten.steps.split().freeze();
@@ -290,7 +295,7 @@ impl OffsetMap {
         Some(map)
     }
 
-    /// Replays one step from the journal.
+    /// Decodes one change that was appended to the saved map, and applies it.
     fn repeat(&mut self, saved: &mut &[u8]) -> Option<()> {
         if saved.len() < STEP_BYTES {
             return None;
@@ -318,7 +323,7 @@ impl Unwritten {
         Self { steps: BytesMut::new(), replica, master }
     }
 
-    /// Appends a step that ends at these offsets, unless they are unchanged.
+    /// Records a change that advances the map to these offsets, unless it is already there.
     fn reach(&mut self, kind: u8, replica: u64, master: u64) {
         if (self.replica, self.master) != (replica, master) {
             (self.replica, self.master) = (replica, master);
@@ -326,7 +331,7 @@ impl Unwritten {
         }
     }
 
-    /// Appends a step that ends at the current offsets.
+    /// Encodes a change of the given kind, along with the current replica and master offsets.
     fn put(&mut self, kind: u8) {
         self.steps.put_u8(kind);
         self.steps.put_u64(self.replica);

@@ -83,8 +83,8 @@ impl Snapshot {
         })
     }
 
-    /// Forwards the snapshot unchanged to a replica that can load it, and only checks that the pinned older release could
-    /// represent its content.
+    /// Forwards the snapshot unchanged to a replica that can load it. The rewriter then only checks that the older release that
+    /// an upgrade started from could represent the content.
     pub fn keep_original(&mut self) {
         self.rewriter.check_only();
         self.discarded = Some(BytesMut::new());

@@ -7,7 +7,8 @@ use crate::{
     plan::{Checksum, Op, Slot},
 };
 
-/// The checksummed fields of a part: each field's name and the index of its start mark. The following mark is the field's end.
+/// The checksummed fields of a nested type. Each entry holds the field's name and the index of the mark (a recorded byte
+/// position) at its start. The next mark is at the field's end.
 pub(super) type Marks<'a> = Vec<(&'a str, usize)>;
 
 /// A checksum field in the sender's or the receiver's layout of a part.
@@ -20,7 +21,8 @@ struct Sum<'a> {
 }
 
 impl<'a> Compiler<'a, '_> {
-    /// Returns the names of the fields covered by a checksum in either layout of a part. Empty if the part isn't written.
+    /// Returns the names of a nested type's fields that a checksum covers in the sender's or the receiver's layout. The list is
+    /// empty if nothing is written to the receiver for this type.
     pub(super) fn covered(&self, frames: [Option<FrameAt>; 2]) -> Vec<&'a str> {
         let mut covered = Vec::new();
         for (view, frame) in VIEWS.into_iter().zip(frames).filter(|_| !self.is_measure && frames[1].is_some())
@@ -34,7 +36,8 @@ impl<'a> Compiler<'a, '_> {
         covered
     }
 
-    /// Returns the checksum operations for a part, ordered so that each checksum comes after any checksums it covers.
+    /// Returns the operations that verify and compute a nested type's checksums, ordered so that each checksum comes after any
+    /// checksums it covers.
     pub(super) fn checksums(&mut self, frames: [Option<FrameAt>; 2], marks: &Marks<'_>) -> Vec<Op> {
         let [mut sent, mut pending] = VIEWS.map(|view| self.sums(view, frames[view as usize]));
         let op = |sum: &Sum<'_>, source, target| {
@@ -65,7 +68,7 @@ impl<'a> Compiler<'a, '_> {
         sent.iter().map(|sum| op(sum, Some(sum.slot), None)).chain(ops).collect()
     }
 
-    /// Returns the checksum fields in the given view of a part.
+    /// Returns the checksum fields of a nested type, in the sender's or the receiver's layout as selected by `view`.
     fn sums(&mut self, view: View, frame: Option<FrameAt>) -> Vec<Sum<'a>> {
         let Some(frame) = frame else { return Vec::new() };
         let kind = self.frame(view, frame).kind;

@@ -22,7 +22,8 @@ static NOTHING: Content = Content::Constant(Vec::new());
 /// Maximum size of a default value that is stored pre-padded in the plan. Larger defaults are padded per message.
 const PADDED_DEFAULT_BYTES_MAX: usize = 4096;
 
-/// Maps each value of a selector expression to the values seen by the sender's and the receiver's switch.
+/// Maps each value of the selector expression that two switched types share to the case values in the sender's and the receiver's
+/// layout.
 type Pairs = BTreeMap<i128, (i128, i128)>;
 
 /// A field and its content type.
@@ -211,8 +212,8 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Returns a single selector expression for both switches, and a map from its values to the values that the sender's and the
-    /// receiver's switch see.
+    /// Reconciles the sender's and the receiver's version of a switched type. Returns one selector expression that serves both,
+    /// and a map from each of its values to the sender's and the receiver's case value.
     fn pair_values(&self, own: &ReadySwitch<'_>, other: &ReadySwitch<'_>) -> Option<(Expr, Pairs)> {
         let all = own.cases.iter().chain(&other.cases).map(|(value, _)| *value);
         let is_translated = matches!(&own.on, Expr::Slot(slot) if self.translated.contains_key(slot));
@@ -498,7 +499,8 @@ impl<'a> Compiler<'a, '_> {
     }
 }
 
-/// Returns whether a switched type depends on the request and has no case for an unsolicited message.
+/// Returns whether a switched type is selected by the request that the message replies to, and has no case for a message without
+/// a request.
 fn needs_question(switch: &ReadySwitch<'_>, content: &Content) -> bool {
     let is_request = matches!(&switch.on, Expr::Slot(slot) if REQUEST.contains(slot));
     let has_default = matches!(content, Content::Switch(switch) if switch.default.is_some());
@@ -509,7 +511,7 @@ fn fallback(field: &Field) -> &'static Content {
     if matches!(field.size, Size::Own) { &NOTHING } else { &BYTES }
 }
 
-/// Removes a trailing `KeepRest` operation, so that the rest of the part can be trimmed.
+/// Removes a trailing `KeepRest` operation, so that the remaining bytes of a nested type can be trimmed instead of copied.
 fn without_rest(mut ops: Vec<Op>) -> Vec<Op> {
     let strip = |ops: &mut Vec<Op>| *ops = without_rest(std::mem::take(ops));
     match ops.last_mut() {

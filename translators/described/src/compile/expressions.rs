@@ -413,7 +413,8 @@ impl<'a> Compiler<'a, '_> {
         nothing
     }
 
-    /// Applies the remaining path segments to a resolved value. Only `.to_i` is supported.
+    /// Applies the trailing segments of a dotted path to the value that its earlier segments resolved to. The only supported
+    /// segment is `.to_i`.
     fn last(&mut self, value: Expr, kind: Kind, rest: &[String], expression: &Expression) -> (Expr, Kind) {
         match rest {
             [] => (value, kind),

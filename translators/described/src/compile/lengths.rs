@@ -20,7 +20,8 @@ use crate::{
     recipe::constant,
 };
 
-/// Source locations of the length fields that are settled over several passes rather than patched in place.
+/// Source locations of the length fields that can't be patched in place, and are instead recomputed by translating the message in
+/// several passes.
 pub(super) type Settled = BTreeSet<Place>;
 
 /// Tracks how the numeric fields in the receiver's layout are written and read.
@@ -31,7 +32,8 @@ pub(super) struct Lengths {
     pub order: Vec<Slot>,
     /// Every reference to a slot from an expression.
     pub reads: Vec<(Slot, FrameAt, Place)>,
-    /// Length slots that are unconditionally owned by an earlier field.
+    /// Slots of the length fields that are always recomputed from an earlier field's content, so later fields must agree with
+    /// them.
     pub owned: BTreeSet<Slot>,
     /// Slots whose value can differ from the sender's.
     changing: BTreeSet<Slot>,
@@ -92,7 +94,8 @@ impl Lengths {
         }
     }
 
-    /// Discards the reads of `slot` recorded from index `first` onward, because they are unaffected by changes to its value.
+    /// Discards the recorded reads of `slot` from index `first` onward, because those reads are unaffected if the slot's value
+    /// changes.
     pub fn forget_reads(&mut self, first: usize, slot: Slot) {
         if !self.computed.contains(&slot) || self.enclosing != Some(slot) {
             let later = self.reads.split_off(first);
@@ -115,7 +118,8 @@ impl Lengths {
         self.written.get(&slot).is_some_and(|written| !written.fields.is_disjoint(settled))
     }
 
-    /// Returns the computed length fields that can't be patched in place and must be settled over several passes.
+    /// Returns the computed length fields that can't be patched in place, and must instead be recomputed by translating the
+    /// message in several passes.
     pub fn to_settle(&self) -> impl Iterator<Item = Place> {
         let mut readers = BTreeMap::new();
         let is_shared = |(slot, frame, place): &&(Slot, FrameAt, Place)| {

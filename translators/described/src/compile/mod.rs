@@ -52,7 +52,7 @@ use crate::{
     shortcut::{Length, Shortcuts},
 };
 
-/// Maximum number of parts in a plan. A type counts once for each place where it is used.
+/// Maximum number of nested type instances in a compiled plan. A type counts once for each place where it is used.
 const PARTS_MAX: usize = 20_000;
 
 /// Selects the sender's (`Source`) or the receiver's (`Target`) layout of a message.
@@ -108,11 +108,11 @@ struct Compiler<'a, 'd> {
     from: Side,
     /// Whether the operations being compiled only measure a message's length.
     is_measure: bool,
-    /// Parts of the message in each [`View`].
+    /// The compile-time state of each nested type in the message, once for the sender's and once for the receiver's [`View`].
     frames: [Vec<Frame>; 2],
     slots: BTreeMap<(View, FrameAt, usize), Slot>,
     slots_next: usize,
-    /// The frame of each part, cached so that all paths to the same part share its slots.
+    /// Caches the [`Frame`] of each nested type instance, so that every code path that compiles the instance uses the same slots.
     parts: BTreeMap<(View, FrameAt, usize, usize), FrameAt>,
     /// Maps the sender's slot for a number to the receiver's slot and the mapping between their values.
     translated: BTreeMap<Slot, (Slot, std::rc::Rc<ValueMap>)>,
@@ -120,9 +120,10 @@ struct Compiler<'a, 'd> {
     settled: Settled,
     /// The slots of the receiver's checksums.
     checksum_slots: BTreeSet<Slot>,
-    /// The most recent optional trailing field in the current part, which the receiver expects unless the part has ended.
+    /// The most recent optional trailing field of the type being compiled. The receiver expects such a field unless the type's
+    /// bytes have already ended.
     optional: Option<Optional<'a>>,
-    /// The list whose current element `_` refers to.
+    /// The repeated field whose current element the Kaitai variable `_` refers to.
     last_element: Option<At>,
     /// Whether the current expression may use `_io.pos`.
     allows_position: bool,
@@ -138,7 +139,8 @@ struct Compiler<'a, 'd> {
     is_inserting: bool,
     /// The switch value that selected the content being compiled.
     selected: Option<i128>,
-    /// The sender's frame that corresponds to the part being written, if any.
+    /// The sender's [`Frame`] for the nested type that is being written in the receiver's layout, if the sender has that type
+    /// too.
     beside: Option<FrameAt>,
     parts_seen: usize,
 }
@@ -332,7 +334,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         frames.len() - 1
     }
 
-    /// Returns the frame for the part nested in this field, with all of its fields reset to pending.
+    /// Returns the [`Frame`] for the nested type that this field holds, with all of that type's fields marked as not yet read.
     fn frame_of(&mut self, view: View, parent: FrameAt, field: usize, kind: usize) -> FrameAt {
         let key = (view, parent, field, kind);
         if let Some(known) = self.parts.get(&key).copied() {

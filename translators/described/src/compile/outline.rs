@@ -62,7 +62,7 @@ impl Outline<'_> {
         }
     }
 
-    /// Adds a form and returns its index.
+    /// Adds the field list of a message or switch case to the outline, and returns its index.
     fn add(&mut self, place: String, fields: impl Into<Vec<(String, String)>>) -> usize {
         self.forms.push(Form { place, fields: fields.into() });
         self.forms.len() - 1
@@ -138,7 +138,8 @@ impl Outline<'_> {
         format!("{size}{}{repeat}{}", fill.unwrap_or_default(), condition.unwrap_or_default())
     }
 
-    /// Describes those `-segue` keys of a field whose effect isn't fully covered by `show`.
+    /// Describes a field's `-segue` keys as text, limited to those whose effect the summary from the `show` module doesn't fully
+    /// cover.
     fn rules(&self, kind: usize, field: &Field) -> String {
         let rules = &field.rules;
         let mut parts = vec![String::new()];
@@ -162,7 +163,8 @@ impl Outline<'_> {
         parts.join(", ")
     }
 
-    /// Adds a field to a form. `name` holds the field's full path and the name by which expressions refer to it.
+    /// Adds a field to the field list with index `form`. `name` holds the field's full path and the name by which expressions
+    /// refer to it.
     fn content(
         &mut self,
         kind: usize,

@@ -28,7 +28,8 @@ pub(super) struct Optional<'a> {
 }
 
 impl Optional<'_> {
-    /// Returns the more restrictive of two optional fields, preferring one that the sender lacks.
+    /// Picks one of two optional trailing fields, preferring a field that the sender's layout lacks, because that places more
+    /// restrictions on what may follow.
     pub fn either(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         one.into_iter().chain(other).min_by_key(|optional| optional.is_sent)
     }

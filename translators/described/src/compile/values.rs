@@ -166,7 +166,8 @@ impl Compiler<'_, '_> {
         None
     }
 
-    /// Returns the number under which `receiver` gets this kind of request, or `None` if the request is dropped.
+    /// Returns the enum number that release `receiver` uses for this kind of request, or `None` if such requests are dropped in
+    /// translation.
     pub(super) fn outcome_for(&self, value: &EnumValue, receiver: usize) -> Option<i128> {
         match outcome(self.kinds_of_questions()?, value, receiver) {
             Outcome::Same => Some(value.number),

@@ -35,7 +35,8 @@ pub const EMPTY_ELEMENTS_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub struct Memory {
     pub slots: Vec<i128>,
-    /// Offset of each slot's number: in the input for a settled (multi-pass) length, otherwise in the output.
+    /// For each slot, the position of its number. This is an offset in the input for a length that is recomputed over several
+    /// passes, and an offset in the output otherwise.
     spots: Vec<usize>,
     marks: Vec<Mark>,
     /// Saved progress from measuring an incomplete message. The key is the start offset of a list or text plus the address of its
@@ -101,7 +102,7 @@ pub struct Run<'a> {
     is_first_pass: bool,
     /// Whether all lengths have stayed the same during this pass.
     is_settled: bool,
-    /// A refusal that applies only if this pass turns out to be the last.
+    /// A tentative reason to refuse the message. It is discarded if a changed length causes the message to be translated again.
     doubt: Option<Stop>,
 }
 
@@ -167,7 +168,8 @@ impl<'a> Run<'a> {
         refused("a message whose fields need different values of one length", mend::SHARED)
     }
 
-    /// Records a tentative refusal, which is discarded if changed lengths cause another pass.
+    /// Records a tentative reason to refuse the message, which is discarded if a changed length causes the message to be
+    /// translated again.
     fn doubt(&mut self, refusal: Stop) {
         self.doubt.get_or_insert(refusal);
     }

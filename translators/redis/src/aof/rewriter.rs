@@ -136,8 +136,8 @@ impl Rewriter {
         Self { rules, ..self }
     }
 
-    /// Disables the rules for commands that the target accepts but that behave differently in newer releases, because the target
-    /// may have written those commands itself.
+    /// Assumes that the target release may have written the file itself. This disables the rules for commands that the target
+    /// accepts but that behave differently in newer releases.
     #[doc(hidden)]
     #[must_use]
     pub fn with_targets_meanings(self) -> Self {
@@ -307,8 +307,9 @@ impl Rewriter {
         }
     }
 
-    /// Fast path: passes through a run of commands already known to need no rewriting. Does nothing while a database switch, a
-    /// missing database or dropped keys require per-command checks.
+    /// Fast path: passes through a run of commands already known to need no rewriting. Does nothing while commands must be
+    /// checked individually: when the output has a different database selected, the target lacks the current database, or keys
+    /// have been dropped.
     fn pass_familiar(&mut self, editor: &Editor<'_>, passed: &mut usize) {
         let is_plain =
             self.written_db == self.db && !self.leaves_out() && self.rules.missing_keys().is_empty();

@@ -36,7 +36,8 @@ pub struct BusSession {
     /// Whether the dialer, which has requested a manual failover, can detect when it has caught up with its master. `None` until
     /// the relay has answered.
     can_hand_over: Option<bool>,
-    /// For the dialer and the listener: the relay's answer to the offset question, asked when that side pings as a paused master.
+    /// For the dialer and the listener: the offset that its replica will report once it has caught up. The relay is asked for
+    /// this when that side, as master, pauses its clients for a manual failover.
     replica_offsets: [Option<Answered>; 2],
     waiting: bool,
     /// For the dialer and the listener: the remaining bytes of a message that is being forwarded without inspection.

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::resp::{self, Command};
 
-/// The channel for redirected client-side caching invalidations. The redirecting connection refers to this one by a client ID
-/// that no other server knows.
+/// The channel on which a connection receives another connection's client-side caching invalidations (`CLIENT TRACKING …
+/// REDIRECT`). A subscriber can't be moved, because the redirect refers to it by a client ID that no other server knows.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 /// Minimum timeout for a resent blocking command. Some releases round 1 ms down to 0, which means to block forever.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);

@@ -50,7 +50,8 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 const DUE_BYTES: usize = size_of::<(Due, usize)>();
 const INVALIDATE_ALL: &[u8] = b">2\r\n$10\r\ninvalidate\r\n_\r\n";
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
-/// A `PUBLISH` command that is replicated but changes no data.
+/// A `PUBLISH` command that changes no data but is replicated. Sending it before a `WAIT` on a new connection makes the `WAIT`
+/// cover all earlier writes.
 const EMPTY_MESSAGE: &[u8] = b"*3\r\n$7\r\nPUBLISH\r\n$14\r\n__segue__:wait\r\n$0\r\n\r\n";
 
 /// Client name of the connections that sidecars use to change a server's role. It must not change, because other Segue releases
@@ -67,8 +68,8 @@ pub fn is_blocking(name: &str) -> bool {
     matches!(command::kind(name.as_bytes()), Kind::Blocking(_))
 }
 
-/// Returns whether a link gives a command special handling, rather than treating it as one request with one reply. `words` holds
-/// the command name and its subcommand, if any.
+/// Returns whether a link to the master tracks this command's effect on the client's session, rather than treating it as one
+/// request with one reply. `words` holds the command name and its subcommand, if any.
 #[doc(hidden)]
 #[must_use]
 pub fn is_followed(words: &[&str]) -> bool {
@@ -117,7 +118,8 @@ pub(crate) struct RedisCarrier {
     is_held: bool,
     is_urgent: bool,
     is_detached: bool,
-    /// The final standing, set once the session is bound, foreign or broken.
+    /// Set once the session's state can no longer change: it is tied to its server, belongs to a replica or tool that needs
+    /// translation, or must be closed.
     end: Option<Standing>,
 }
 
@@ -154,7 +156,8 @@ struct Transaction {
     count: usize,
 }
 
-/// Tracks the marker command sent before the first `WAIT` or `WAITAOF` after a move, so that they cover all earlier writes.
+/// Tracks the marker command that the sidecar injects before a client's first `WAIT` or `WAITAOF` on a new master, so that the
+/// wait covers all earlier writes.
 ///
 /// Both commands wait for a per-connection offset, which starts at 0 on a new connection. Before 7.2, any command updates it to
 /// the current replication offset. Since 7.2, only a replicated command does.
@@ -163,9 +166,10 @@ enum WaitMark {
     #[default]
     Unneeded,
     Needed(&'static [u8]),
-    /// The marker is the last command that the sidecar injected, and its reply is outstanding.
+    /// The marker command has been sent ahead of the `WAIT`, and its reply is outstanding. It is the last command that the
+    /// sidecar injected.
     Sent(&'static [u8]),
-    /// The server rejected the marker. This is harmless if it rejects the `WAIT` too.
+    /// The server rejected the marker command sent ahead of the `WAIT`. This is harmless if it rejects the `WAIT` too.
     Refused(&'static [u8]),
 }
 
@@ -226,7 +230,8 @@ impl RedisCarrier {
         matches!(self.due.front(), Some((Due::Own { .. }, _))) || !self.repeated.is_empty()
     }
 
-    /// Sends the marker command that must precede a `WAIT`, if one is needed.
+    /// Before the first `WAIT` on a new master, injects a command that makes the `WAIT` cover the client's earlier writes, if one
+    /// is needed.
     fn send_wait_mark(&mut self, out: &mut Output) {
         if let WaitMark::Needed(mark) = self.wait_mark {
             out.to_server.extend_from_slice(mark);

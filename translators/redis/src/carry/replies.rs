@@ -86,7 +86,8 @@ impl RedisCarrier {
         }
     }
 
-    /// Matches the reply at the front of `input` to its command. Returns false if the reply must not be consumed, or not yet.
+    /// Matches the reply at the front of `input` to its command. Returns false if more input is needed, or if the reply must not
+    /// be forwarded because the session can't continue.
     fn begin_reply(&mut self, input: &[u8], out: &mut Output) -> bool {
         let Some(start) = error_start(input) else { return false };
         let is_error = !start.is_empty();
@@ -146,8 +147,8 @@ impl RedisCarrier {
         self.end.is_none()
     }
 
-    /// Tracks the replies to the marker command and the `WAIT` that follows it. Returns false if the `WAIT` reply would mislead
-    /// the client.
+    /// Tracks the replies to a `WAIT` and to the marker command that the sidecar injected so that the `WAIT` covers earlier
+    /// writes. Returns false if the marker failed but the `WAIT` succeeded, because that reply would mislead the client.
     fn check_wait_mark(&mut self, is_error: bool) -> bool {
         let is_own = |(due, _): &(Due, usize)| matches!(due, Due::Own { .. });
         let is_last_own = || match self.due.front() {

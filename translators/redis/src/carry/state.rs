@@ -58,7 +58,8 @@ pub enum Change {
     Set(Vec<(Setting, Command)>),
     StopTracking,
     Subscribe(Topic, Vec<Bytes>),
-    /// An empty list unsubscribes from everything of that topic type.
+    /// Unsubscribes from the listed channels, patterns or shard channels. An empty list cancels all subscriptions of that
+    /// [`Topic`].
     Unsubscribe(Topic, Vec<Bytes>),
     Reset,
 }
@@ -66,7 +67,7 @@ pub enum Change {
 #[derive(Default)]
 pub struct State {
     settings: BTreeMap<Setting, Command>,
-    /// Indexed by [`Topic`].
+    /// The client's subscribed channels, patterns and shard channels, indexed by [`Topic`].
     subscriptions: [BTreeSet<Bytes>; 3],
     bytes: usize,
 }

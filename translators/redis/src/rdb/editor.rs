@@ -11,7 +11,8 @@ pub struct Editor<'a> {
     at: usize,
     /// Start of the pending run of pass-through input, which extends to `at` and hasn't been copied yet.
     run: usize,
-    /// Start of the deferred input that hasn't been copied to `deferred` yet. `None` when not deferring.
+    /// Start offset of the input that is being held back but hasn't been copied to `deferred` yet. `None` if no output is being
+    /// held back.
     mark: Option<usize>,
     deferred: &'a mut Deferred,
     out: &'a mut BytesMut,

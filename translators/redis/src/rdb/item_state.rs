@@ -16,7 +16,8 @@ pub struct ItemState {
     /// auxiliary data, and dropping it isn't a loss.
     pub zeros_of: Option<String>,
     pub stream: Stream,
-    /// Repeat count for a later [`Op::Times`](super::layout::Op::Times), whose steps aren't directly preceded by their count.
+    /// A count saved for a later [`Op::Times`](super::layout::Op::Times), which repeats fields that don't directly follow their
+    /// count in the RDB.
     pub times: u64,
     /// The earliest field expiry time in a hash, in Unix ms.
     pub min_ttl: u64,

@@ -21,7 +21,7 @@ const OF_DATABASE: [u8; 2] = [251, 244];
 #[derive(Debug)]
 pub struct Item {
     pub code: u8,
-    /// The servers (Redis, Valkey) in whose snapshots `code` denotes this item.
+    /// Whether `code` denotes this item in the RDB numbering of Redis, of Valkey, or of both.
     pub codes: &'static [Codes],
     /// The name in `rdb.h`, without `RDB_TYPE_` or `RDB_OPCODE_`.
     pub name: &'static str,
@@ -60,7 +60,8 @@ pub enum Fallback {
 #[derive(Clone, Copy, Debug)]
 pub struct Form {
     pub code: u8,
-    /// The steps that convert the original item to this type, or `None` to use the item's normal steps.
+    /// The layout with which the original item is read when converting it to this type, or `None` to use the item's normal
+    /// layout.
     pub body: Option<&'static [Step]>,
 }
 
@@ -102,9 +103,9 @@ pub enum Op {
     /// A score as text: its length in one byte, then the text. 253 (nan), 254 (inf) and 255 (-inf) have no
     /// text.
     TextScore,
-    /// A count, then the steps that many times.
+    /// A count, followed by that many repetitions of the given fields.
     Repeat(&'static [Step]),
-    /// Repeats the steps as many times as the most recent [`FieldKind::Times`] value.
+    /// Repeats the given fields. The count is the value of the most recent [`FieldKind::Times`] field.
     Times(&'static [Step]),
     /// A list node: its container type (1 plain, 2 packed), then a string. The older encoding omits the container type.
     Node,
@@ -114,8 +115,7 @@ pub enum Op {
     ModuleValues,
     /// Reads nothing, and writes a field that exists only in the converted encoding.
     Own(TargetField),
-    /// The consumers of a stream group, laid out like [`Op::Repeat`]. When converting, their count also depends on
-    /// [`Op::Nacked`].
+    /// The consumers of a stream group, laid out like [`Op::Repeat`]. A conversion may add one more consumer; see [`Op::Nacked`].
     Consumers(&'static [Step]),
     /// A count and list of pending IDs that aren't assigned to any consumer. When converting, they are given to an extra
     /// consumer.
@@ -127,20 +127,22 @@ pub enum Op {
 pub enum TargetField {
     /// Writes nothing, and records that the hash loses its field TTLs.
     NoFieldTtls,
-    /// Writes nothing, and commits the hash, which keeps its field TTLs.
+    /// Writes no field, but outputs the part of the hash that was held back, now that the hash is known to keep its field TTLs.
     KeptFieldTtls,
-    /// Writes nothing, but defers the following output until after the next [`TargetField::FieldTtlNumber`].
+    /// Writes no field, but holds back the following output so that the next [`TargetField::FieldTtlNumber`] can be written in
+    /// front of it.
     Aside,
-    /// The last TTL read, as a length-encoded number, or 0 for none. With an earliest TTL of 1 ms, this relative value equals the
-    /// Unix time in ms.
+    /// Writes the most recently read field TTL as a length-encoded number, or 0 for none. Redis stores it as an offset from the
+    /// hash's earliest TTL, plus 1. The earliest TTL is always written as 1 ms, so the number equals the Unix time in ms.
     FieldTtlNumber,
-    /// The last TTL read, as 8 bytes of Unix ms, or −1 for none.
+    /// Writes the most recently read field TTL as 8 bytes of Unix ms, or −1 for none.
     FieldTtlBytes,
     /// A hash's earliest TTL, always written as 1 ms. Every [`TargetField::FieldTtlNumber`] is relative to it.
     HashMinTtl,
-    /// The number of fields in the template.
+    /// Writes the number of fields in the hash's template, the list of field names that `HIMPORT` saves separately from the
+    /// values.
     FieldCount,
-    /// The name of the template's next field.
+    /// Writes the next field name from the hash's template.
     FieldName,
 }
 

@@ -41,7 +41,7 @@ pub const ROWS: &[Row] = &[
     row(&["SLOT_IMPORT"], "state of a slot import", LEFT_OUT, &["slot-import"]),
 ];
 
-/// The row for content that can appear in a snapshot of any release.
+/// The summary row for third-party module content, which can appear in a snapshot of any release.
 pub const ANY: Row = row(
     &[],
     "values and data of modules that do not ship with the server",

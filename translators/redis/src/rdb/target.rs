@@ -29,13 +29,14 @@ pub struct Target {
     pub missing_api: functions::Missing,
     /// Whether the server has no Lua engine, regardless of its release.
     pub lacks_lua: bool,
-    /// Whether an upgrade has pinned the link to this release even though the receiver runs a newer one.
+    /// Whether an upgrade limits the link to this release's formats even though the receiver runs a newer release.
     pub is_pinned: bool,
     /// Whether the receiver's actual release understands everything that the sender sends.
     pub reads_original: bool,
 }
 
-/// Loss kinds that affect only the command itself: it either stores nothing, or produces data that every release can hold.
+/// Kinds of loss that concern only a command, not the stored data: the command either stores nothing, or produces data that every
+/// release can hold.
 const OF_COMMANDS: [&str; 8] = [
     DISABLED,
     "geo-any",
@@ -67,8 +68,9 @@ impl Target {
         }
     }
 
-    /// Returns whether a command can be forwarded unchanged on a link pinned by an upgrade, despite these losses. That is safe if
-    /// the receiver understands the command and a rollback to the older release would lose no data.
+    /// Returns whether a command can be forwarded unchanged despite these losses, on a link that an upgrade limits to an older
+    /// release's formats. That is safe if the receiver understands the command and a rollback to the older release would lose no
+    /// data.
     pub fn passes_in_spite_of(&self, losses: &[Loss]) -> bool {
         let is_of_command = |loss: &Loss| OF_COMMANDS.contains(&loss.kind);
         self.is_pinned
@@ -77,14 +79,14 @@ impl Target {
             && losses.iter().all(|loss| is_of_command(loss) || loss.grade != Grade::Data)
     }
 
-    /// Returns whether this receiver is guaranteed to get all content, because anything that the pinned release can't represent
-    /// lifts the pin instead of being dropped.
+    /// Returns whether nothing will be dropped for this receiver. That holds if only an upgrade limits the link to an older
+    /// release's formats, because content that doesn't fit them lifts the limit instead of being dropped.
     pub fn gets_everything(&self) -> bool {
         self.is_pinned && !self.configuration.lacks_anything() && !self.lacks_lua
     }
 
-    /// Checks whether the content in `loss` may be dropped. If the loss is caused only by an upgrade's pin, fails with
-    /// [`FaultKind::ExceedsPin`] regardless of the policy, so that the pin is lifted.
+    /// Checks whether the content in `loss` may be dropped. If the loss arises only because an upgrade limits the link to an
+    /// older release's formats, fails with [`FaultKind::ExceedsPin`] regardless of the policy, so that the limit is lifted.
     pub fn check_loss(&self, loss: &Loss, policy: LossPolicy) -> Result<(), FaultKind> {
         if loss.grade != Grade::Data {
             return Ok(());

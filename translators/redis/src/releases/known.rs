@@ -1,4 +1,5 @@
-//! The table of known releases and the RDB versions that each was measured to accept.
+//! The table of known releases, and the RDB versions that each one accepts. A release is *measured* if the table has its RDB
+//! versions.
 
 use std::sync::LazyLock;
 
@@ -10,8 +11,8 @@ use crate::rdb::Headers;
 /// A minor release.
 pub struct ReleaseEntry {
     level: StoreVersion,
-    /// The RDB versions accepted, or `None` if the release could not be measured. An unmeasured release is treated as the next
-    /// newer one when sending, and as the next older one when receiving.
+    /// The RDB versions that the release accepts, or `None` if they couldn't be determined. Such a release is treated as the next
+    /// newer one when it sends data, and as the next older one when it receives data.
     headers: Option<Headers>,
     /// Whether patch releases differ in their wire format.
     pub patches_differ: bool,
@@ -55,17 +56,19 @@ pub static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
     KNOWN.iter().map(|known| name(known.level)).collect()
 });
 
-/// The effective version and RDB headers assumed for a release when it acts as a sender or receiver.
+/// The server version and the accepted RDB versions that are assumed for a release when it acts as a sender or receiver.
 #[derive(Clone, Copy, Debug)]
 pub struct Measured {
     pub level: StoreVersion,
     pub headers: Headers,
-    /// Whether the release is newer than every measured release of its server, and so may send things that the tables don't list.
+    /// Whether the release is newer than every release of its product that the tables cover, and so may send things that they
+    /// don't list.
     pub is_beyond: bool,
 }
 
-/// Returns the properties to assume for a sender, using the highest version that its name could mean. An unmeasured release is
-/// treated as the next newer measured one, or keeps its own version number if there is none.
+/// Returns the version and RDB formats to assume for a sender, using the highest version that its release name could mean. A
+/// release that the tables don't cover is treated as the next newer one that they do, or keeps its own version number if there is
+/// none.
 pub fn sender(release: &Release) -> Option<Measured> {
     let own = StoreVersion { patch: 0, ..level(release)? };
     if let Some(newer) = measured(own.line).find(|known| known.level.descends_from(own)) {
@@ -75,8 +78,9 @@ pub fn sender(release: &Release) -> Option<Measured> {
     Some(Measured { level: own, headers, is_beyond: true })
 }
 
-/// Returns the properties to assume for a receiver, using the lowest version that its name could mean. An unmeasured release is
-/// treated as the next older measured one or, for an early fork release, as the Redis version that it was forked from.
+/// Returns the version and RDB formats to assume for a receiver, using the lowest version that its release name could mean. A
+/// release that the tables don't cover is treated as the next older one that they do or, for an early release of a fork, as the
+/// Redis version that it was forked from.
 pub fn receiver(release: &Release) -> Option<Measured> {
     older(release)?.read_as(release, 0)
 }
@@ -87,8 +91,8 @@ pub fn stand_in(release: &Release) -> Option<Release> {
     Some(Release::new(line.store(), major, minor, None))
 }
 
-/// Returns the release used to interpret a sender's traffic: the next newer measured release if its own wasn't measured, or its
-/// own if it is newer than all of them. Returns `None` for an unknown server.
+/// Returns the release as which a sender's traffic is interpreted. If the tables don't cover the sender's own release, this is
+/// the next newer one that they do, or the sender's own if there is none. Returns `None` for an unknown product.
 pub fn read_as(release: &Release) -> Option<Release> {
     let StoreVersion { line, major, minor, .. } = sender(release)?.level;
     Some(Release::new(line.store(), major, minor, None))
@@ -101,7 +105,7 @@ fn older(release: &Release) -> Option<&'static ReleaseEntry> {
     own_line.or_else(|| fork().filter(|_| own.line != StoreKind::Redis))
 }
 
-/// Returns the measured releases of a server, oldest first.
+/// Returns the releases of a product whose accepted RDB versions are known, oldest first.
 fn measured(line: StoreKind) -> impl DoubleEndedIterator<Item = &'static ReleaseEntry> {
     KNOWN.iter().filter(move |known| known.level.line == line && known.headers.is_some())
 }
@@ -127,8 +131,8 @@ impl ReleaseEntry {
         Some(Measured { level: self.level_of(release, any_patch), headers: self.headers?, is_beyond: false })
     }
 
-    /// Returns the version to use for `release`. If patch levels matter and `release` doesn't specify one for this entry,
-    /// `any_patch` is used.
+    /// Returns the exact server version to assume for `release`, based on this table entry. If the entry's patch releases differ
+    /// in their wire format and `release` doesn't specify one of them, the patch number `any_patch` is used.
     fn level_of(&self, release: &Release, any_patch: u16) -> StoreVersion {
         let named = release.patch().filter(|_| self.is(release));
         let patch = if self.patches_differ { named.unwrap_or(any_patch) } else { 0 };

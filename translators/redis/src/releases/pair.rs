@@ -15,7 +15,8 @@ pub struct Pair {
     pub to: StoreVersion,
     pub to_release: Release,
     pub rdb: rdb::Target,
-    /// Whether the sender is newer than any known release, and so may send unlisted forms that the receiver doesn't understand.
+    /// Whether the sender is newer than any known release, and so may send commands or options that the tables don't list and the
+    /// receiver doesn't understand.
     pub sends_unlisted: bool,
 }
 

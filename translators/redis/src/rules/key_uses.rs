@@ -38,11 +38,13 @@ pub struct KeyUse {
 /// Describes which arguments of a command are keys.
 pub(super) enum Keys {
     At(usize),
-    /// The arguments from the given index to the end, with the given stride.
+    /// The keys run to the end of the command. Holds the argument index of the first key, and the distance from one key to the
+    /// next.
     From(usize, usize),
-    /// A key count at the given index, followed by the keys with the given stride. A stride of 2 skips interleaved values.
+    /// The keys follow an argument that gives their number. Holds the index of that argument, and the distance from one key to
+    /// the next, which is 2 if keys alternate with values.
     Counted(usize, usize),
-    /// The argument after one of these keywords.
+    /// The key is the argument that follows one of these keywords, such as `STORE`.
     Behind(&'static [&'static str]),
     /// The first half of the arguments after `STREAMS`.
     Streams,

@@ -281,7 +281,8 @@ fn restore(restore: &Command, to: &mut Rewriting<'_>) {
     }
 }
 
-/// Emits the `RESTORE` with its new payload, marked as final so that it doesn't match the rule again.
+/// Emits a copy of a `RESTORE` command with its payload replaced. The copy is exempt from further rules, so that it isn't
+/// rewritten again.
 fn emit_restore(restore: &Command, payload: Bytes, to: &mut Rewriting<'_>) {
     let mut rewritten_restore = restore.clone();
     if let Some(argument) = rewritten_restore.get_mut(PAYLOAD_AT) {

@@ -104,7 +104,7 @@ const SINGLE: [&str; 8] = ["tostring", "tonumber", "string", "math", "cjson", "c
 
 const UNDETERMINED: &str = "has a script whose commands can't be determined";
 
-/// A bounded cache of verdicts on the scripts that the master has sent in full.
+/// A bounded cache that records, for each script that the master has sent in full, whether the replica may run it.
 #[derive(Default)]
 pub struct JudgedScripts {
     /// Maps each script's SHA-1 hash to whether the replica may run it.
@@ -171,8 +171,8 @@ impl Rules {
             && self.judged_scripts.accepts(hash).is_none()
     }
 
-    /// Returns whether the replica's release runs every script the same way as the master's. The link is then being rewritten for
-    /// some other reason, and a direct link would forward the script too.
+    /// Returns whether the replica's release is the master's or a successor of it, and so runs every script the same way. Scripts
+    /// then need no checking: the link is being translated for some other reason, and a direct link would forward them too.
     fn runs_any_script(&self) -> bool {
         self.pair.to.descends_from(self.pair.from)
     }

@@ -77,7 +77,8 @@ impl MissingKeys {
         }
     }
 
-    /// Returns an error if the tracked keys exceed the link's memory limit. The resulting full sync restores them on the replica.
+    /// Returns an error if the list of keys missing on the replica exceeds the link's memory limit. The error leads to a full
+    /// sync, which restores those keys.
     pub fn check(&self, limits: &Limits) -> Result<(), FaultKind> {
         if self.bytes <= limits.held_bytes_max {
             return Ok(());
@@ -152,8 +153,8 @@ impl MissingKeys {
         }
     }
 
-    /// Marks a key as missing when a command in a dropped database, such as `MOVE` or `COPY`, writes it into a database that the
-    /// replica has.
+    /// Handles a command such as `MOVE` or `COPY` that is dropped because the replica lacks the selected database. If its
+    /// destination is in a database that the replica has, marks the destination key as missing.
     pub fn lost_elsewhere(&mut self, command: &Command, is_held: impl Fn(Option<u64>) -> bool) {
         for used in key_uses::of(command).iter().filter(|used| used.db.is_some()) {
             if is_held(self.database(used)) {

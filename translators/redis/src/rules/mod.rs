@@ -4,10 +4,6 @@
 //! [`commands`] combines the tables. Rules compose: a rule's output is looked up again, so each rule only has to handle one form.
 //! The tests in `tests/matrix/forms` send each form to real replicas and compare the data.
 //!
-//! Each command has one entry, a [`Spec`], in the file of its family, such as `lists.rs`. The replacements stand below
-//! the table there. [`commands`] joins the tables. Rules can be combined: their output is looked up again, so that each
-//! rule handles only one form. tests/matrix/forms sends the forms to real replicas and compares the data.
-//!
 //! # Adding a rule
 //!
 //! 1. Extend the command's entry: its keys, every option with its first release, and a rule for each form. The first rule that
@@ -16,7 +12,8 @@
 //!    other's scripts by their text. A command that affects another database needs code in `databases.rs` or `key_uses.rs`.
 //! 3. Test it in `tests.rs`, and on real servers with a line in `tests/lab/forms`.
 //! 4. A new kind of loss needs advice in `src/admin/advice.rs` and a test in `tests/matrix/refusals.rs`. List it in `OF_COMMANDS`
-//!    (`rdb/target.rs`) if it stores nothing that a rollback would lose, or in `BOOKKEEPING` (`changes.rs`) if no client can see it.
+//!    (`rdb/target.rs`) if it stores nothing that a rollback would lose, or in `BOOKKEEPING` (`changes.rs`) if no client can see
+//!    it.
 
 mod arguments;
 mod bits;
@@ -116,7 +113,7 @@ impl Rewritten {
     }
 }
 
-/// A loss whose database hasn't been filled in yet; see [`Lost::at`].
+/// A loss reported by a rewrite rule, which doesn't know the selected database. [`Lost::at`] adds the database number.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Lost {
     pub kind: &'static str,
@@ -272,7 +269,8 @@ impl Rules {
         rewritten
     }
 
-    /// Records that a command was dropped after all, and adds commands that delete the keys it would have written.
+    /// Records that a command was dropped after it had been rewritten, and adds commands that delete the keys it would have
+    /// written.
     pub fn leave_out(&mut self, command: &Command, rewritten: &mut Rewritten) {
         if self.policy == LossPolicy::Degrade {
             self.missing_keys.follow(command, rewritten);

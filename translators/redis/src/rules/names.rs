@@ -26,12 +26,13 @@ use crate::resp::Command;
 /// The command names used by the two servers on a link. All map keys are uppercase.
 #[derive(Default)]
 pub struct Names {
-    /// Resolutions of the names that aren't in the command tables.
+    /// What the servers reported about each command name that isn't in the command tables, such as the new name of a renamed
+    /// command.
     asked: HashMap<Vec<u8>, Meaning>,
     /// Commands that the replica lacks under their original name, mapped to their new name if it is known. `None` until the
     /// replica has answered.
     missing: Option<HashMap<Vec<u8>, Option<Bytes>>>,
-    /// The names in the outstanding query.
+    /// The command names that the servers are currently being queried about.
     in_question: InQuestion,
     /// Whether the replica must be queried before the next command.
     is_due: bool,
@@ -44,7 +45,7 @@ pub struct Names {
 
 #[derive(Default)]
 struct InQuestion {
-    /// The unlisted name being resolved, if any.
+    /// The command name being looked up on the servers because it isn't in the command tables, if any.
     new: Option<Bytes>,
     /// Original command names whose availability on the replica is being checked.
     needed: Vec<Bytes>,

@@ -32,13 +32,14 @@ pub struct CommandOption {
 #[derive(Clone, Copy)]
 pub(super) enum Start {
     At(usize),
-    /// At the given index, but only for this subcommand. Other subcommands don't have these options.
+    /// The options start at the given argument index, but only for the given subcommand. Other subcommands don't have these
+    /// options.
     Of(&'static str, usize),
-    /// After a list of keys whose count is at the given index.
+    /// The options start after a list of keys. Holds the index of the argument that gives the number of keys.
     AfterKeys(usize),
-    /// After a list of key-value pairs whose count is at the given index.
+    /// The options start after a list of key-value pairs. Holds the index of the argument that gives the number of pairs.
     AfterPairs(usize),
-    /// After the run of numbers or IDs that starts at the given index.
+    /// The options start after a run of numbers or stream IDs. Holds the argument index at which that run begins.
     AfterNumbers(usize),
     /// The position depends on other arguments, so the options are listed but never parsed.
     Somewhere,
@@ -47,14 +48,14 @@ pub(super) enum Start {
 /// Where a group of options ends in a command.
 #[derive(Clone, Copy)]
 pub(super) enum End {
-    /// At the end of the command.
+    /// The options extend to the end of the command.
     Last,
-    /// After a single option.
+    /// The group consists of a single option.
     One,
     At(&'static str),
-    /// Before the first ID or score.
+    /// The options end before the first argument that is a stream ID or a score.
     Number,
-    /// Before the last argument.
+    /// The options end before the command's last argument.
     BeforeLast,
 }
 
@@ -63,7 +64,8 @@ enum Takes {
     Count(usize),
     /// An optional `=` or `~`, followed by a number.
     Threshold,
-    /// One argument per key, where the key count is at the given index of the command.
+    /// The option takes one argument per key, like `WEIGHTS`. Holds the index of the command argument that gives the number of
+    /// keys.
     EachKey(usize),
     /// A count, followed by this many arguments per item.
     Counted(usize),

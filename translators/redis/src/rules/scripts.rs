@@ -160,10 +160,11 @@ pub const RENAME: &str = "if redis.call('EXISTS',KEYS[1])==1 then redis.call(ARG
 pub const LMOVE: &str = "local v=redis.call('LINDEX',KEYS[1],ARGV[1]) \
      if v then redis.call(ARGV[2],KEYS[2],v) redis.call(ARGV[3],KEYS[1]) end";
 
-/// Emulates `LMOVEM`. KEYS: source, destination (possibly the same). ARGV: the two ends, the count, and `REVERSED` or `KEPT`.
+/// Emulates `LMOVEM`. KEYS: source, destination (possibly the same). ARGV: the source end and the destination end (`LEFT` or
+/// `RIGHT`), the count, and `REVERSED` or `KEPT` for the order of the elements.
 ///
-/// It pushes before trimming, because a list that becomes empty loses its expiry. If both ends are the same end of the same list,
-/// the elements are reordered in place.
+/// The script pushes before trimming, because a list that becomes empty loses its expiry. If it moves elements from one end of a
+/// list to the same end of that list, they are reordered in place.
 pub const LMOVEM: &str = "local s,d,n,left=KEYS[1],KEYS[2],tonumber(ARGV[3]),ARGV[1]=='LEFT' \
      local v=left and redis.call('LRANGE',s,0,n-1) or redis.call('LRANGE',s,-n,-1) n=#v \
      if ARGV[4]=='REVERSED' then for i=1,math.floor(n/2) do v[i],v[n+1-i]=v[n+1-i],v[i] end end \

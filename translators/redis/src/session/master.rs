@@ -242,8 +242,8 @@ impl RedisSession {
         }
     }
 
-    /// Chooses the replication identity for a partial resync. A replica with a separate ID gets a new one each time, because
-    /// another replica may have received more data under the previous ID.
+    /// Chooses the replication ID to announce for a partial resync. A replica that needs an ID separate from its master's gets a
+    /// new one each time, because another replica may have received more data under the previous ID.
     fn begin_partial_sync(&self, resume: Resume, id: Option<&str>, out: &mut Effects) -> ReplicationIdentity {
         let Resume { master_replid: before, point, incomplete, .. } = resume;
         let master_replid = id.map_or_else(|| before.clone(), str::to_owned);

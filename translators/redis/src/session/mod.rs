@@ -82,12 +82,13 @@ pub struct RedisSession {
     reply_begin: Vec<u8>,
     /// The replica and the master, once they are known.
     ends: Option<(End, End)>,
-    /// The replica's and the master's saved state for the stream that the replica asked to resume.
+    /// The resume states saved for the replica and for the master, under the replication ID that the replica asked to resume.
     saved: Option<(Option<ResumeState>, Option<ResumeState>)>,
     refuse_early: Option<Refusal>,
     /// Why the replica's previous connection was refused.
     refused_before: Option<Refusal>,
-    /// The master's answer to whether it still holds the content that caused that refusal.
+    /// Whether the master still holds the content that caused the replica's previous connection to be refused, once it has been
+    /// queried.
     held: Option<Held>,
     /// Whether a full sync is required, because a partial resync would replay the refused command.
     needs_full_sync: bool,
@@ -124,8 +125,8 @@ enum Phase {
         pair: Pair,
         resume: Option<Resume>,
     },
-    /// Waiting for the reply to a full sync request on a link that isn't rewritten. The `outdated` saved states are deleted if it
-    /// succeeds.
+    /// Waiting for the master's reply to a full sync request on a link that isn't translated. If the request succeeds, the saved
+    /// resume states listed in `outdated` are deleted.
     AskedFullSync {
         outdated: Vec<StreamKey>,
     },

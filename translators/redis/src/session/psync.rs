@@ -248,7 +248,7 @@ impl RedisSession {
         pair
     }
 
-    /// Feeds the master's output to the shadow translation. If the shadow fails, the session has nothing left to do.
+    /// Feeds the master's output to the shadow (dry-run) translation. If that fails, the session stops inspecting the link.
     pub(super) fn observe(&mut self, sent: &[u8], out: &mut Effects) {
         if let Phase::Shadowed(shadow) = &mut self.phase
             && let Err(fault) = shadow.observe(sent, out)

@@ -16,7 +16,7 @@ use crate::{
 
 /// Maximum size of a value or command that the shadow buffers.
 const HELD_BYTES_MAX: usize = 8 << 20;
-/// The shadow always degrades, so that it counts every loss instead of stopping at the first.
+/// Shadow translation always uses the `degrade` policy, so that it counts every loss instead of stopping at the first.
 const POLICY: LossPolicy = LossPolicy::Degrade;
 
 pub struct Shadow {
@@ -148,8 +148,8 @@ impl Shadow {
         }
     }
 
-    /// Creates the command stream as if for a non-replica reader, so that no state is saved. Offsets start at 0, since only their
-    /// difference matters.
+    /// Creates the rewriter for the command stream. It treats the receiver as a tool rather than a replica, so that no resume
+    /// state is saved. Both offsets start at 0, since only their difference matters.
     fn stream(&mut self) -> Box<CommandStream> {
         let identity = ReplicationIdentity {
             master_replid: String::new(),

@@ -36,8 +36,8 @@ use crate::{
 };
 
 impl RedisSession {
-    /// Returns the pinned release to translate for if the dialer is a tool rather than a replica. Returns `None` for a replica,
-    /// or if there is no pin.
+    /// If the dialer is a tool rather than a replica, returns the release whose formats an operator or an upgrade has limited the
+    /// links to. Returns `None` for a replica, or if there is no such limit.
     pub(super) fn pinned_for_reader(&self) -> Option<&Release> {
         match &self.hints.mode {
             Mode::Pin(release) | Mode::Upgrade(release) => Some(release).filter(|_| !self.is_replica()),
@@ -49,7 +49,8 @@ impl RedisSession {
         self.announced.snapshot_only || self.announced.listening_port.is_some() && self.may_be_store()
     }
 
-    /// Returns whether anything other than an announced port suggests that the dialer is a real server.
+    /// Returns whether the dialer may be a real server rather than a tool. An announced listening port doesn't count as evidence,
+    /// because tools announce one too.
     fn may_be_store(&self) -> bool {
         let Announced { is_store, version, .. } = &self.announced;
         *is_store

@@ -1,4 +1,5 @@
-//! Monitors a client on a pinned link, in case it later requests a snapshot.
+//! Monitors a client in case it later requests a snapshot, which must be translated while links are limited (*pinned*) to one
+//! release's formats.
 //!
 //! ```text
 //! a backup tool          HELLO 3, CLIENT SETNAME backup, INFO   ->
@@ -29,14 +30,15 @@ pub(super) struct WatchedClient {
 }
 
 impl WatchedClient {
-    /// Counts the replies in the listener's output against those outstanding.
+    /// Counts the complete replies in the server's output, and subtracts them from the number of replies still expected.
     pub(super) fn take_replies(&mut self, replies: &[u8]) {
         self.replies_due = self.replies_due.saturating_sub(self.replies.count(replies));
     }
 }
 
 impl RedisSession {
-    /// Forwards a client's traffic unchanged. On a pinned link, the client is first monitored for snapshot requests.
+    /// Forwards a client's traffic unchanged. If links are limited to one release's formats, the client is first monitored for
+    /// snapshot requests, which would need translation.
     pub(super) fn pass_client(&mut self, out: &mut Effects) {
         let (replies_due, in_line) = match &self.phase {
             Phase::Handshake { replies_due, in_line } => (*replies_due, *in_line),
