@@ -7,8 +7,8 @@ pub(crate) fn for_refused_link(reason: &str, detail: &str) -> Option<&'static st
     kind.and_then(for_refused_loss).or_else(|| for_refusal(reason))
 }
 
-/// Extracts the loss kind from the detail of a refusal. The released API has no separate field for the kind, so the detail's
-/// format must not change: `redis-6.0 cannot represent vector-set: …`.
+/// Extracts the loss kind from a refused link's detail message, such as `vector-set` from `redis-6.0 cannot represent vector-set:
+/// …`. That format must not change, because the released API has no separate field for the kind.
 fn loss_kind(detail: &str) -> Option<&str> {
     detail.split_once(" cannot represent ")?.1.split(':').next()
 }

@@ -97,6 +97,6 @@ pub struct ChangeRefused {
 pub enum ChangeRefusedKind {
     /// The change is invalid: an unknown mode or policy, or a config file with errors. HTTP 400.
     Invalid,
-    /// The change needs a restart, or an open link depends on the current setting (`force` overrides the latter). HTTP 409.
+    /// The change needs a restart, or it would break an open link and the request doesn't set `force`. HTTP 409.
     WouldBreak,
 }

@@ -112,8 +112,8 @@ impl Gateway {
         }
     }
 
-    /// Sets the operator as the author of a change that has none. The sidecar would otherwise attribute the change to the
-    /// tunnel's address.
+    /// Adds the operator's name as `who` to a JSON request body that has no author. The sidecar would otherwise attribute the
+    /// change to the SSH tunnel's address.
     fn with_author(&self, body: &[u8]) -> Vec<u8> {
         let (Ok(Value::Object(mut change)), Some(operator)) = (serde_json::from_slice(body), &self.operator)
         else {
@@ -173,7 +173,7 @@ fn is_same(secret: &Secret, sent: &str) -> bool {
     secret.reveal().as_bytes().ct_eq(sent.as_bytes()).into()
 }
 
-/// Builds a 403 error. A 401 would make the page prompt for the sidecar's token, which the gateway doesn't accept.
+/// Builds a 403 error. A 401 would make the status page prompt for the sidecar's admin token, which this gateway doesn't accept.
 fn forbidden(message: &str) -> ApiError {
     ApiError(StatusCode::FORBIDDEN, message.to_owned())
 }

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::http::{self, Answer};
 
 const HIDDEN: &str = "[hidden by hide_keys]";
-/// The text that precedes the keys in the only message that lists them without quotes.
+/// Marks where key names begin in the message about keys that differ from the master's. It is the only message that lists key
+/// names without quotes.
 const BEFORE_UNQUOTED_KEYS: &str = "the upgrade of the node: ";
 
 /// Redacts the key names in a complete JSON response.

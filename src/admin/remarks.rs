@@ -1,5 +1,5 @@
-//! Extra information for the upgrade plan and report. It is kept separate because adding fields to those released types would be
-//! a breaking change.
+//! Adds notes, such as the expected downtime, to the upgrade plan and report. They are kept outside the plan and report types,
+//! because adding fields to those would break the public Rust API.
 
 use segue_api::remarks::{Remarked, Remarks};
 use segue_core::Release;

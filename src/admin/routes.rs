@@ -179,8 +179,8 @@ impl Page {
         }
     }
 
-    /// Returns whether the response may contain key names that need redacting. Taps are excluded because they are refused rather
-    /// than redacted.
+    /// Returns whether this route's response may contain key names that need redacting. `/v1/tap` is excluded because a client
+    /// that may not see key names is denied access to it altogether.
     const fn may_show_keys(self) -> bool {
         !matches!(self, Self::File(_) | Self::Challenge | Self::Live | Self::Metrics | Self::Tap)
     }

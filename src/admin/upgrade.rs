@@ -33,7 +33,8 @@ use super::{
 };
 use crate::registry;
 
-/// How long a rejected plan or start request is retried with fresh node reports, in case a server has only just come into sync.
+/// How long to keep retrying a rejected request to plan or start an upgrade. Each retry uses fresh status reports from the nodes,
+/// in case a replica has only just caught up.
 const REPORTED_TIME_MAX: Duration = Duration::from_secs(4);
 const REPORTED_CHECK_PERIOD: Duration = Duration::from_millis(200);
 

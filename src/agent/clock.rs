@@ -17,7 +17,7 @@ use segue_upgrade::{added::AddedEntry, state::State, steps::Timestamp, transacti
 
 use super::Agent;
 
-/// Maximum drift between the agreed wall-clock time and this host's clock before the agreed time is corrected.
+/// How far the wall-clock time in the agreed state may drift from this host's clock before a correction is proposed.
 const DRIFT_MS_MAX: u64 = 2000;
 
 #[async_trait]
@@ -76,7 +76,8 @@ pub struct UpgradeClock {
     base: Mutex<Option<Base>>,
 }
 
-/// An agreed timestamp paired with the local monotonic instant at which it was seen. Later times are extrapolated from it.
+/// The reference point for a transaction's clock: a timestamp from the agreed state, and the local monotonic time at which this
+/// sidecar saw it. Later times are extrapolated from this pair.
 #[derive(Clone, Copy, Debug)]
 struct Base {
     transaction: u64,
@@ -113,8 +114,8 @@ impl UpgradeClock {
 }
 
 impl Agent {
-    /// Proposes a correction if the agreed wall-clock time has drifted. Because host clocks differ, only the leader does this
-    /// regularly. Other sidecars do it once, before their first log entry.
+    /// Proposes a correction if the wall-clock time in the agreed state has drifted from this host's clock. Because host clocks
+    /// differ, only the leader does this regularly. Other sidecars do it once, before proposing their first log entry.
     pub(super) async fn report_clock(&self) {
         let state = self.state();
         let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };

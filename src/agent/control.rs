@@ -36,8 +36,8 @@ pub use super::{
     node_report::{NodeReport, ReceivedReport, StoreReport},
 };
 
-/// Time for a loss counted by one sidecar to reach the agreed state. Each sidecar polls and reports once a second, and the leader
-/// processes the reports once a second.
+/// How long a loss counted by one sidecar takes to reach the agreed state. Polling, reporting and the leader's processing of
+/// reports each happen once a second.
 const LOSSES_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
 /// Operator access to the cluster-wide upgrade. Only `fetch_reports` and `propose` may wait.
@@ -63,7 +63,8 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// The topology is not available on this node. The message explains why, worded for an operator.
     fn topology(&self) -> Result<Topology, String>;
 
-    /// Returns the options for an upgrade of this topology started through this node, or `None` if there are none.
+    /// Returns the transaction options, such as returning the master role afterwards, that apply if this node starts an upgrade
+    /// of the given topology. Returns `None` if there are none.
     async fn options(&self, _rules: &StrategyOverride, _topology: &Topology) -> Option<Options> {
         None
     }
@@ -81,8 +82,8 @@ pub trait UpgradeControl: Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Returns the peers whose older servers are missing content that was dropped in translation, according to the nodes'
-    /// reports.
+    /// Returns the peers that run an older release and are missing content because it was dropped in translation. The list comes
+    /// from the nodes' status reports.
     fn lacking(&self) -> Vec<PeerName> {
         Vec::new()
     }
@@ -294,9 +295,9 @@ impl Agent {
         join_all(stores.map(estimate).collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
-    /// Raises the format level to the highest one that all members support, and returns the resulting level. A `leaving` member
-    /// is ignored. This is called only when an upgrade starts or an entry requires a higher level, so that until then an operator
-    /// can still downgrade Segue.
+    /// Raises the agreed state's format level to the highest one that all mesh members except `leaving` support, and returns the
+    /// resulting level. This is called only when an upgrade starts or a log entry requires a higher level, so that until then an
+    /// operator can still downgrade Segue.
     pub(super) async fn raise_format(&self, leaving: Option<&PeerName>) -> u32 {
         let state = Agent::state(self);
         if state.format >= format::NEWEST {
@@ -343,8 +344,8 @@ impl Agent {
     }
 }
 
-/// Builds the topology from the node registry. Non-leaders use this because only the leader receives all reports. Replication
-/// offsets stay at zero until the leader proposes its next topology.
+/// Builds a topology from the node records in the agreed state. It is used on sidecars other than the leader, which don't receive
+/// every node's status report. Replication offsets stay at zero until the leader proposes its next topology.
 fn registered_topology(state: &State, status: &ConsensusStatus, now: Timestamp) -> Topology {
     let unreachable: BTreeSet<_> =
         status.members.iter().filter(|member| !member.reachable).map(|member| &member.name).collect();

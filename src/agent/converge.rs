@@ -15,8 +15,8 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// Marker file in the state directory that exists while steps are being repeated. Without it, if a repeated step failed, the next
-/// attempt would find the server stopped and skip the remaining ones.
+/// Marker file in the state directory that exists while a node's restart steps are being repeated. If one of them fails, the
+/// marker keeps the next attempt from skipping the rest just because the server is already stopped.
 const REPEATING: &str = "restart.repeating";
 
 /// Returns the steps of a restart, from stopping the server to confirming its release. They are the same for upgrades and

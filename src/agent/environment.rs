@@ -40,8 +40,8 @@ pub trait Environment: Send + Sync {
     async fn ask_own_release(&self);
     async fn try_dial(&self, address: &StoreAddress) -> io::Result<()>;
 
-    /// Returns how many client connections the relay has carried over to a new master and how many it had to close, or `None` if
-    /// there is no relay.
+    /// Returns how many client connections the relay has kept open across switchovers, and how many it had to close. Returns
+    /// `None` if there is no relay.
     fn carried_and_closed(&self) -> Option<[u64; 2]> {
         None
     }
@@ -56,7 +56,8 @@ pub trait Environment: Send + Sync {
         false
     }
 
-    /// Starts redirecting new clients of this node's server to the master. Returns false if there are no addresses to intercept.
+    /// Starts intercepting new connections to this node's server, so that they can be forwarded to whichever node is master.
+    /// Returns false if there are no addresses to intercept.
     #[doc(hidden)]
     async fn begin_fixed_address(&self) -> io::Result<bool> {
         Ok(false)
@@ -67,7 +68,8 @@ pub trait Environment: Send + Sync {
         Ok(())
     }
 
-    /// Keeps the relay in line with the agreed release pin and translation settings for as long as the agent runs.
+    /// Applies the agreed state to the relay for as long as the agent runs: the translation settings, and the release whose
+    /// formats the links are limited to.
     async fn apply_agreed(&self, agent: &Agent);
 
     /// Runs one of the operator's hooks. See [`hooks::run`].

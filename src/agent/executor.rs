@@ -174,9 +174,9 @@ impl Agent {
         }
     }
 
-    /// Returns how long before the action's deadline a master that is being restarted in place must give up and revert to its old
-    /// release if it isn't serving yet. The margin is needed because such a master is rolled back only if its own sidecar reports
-    /// the failure. Returns zero for all other nodes.
+    /// Returns the time to reserve before the action's deadline for reporting that a master, restarted in place on the new
+    /// release, is still not serving. Such a master is rolled back only if its own sidecar reports the failure. Returns zero for
+    /// all other nodes.
     fn time_to_return(&self, action: &Action) -> Duration {
         let state = self.state();
         let running = state.running().filter(|running| running.may_serve(&action.node));
@@ -184,8 +184,8 @@ impl Agent {
         restart.map_or(Duration::ZERO, |restart| REPORT_TIME.min(restart.time_max / 4))
     }
 
-    /// Returns whether this node's master has restarted in place and is serving. If so, it may have accepted writes that only the
-    /// new release can read.
+    /// Returns whether this node's server is a master that was restarted in place and is serving again. If so, it may have
+    /// accepted writes that only the new release can read.
     async fn serves_for_good(&self, action: &Action) -> bool {
         let Some(driver) = &self.driver else { return false };
         self.state().running().is_some_and(|running| running.may_serve(&action.node))

@@ -85,9 +85,9 @@ impl Agent {
         Err(StepError::not_yet(format!("the link of {} is reconnecting{more}", names.join(", "))))
     }
 
-    /// Returns whether a replica has no outdated links left and its server is back in sync. It doesn't have to reconnect to this
-    /// sidecar: the master role may have moved, possibly to that very replica, and a replica outside the deployment may have been
-    /// stopped.
+    /// Returns whether a replica is back in sync and no longer has any link that uses the old release's formats. It doesn't have
+    /// to reconnect to this sidecar: the master role may have moved, possibly to that very replica, and a replica outside the
+    /// deployment may have been stopped.
     async fn is_reconnected(
         &self,
         context: &StepContext,

@@ -15,8 +15,8 @@ use segue_upgrade::{steps::Step, transaction::Transaction};
 
 use super::{Agent, PERIOD};
 
-/// If one poll interval takes longer than this, the sidecar assumes that it hung and that the guard process may have bypassed it.
-/// The guard does so after 1.5 s.
+/// If a sleep between two polls lasts longer than this, the sidecar assumes that it was frozen and that clients may have reached
+/// the server directly. The interception guard process lets them bypass a sidecar that has been unresponsive for 1.5 s.
 const HUNG_AFTER: Duration = Duration::from_millis(1400);
 
 /// Returns whether the config directs clients to a new master, through either a link to the master or a `master_moved` hook.
@@ -27,8 +27,8 @@ pub fn leads_clients(config: &Config) -> bool {
     has_link || config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
 }
 
-/// Returns whether a sidecar with this config can take over its server's clients. This requires `tproxy` mode, because `redirect`
-/// sends them to another port, which a firewall may block.
+/// Returns whether a sidecar with this config can intercept its server's clients. This requires the `tproxy` interception mode,
+/// because `redirect` mode sends them to another port, which a firewall may block.
 #[must_use]
 pub fn can_serve(config: &Config) -> bool {
     config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
@@ -59,8 +59,8 @@ impl ClientRoute {
     }
 }
 
-/// Background task that supervises the fixed address. It disconnects clients that bypassed the sidecar, and stops redirecting
-/// once the master role has returned.
+/// Background task that runs alongside the forwarding of this node's clients to another master. It disconnects clients that
+/// bypassed the sidecar, and stops the forwarding once this node is master again.
 pub async fn run(agent: Arc<Agent>) {
     // While no sidecar ran, or while it hung, clients have reached the server itself.
     let mut may_have_strays = true;
@@ -100,7 +100,7 @@ impl Agent {
     }
 
     /// Starts intercepting new clients of this node's server if the master role is about to move away and will return later.
-    /// Returns the effect on clients, or `None` if this node held the role only temporarily.
+    /// Returns how clients will reach the new master, or `None` if this node was only a temporary master.
     pub(super) async fn prepare_clients(
         &self,
         transaction: &Transaction,

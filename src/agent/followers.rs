@@ -19,8 +19,8 @@ use super::{
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl Agent {
-    /// Blocks the step if this node's server has crashed and the agreed master is now a replica. The crashed server may have
-    /// replaced it as master and hold the latest writes.
+    /// Makes the step wait if this node's server is down and the node recorded as master has become a replica. This node's server
+    /// may have been promoted before it crashed, in which case it holds the latest writes.
     pub(super) async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
         let master = context.transaction.topology.master_of(&self.node);
         let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };

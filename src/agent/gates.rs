@@ -1,4 +1,4 @@
-//! Health gates, which check that a node is safe to upgrade and, afterwards, that the next node may follow.
+//! Health gates: the checks that run before a node is upgraded, and again before the upgrade moves on to the next node.
 
 use std::{io, path::Path, time::Duration};
 
@@ -62,13 +62,14 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns a cause if the state directory or the server's data directory is low on disk space.
+    /// Returns the reason to hold up the upgrade if the state directory or the server's data directory is low on disk space.
     pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<Cause> {
         space_obstacle(&self.config().state.dir, upgrade)
     }
 }
 
-/// Returns a cause if `state_dir` or the server's data directory has less free space than `disk_free_bytes_min`.
+/// Returns the reason to hold up the upgrade if `state_dir` or the server's data directory has less free space than
+/// `disk_free_bytes_min`.
 pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     let mut directories = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
     directories.find_map(|directory| {
@@ -127,8 +128,8 @@ fn voters_obstacle(consensus: &ConsensusStatus) -> Option<Cause> {
     (voters > 0 && reachable * 2 <= voters).then_some(Cause::NoQuorum { reachable, voters })
 }
 
-/// Checks the losses on old-release nodes against `losses_max`. Losses that would occur only in a rollback don't block the
-/// upgrade.
+/// Returns the reason to hold up the upgrade if more than `losses_max` items have been dropped in translation for nodes on the
+/// old release. Losses that would occur only in a rollback don't count.
 fn losses_obstacle(topology: &Topology, losses_max: u64) -> Option<Cause> {
     let total = topology.forward_losses().fold(0, |total: u64, (_, losses)| total.saturating_add(losses));
     let by_node = topology.forward_losses().map(|(node, losses)| (node.clone(), losses)).collect();
@@ -159,7 +160,7 @@ pub(crate) fn store_obstacle(own: &StoreStatus, is_agreed_master: bool) -> Optio
     }
 }
 
-/// Returns a cause if any sampled keys differ from the master's.
+/// Returns the reason to hold up the upgrade if any sampled keys have different values on this node's server and on its master.
 pub(crate) fn keys_obstacle(differing: &[String], gate: Step) -> Option<Cause> {
     (!differing.is_empty())
         .then(|| Cause::KeysDiffer { keys: differing.to_vec(), is_upgraded: gate != Step::GateBefore })

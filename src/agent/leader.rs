@@ -109,13 +109,13 @@ impl Agent {
     }
 }
 
-/// The inputs that the leader has collected for one round of observation.
+/// The inputs from which the leader builds one topology, chiefly the nodes' latest status reports.
 pub struct Round<'a> {
     pub reports: &'a [ReceivedReport],
     /// The shards, as reported by the leader's own server.
     pub shards: &'a [Shard],
-    /// Whether enough time has passed since the last master change that all fresh reports postdate it. Adopting roles from older
-    /// reports would revert that change.
+    /// Whether the last master change is old enough that every fresh status report was made after it. Taking roles from an
+    /// earlier report would undo that change.
     pub is_settled: bool,
     pub lag_bytes_max: u64,
     /// The current time on the upgrade's clock.
@@ -130,8 +130,9 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Returns the duration of the longest master outage that has ended since the last call. `age` is the time since the agreed
-    /// masters were last known to be serving. The agent itself uses a more precise measurement, based on each sidecar's polls.
+    /// Returns the duration of the longest master outage that has ended since the last call. `age` is the time since the masters
+    /// were last known to be serving. The agent doesn't call this, because each sidecar measures outages more precisely from its
+    /// own polls.
     #[doc(hidden)]
     pub fn ended_outage(
         &mut self,

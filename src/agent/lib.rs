@@ -152,11 +152,11 @@ pub struct Agent {
     role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's server.
     poll_now: Notify,
-    /// Set once the local copy of the agreed state has caught up to at least the time at which this process started.
+    /// Set once the local copy of the agreed state includes everything that was committed before this process started.
     is_current: AtomicBool,
     /// When the most recent step hook run by this process finished.
     hook_ended_at: SyncMutex<Option<Instant>>,
-    /// Set if this node's server has been found running as a second master, alongside the agreed one, since its start hook ran.
+    /// Set if, since the start hook ran, this node's server was found acting as a second master and had to be demoted.
     was_second_master: AtomicBool,
     /// The latest progress reported by the built-in `[upgrade.host]` steps.
     host_activity: SyncMutex<Option<Activity>>,
@@ -301,7 +301,7 @@ impl Agent {
         self.propose(Entry::Claim { at: self.now(), id: action.id }).await == Ok(EntryResponse::Done)
     }
 
-    /// Returns whether the local copy of the agreed state has caught up to at least the time at which this process started.
+    /// Returns whether the local copy of the agreed state includes everything that was committed before this process started.
     fn is_current(&self) -> bool {
         self.is_current.load(Relaxed)
     }

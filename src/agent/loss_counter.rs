@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy)]
 struct Files {
     count: &'static str,
-    /// The file through which an exiting process passes the losses on its remaining links to its successor.
+    /// The file in which an exiting sidecar process saves the losses from its last open links, for the next process to add to its
+    /// count.
     successor: &'static str,
 }
 
@@ -41,7 +42,8 @@ impl LossCounters {
         [self.all.since(all, totals.all), self.rollback_only.since(rollback_only, totals.rollback_only)]
     }
 
-    /// Saves both counters' remaining losses for the next process. See [`LossCounter::save_for_successor`].
+    /// Saves the losses that neither counter has recorded yet, for the next sidecar process to pick up. See
+    /// [`LossCounter::save_for_successor`].
     ///
     /// # Errors
     /// A file can't be written.
@@ -68,16 +70,17 @@ pub struct LossCounter {
 }
 
 struct Counter {
-    /// The current transaction, and the losses that earlier processes counted during it.
+    /// The ID of the current transaction, and the number of losses that earlier sidecar processes counted during it.
     base: Count,
-    /// This process's running total when the transaction began, or 0 if the transaction predates the process.
+    /// The number of losses that this process had already counted when the transaction began, or 0 if the process started later.
     base_total: u64,
     /// Whether the count has been reconciled with the one in the agreed state.
     is_compared: bool,
     newest: Count,
     /// The count that is currently on disk.
     saved: Count,
-    /// Whether `base` includes losses handed over by the previous process whose handover file has not been deleted yet.
+    /// Whether `base` already includes the losses that the previous sidecar process saved on exit. Cleared once the file that
+    /// held them is deleted.
     has_predecessor: bool,
 }
 
@@ -108,8 +111,9 @@ impl LossCounter {
         Self { dir: dir.to_owned(), files, counter: Mutex::new(counter) }
     }
 
-    /// Returns the number of losses since the transaction began. `total` is this process's running total since it started.
-    /// `agreed` is the count in the agreed state, or `None` while the local copy of that state may predate this process.
+    /// Returns the number of losses on this node since the transaction began. `total` is the number that this process has counted
+    /// since it started. `agreed` is the count in the agreed state, or `None` until the local copy of that state has caught up
+    /// after startup.
     pub fn since(&self, agreed: Option<Count>, total: u64) -> Count {
         let mut counter = self.counter.lock();
         if let Some(agreed) = agreed {

@@ -49,7 +49,7 @@ struct Promotion {
     replication_id: Option<String>,
     /// The master that the server most recently replicated from.
     follows: Option<String>,
-    /// The error and time of the hook's most recent failure for this promotion.
+    /// The error message and time of the `master_moved` hook's latest failure since the server was promoted.
     #[serde(skip)]
     failure: Option<(String, Instant)>,
 }
@@ -90,8 +90,8 @@ impl NewMasterRecord {
     }
 }
 
-/// Polls for promotions that no other sidecar announced or that happened before this sidecar restarted, and runs the hook for
-/// them.
+/// Background task that periodically checks whether this node's server has been promoted, and if so runs the `master_moved` hook.
+/// This catches promotions that no other sidecar announced, or that happened before this sidecar restarted.
 pub async fn run(agent: Arc<Agent>) {
     loop {
         agent.clock.sleep(PERIOD).await;

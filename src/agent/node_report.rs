@@ -28,7 +28,7 @@ pub struct NodeReport {
     /// ID of the transaction that `losses` refers to.
     pub transaction: u64,
     pub losses: u64,
-    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
+    /// How many of the `losses` would take effect only in a rollback, because the upgraded nodes still have the content.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub rollback_only: u64,
     /// The node that this node's server replicates from.
@@ -63,7 +63,8 @@ pub struct StoreReport {
     /// Address at which clients reach the server.
     pub address: String,
     pub number: Option<u32>,
-    /// The error if the server didn't respond. In that case, `release` and all later fields hold values from an earlier poll.
+    /// The error from the latest poll, if the server didn't respond. In that case, `release` and the fields after it keep their
+    /// values from an earlier poll.
     #[serde(rename = "silent")]
     pub error: Option<String>,
     pub release: Option<String>,
@@ -77,7 +78,7 @@ pub struct StoreReport {
     pub replication_id: String,
     /// Replication lag behind the master, or `None` if the two offsets aren't comparable.
     pub behind_bytes: Option<u64>,
-    /// The latest epoch in which a manager (such as Sentinel) made this server master. See [`Manager::epoch`].
+    /// The epoch of the latest failover in which a manager (such as Sentinel) promoted this server. See [`Manager::epoch`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointed: Option<u64>,
     /// Whether an operator has made the server ineligible for promotion.

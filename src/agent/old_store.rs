@@ -29,7 +29,8 @@ pub struct OldStore {
     /// The version string as reported by the server. Missing in records written by earlier Segue releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The server's settings when it was last stopped, plus any old-release settings that the new release doesn't have.
+    /// The server's settings when it was last stopped. Settings that exist only in the old release keep their earlier recorded
+    /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     settings: Settings,
 }

@@ -178,7 +178,7 @@ impl Agent {
     }
 }
 
-/// Returns an obstacle if interception is configured for this node but its rules are not installed.
+/// Returns the problem and its remedy if this node is configured for interception but its nftables rules are not installed.
 #[must_use]
 pub fn rules_obstacle(config: &Config) -> Option<Obstacle> {
     let is_missing = Plan::of(config).is_some() && watch::wanted(&config.state.dir).is_none();
@@ -213,8 +213,8 @@ pub async fn comparison_obstacle(
     }))
 }
 
-/// Describes the roles that this node may take on, for a readiness check: replica of any of `nodes`, and successor to `replaces`.
-/// In a large cluster, only the first few nodes are included as a sample.
+/// Builds the input for checking that this node's server is ready to replicate from any of `nodes`, and to take over as master
+/// from `replaces`. In a large cluster, only the first few nodes are included as a sample.
 pub fn roles<'a>(
     config: &'a Config,
     nodes: impl Iterator<Item = &'a PeerName>,

@@ -61,8 +61,8 @@ impl RecentChanges {
         }
     }
 
-    /// Returns whether a report of this age may predate the last master change, in which case its replication source may be
-    /// stale.
+    /// Returns whether a status report of the given `age` may predate the last master change. If so, it may still show its server
+    /// replicating from the previous master.
     fn is_outdated(&self, age: Duration, now: Instant) -> bool {
         let moved_at = self.0.lock().moved_at;
         moved_at.is_some_and(|at| now.saturating_duration_since(at) < age.saturating_add(REPORT_LAG))

@@ -19,7 +19,8 @@ impl Agent {
         agreed.map_or(action.deadline, |agreed| agreed.deadline)
     }
 
-    /// Runs `task` until `reserve` before the action's deadline, honoring deadline extensions. Returns `None` on timeout.
+    /// Runs `task` with a timeout that expires `reserve` ahead of the action's deadline, and moves whenever that deadline is
+    /// extended. Returns `None` on timeout.
     pub(super) async fn before_deadline<T>(
         &self,
         action: &Action,

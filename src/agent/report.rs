@@ -265,7 +265,7 @@ impl Agent {
     }
 }
 
-/// Returns the latest epoch in which a manager made this node's server master.
+/// Returns the highest epoch among the managers (such as Sentinel groups) that consider this node's server the master.
 fn appointed(managers: &[Manager]) -> Option<u64> {
     managers.iter().filter(|manager| manager.names_own_store).map(|manager| manager.epoch).max()
 }

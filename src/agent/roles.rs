@@ -34,7 +34,7 @@ type Sessions<'a> = BTreeMap<PeerName, Box<dyn Session + 'a>>;
 /// The status of each queried server (`None` if unreachable), and the managers' view of which one is master.
 type Answers = (BTreeMap<PeerName, Option<StoreStatus>>, Option<Verdict>);
 
-/// The role loop's contribution to this node's status report.
+/// The part of this node's status report that comes from the task that corrects the servers' roles.
 #[derive(Default)]
 pub struct RoleReport {
     pub problem: Option<NodeProblem>,
@@ -168,8 +168,9 @@ impl RoleLoop<'_> {
         announced
     }
 
-    /// Opens a fenced session on the new master and on every other reachable server. If the driver doesn't support fencing, no
-    /// sessions are opened and the sidecar may promote only its own server.
+    /// Opens a fenced session (a connection that closes any other sidecar's session) on the new master and on every other
+    /// reachable server. If the driver doesn't support fencing, no sessions are opened and the sidecar may promote only its own
+    /// server.
     async fn fence(&self, view: &View, master: &PeerName) -> Result<Sessions<'_>> {
         let Some(fencing) = self.driver.fencing() else {
             return require(*master == view.node).map(|()| Sessions::new());
@@ -211,7 +212,8 @@ impl RoleLoop<'_> {
 }
 
 impl Agent {
-    /// Queries the managers and the servers. If `only` is set, the servers queried are just that node's and this node's.
+    /// Queries the state of every server, and which one the managers (such as Sentinels) consider the master. If `only` is set,
+    /// just that node's server and this node's are queried.
     pub(super) async fn observe(&self, driver: &dyn Store, only: Option<&PeerName>) -> Result<View> {
         let state = self.state();
         let at = self.clock.uptime();
@@ -250,8 +252,8 @@ impl Agent {
         self.clock.timeout(TIMERS.probe, status).await?.ok()
     }
 
-    /// Builds a [`View`] from the query results, mapping addresses to nodes. `state` and `at` must have been captured before the
-    /// queries. Returns `None` if no upgrade has ever been started.
+    /// Builds a [`View`] of the cluster from the servers' and managers' replies in `got`, mapping addresses to nodes. `state` and
+    /// the uptime `at` must have been captured before the queries were sent. Returns `None` if no upgrade has ever been started.
     pub(super) fn view(&self, state: &State, at: Duration, got: Answers, is_complete: bool) -> Option<View> {
         let transaction = state.transaction.clone()?;
         let config = self.config();
@@ -303,7 +305,8 @@ impl Agent {
             && self.driver.as_ref().is_some_and(|driver| driver.fencing().is_some())
     }
 
-    /// Proposes a role change. It is accepted only if the current term is exactly `terms` ahead of the term in `seen`.
+    /// Proposes a role change to the mesh. It is accepted only if the current term, which counts role decisions, equals the term
+    /// in `seen` plus `terms`.
     pub(super) async fn change_role(&self, seen: &Transaction, terms: u64, change: RoleChange) -> Result {
         let at = self.now();
         let transaction = seen.id;
@@ -311,7 +314,8 @@ impl Agent {
         require(self.propose(Entry::Role { at, transaction, term, change }).await == Ok(EntryResponse::Done))
     }
 
-    /// Makes a node the agreed master, unless the roles have changed since `seen`.
+    /// Records `master` as the master in the agreed state. Fails if the roles have changed since the transaction was read as
+    /// `seen`.
     async fn appoint(&self, seen: &Transaction, master: &PeerName) -> Result {
         if seen.authority().is_some() {
             return self.change_role(seen, 0, RoleChange::Appoint(master.clone())).await;
@@ -327,7 +331,7 @@ impl Agent {
         require(self.state().running().is_some_and(|now| now.topology.is_master(master)))
     }
 
-    /// Confirms with a majority of the sidecars that no role decision has been made since `seen`.
+    /// Confirms with a majority of the sidecars that no role decision has been made since the transaction was read as `seen`.
     async fn confirm(&self, seen: &Transaction) -> Result {
         self.propose(Entry::Tick { at: self.now() }).await.map_err(|_| outdated())?;
         self.check_epoch(seen)
@@ -337,8 +341,8 @@ impl Agent {
         require(self.state().transaction.as_ref().map(Transaction::role_epoch) == Some(seen.role_epoch()))
     }
 
-    /// Checks that the lease is still valid for an observation made at the uptime `observed_at`, so that a command based on it
-    /// may be sent.
+    /// Checks that an observation of the servers, made at the host uptime `observed_at`, is still recent enough to justify a
+    /// command that changes a role.
     pub(super) fn check_lease(&self, observed_at: Duration) -> Result {
         require(self.clock.uptime().saturating_sub(observed_at) < TIMERS.lease)
     }

@@ -51,8 +51,8 @@ impl KnownShards {
     }
 }
 
-/// Assigns each node in `topology` to its shard. During a transaction, shard numbers stay stable: each shard keeps the number
-/// that its master had in `before`.
+/// Assigns each node in `topology` to its shard. During a transaction, `before` is the previous topology, and each shard keeps
+/// the number that it had there, identified by its master.
 pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology>) {
     let mut places = BTreeMap::new();
     for (number, shard) in (1..).zip(shards) {
@@ -69,9 +69,9 @@ pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology
     }
 }
 
-/// Updates `topology` with the masters that the cluster has elected, provided that the reports are recent enough (`is_settled`).
-/// The agreed master keeps its role unless exactly one other node in its shard reports being master and the agreed one no longer
-/// does.
+/// Updates `topology` with the masters that the cluster has elected. `is_settled` means that the reports postdate the last master
+/// change, which is required to replace a known master. A shard's master is replaced only if it no longer reports being master
+/// and exactly one other node in the shard does.
 pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: &Topology, is_settled: bool) {
     if !topology.has_shards() {
         return;
@@ -152,8 +152,8 @@ impl Agent {
 }
 
 /// Selects the nodes to query for their view of the cluster. Each reply lists every node, so a large cluster is only sampled:
-/// this node's shard, then the nodes that follow this one in name order, up to [`SMALL_NODES_MAX`] in total. This way, every node
-/// is still queried by some sidecar.
+/// first this node's shard, then the next nodes by name, up to [`SMALL_NODES_MAX`] in total. Since each sidecar starts at its own
+/// name, every node is still queried by some sidecar.
 fn to_ask(mut nodes: Vec<ClusterNode>, own: &PeerName, topology: &Topology) -> Vec<ClusterNode> {
     if topology.is_large() {
         let shard = topology.shard_of(own);

@@ -38,12 +38,14 @@ const POLLS_BEFORE_RESTART: u32 = 15;
 /// How long to wait for managers (such as Sentinels) to come back after a hook has restarted them.
 const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// State that persists across the tries that make up one attempt at a step.
+/// The progress of one attempt at a step. It is kept across the retries within that attempt, so that completed work isn't
+/// repeated.
 pub struct StepRun<'a> {
     pub action: &'a Action,
     /// The step being executed: either the action's step, or an earlier one that has to be repeated first.
     pub step: Step,
-    /// Whether this process has just completed the step that precedes the action's step.
+    /// Whether this sidecar process has itself just completed the preceding step, so that the node is unlikely to have changed
+    /// since.
     pub follows_last_step: bool,
     /// Set once the server has been inspected to find out which earlier steps must be repeated.
     pub is_examined: bool,
@@ -59,7 +61,7 @@ pub struct StepRun<'a> {
     has_settings: bool,
     /// Number of consecutive polls that the server failed to answer.
     failed_polls: u32,
-    /// Number of tries that paused writes without completing the failover.
+    /// Number of cluster failover requests in this attempt that paused writes but didn't move the master role.
     pub failover_requests: u32,
 }
 
@@ -308,8 +310,8 @@ impl Agent {
     }
 
     /// During a rollback, waits for all managers (such as Sentinels) to come back, since the hooks may have restarted them along
-    /// with the server. The wait is bounded, because a rollback must not fail on their account. During an upgrade, a gate does
-    /// this instead.
+    /// with the server. The wait has a timeout, because a missing manager must not fail a rollback. During an upgrade, a health
+    /// gate waits for them instead.
     fn await_managers(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let Some(hook_ended_at) = self.hook_ended_at() else { return Ok(()) };
         if self.target_generation(&context.transaction) == Generation::New {
@@ -346,8 +348,8 @@ impl Agent {
         }
     }
 
-    /// Returns the release that `generation` stands for. In a patch-level upgrade, the old release is narrowed down to the exact
-    /// patch version that this node was running.
+    /// Returns the transaction's old or new release, as selected by `generation`. In a patch-level upgrade, the old release is
+    /// narrowed down to the exact patch version that this node was running.
     fn exact_release(&self, context: &StepContext, generation: Generation) -> Release {
         let Transaction { from, to, .. } = &context.transaction;
         let is_ambiguous = generation == Generation::Old && from.patch().is_none() && *from == to.short();
@@ -540,13 +542,14 @@ impl Agent {
         transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)
     }
 
-    /// Returns the time elapsed since the action was requested. Not valid for gates, which have a different timeout.
+    /// Returns the time elapsed since the action was requested. This is derived from `step_time_max`, so it is not valid for
+    /// health gates, which have a different timeout.
     fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
         context.transaction.strategy.step_time_max.saturating_sub(self.time_left(action).unwrap_or_default())
     }
 
-    /// Postpones stopping the server because of `why`, until the step has been running for `time_max`. After that, the stop
-    /// proceeds with a note in the journal.
+    /// Delays stopping the server, giving `why` as the reason, until the step has been running for `time_max`. After that, the
+    /// stop is allowed, and the reason is noted in the upgrade journal.
     pub(super) fn delay_stop(
         &self,
         why: Cause,
@@ -569,15 +572,15 @@ impl Agent {
         self.time_left(action).is_some_and(|left| left >= half)
     }
 
-    /// Returns the generation that this node is switching to, or its current one if no change is in progress.
+    /// Returns which release, old or new, this node is switching to. If it isn't switching, returns the one that it runs.
     pub(super) fn target_generation(&self, transaction: &Transaction) -> Generation {
         let node = transaction.nodes.get(&self.node);
         node.map_or(Generation::Old, |node| node.progress.map_or(node.generation, |progress| progress.to))
     }
 }
 
-/// Returns the value of the `{data}` placeholder, which specifies whether the data files written by the other generation are kept
-/// or moved aside.
+/// Returns the value of the hooks' `{data}` placeholder, which specifies whether the server's existing data files are kept or
+/// moved aside when it switches to the `target` release.
 fn data_action(
     driver: &dyn Store,
     protocol: &dyn Protocol,

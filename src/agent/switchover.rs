@@ -85,7 +85,8 @@ impl Agent {
         })
     }
 
-    /// Records a write pause in the agreed state if it is the longest so far and the mesh's format level supports that entry.
+    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far. Does nothing if the agreed
+    /// state's format level is too old to store it.
     pub(super) async fn record_pause(&self, pause: Duration) {
         let state = self.state();
         let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
@@ -96,7 +97,8 @@ impl Agent {
     }
 }
 
-/// Drives one switchover attempt, and gives the driver access to the lease and the agreed state.
+/// The agent's side of one switchover attempt. The server driver calls it to check that it may still change roles, and to record
+/// its progress in the agreed state.
 struct Mover<'a> {
     agent: &'a Agent,
     context: &'a StepContext,
@@ -108,9 +110,10 @@ struct Mover<'a> {
 
 #[derive(Default)]
 struct Attempt {
-    /// Number of terms by which this attempt has advanced the agreed state.
+    /// Number of role changes that this attempt has committed to the agreed state. Each one increments the term.
     terms: u64,
-    /// The start of the lease, as the host's uptime at the last observation of the roles that the mesh confirmed.
+    /// The host's uptime when the servers' roles were last observed and then confirmed with the mesh. Commands that change a role
+    /// may be sent only for a short time (the lease) after this.
     observed_at: Option<Duration>,
     /// Durations of the write pauses that the driver measured.
     pauses: Vec<Duration>,
@@ -141,8 +144,8 @@ impl Mover<'_> {
         driver.switch_over(switchover, self).await
     }
 
-    /// Returns whether the current roles allow the switchover to start or finish. If they don't, a sidecar is correcting them,
-    /// and the driver would interrupt that by closing its sessions.
+    /// Returns whether the servers' current roles allow the switchover to start or finish. If not, a sidecar is already
+    /// correcting the roles, and proceeding would interrupt that work by closing its connections to the servers.
     async fn are_roles_as_expected(
         &self,
         Switchover { to, dial, .. }: &Switchover,
@@ -167,8 +170,9 @@ impl Mover<'_> {
         Ok(must_finish || driver.status_of(to).await?.is_master)
     }
 
-    /// Renews the lease, provided that no other server claims to be master and the mesh confirms the term. The confirmation is a
-    /// claim on the action or, if `successor_run` is set, the entry that begins the switchover to that server process.
+    /// Renews the lease, the short period in which this sidecar may change roles. Renewal fails if another server claims to be
+    /// master, or if the mesh has made a newer role decision. If `successor_run` is set, this also records in the agreed state
+    /// that the switchover to the server with that run ID has begun. Otherwise, it claims the action again.
     async fn renew(&self, successor_run: Option<Option<String>>) -> bool {
         let Self { agent, context, action, target, .. } = self;
         let view = agent.observe(&*context.driver, None).await.ok();
@@ -210,8 +214,9 @@ impl Agreement for Mover<'_> {
 
 #[async_trait]
 impl SwitchoverControl for Mover<'_> {
-    /// Checks that a switchover without a commit point may proceed. Outside a sharded cluster, this also records the successor on
-    /// disk, since it may become master at any time from now on.
+    /// Returns whether a switchover may proceed, for the kind of switchover that the agreed state records only afterwards.
+    /// Outside a sharded cluster, this also saves the successor's name to disk, since that node may become master at any time
+    /// from now on.
     async fn still_wanted(&self) -> bool {
         let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
         if transaction.topology.has_shards() {

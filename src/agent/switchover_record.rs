@@ -1,4 +1,5 @@
-//! Persists the successor of an unfenced switchover, which the agreed state records only after the fact.
+//! Saves to disk which node is about to become master, for unfenced switchovers, which the agreed state records only after the
+//! fact.
 //!
 //! Without this record, an old master that restarted during the switchover would stay master, and the successor's writes would be
 //! lost.
@@ -53,8 +54,8 @@ impl SwitchoverRecord {
         Ok(())
     }
 
-    /// Deletes the record if the server has restarted as a replica. After that, it can become master only through a newer
-    /// decision.
+    /// Deletes the saved switchover if this node's server has since restarted as a replica. From then on, only a newer decision
+    /// can make that server master again.
     pub fn observe(&self, own: &StoreStatus) {
         let is_void =
             |record: &mut Record| !own.is_master && own.run_id.is_some() && own.run_id != record.run_id;
@@ -66,8 +67,7 @@ impl SwitchoverRecord {
     }
 
     /// Returns the node that may have taken over from `own` as master, if this node's server has been demoted or restarted since
-    /// the switchover began. If the server is master and was not restarted, it has legitimately reclaimed the role, and the
-    /// result is `None`.
+    /// the switchover began. Returns `None` if the same server process is master, because it then holds the role legitimately.
     pub fn successor(&self, running: &Transaction, own: &PeerName, now: &StoreStatus) -> Option<PeerName> {
         let Record { transaction, moves, to, run_id } = self.newest.lock().clone()?;
         let is_valid = (transaction, moves) == (running.id, running.topology.master_moves);

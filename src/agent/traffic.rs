@@ -28,7 +28,7 @@ const UNNAMED: &str = "";
 /// This node's statistics for the latest upgrade, persisted across sidecar restarts.
 pub struct TallyRecord {
     dir: PathBuf,
-    /// The current tally, and the relay's connection counters as of its last update.
+    /// The statistics so far, and the relay's counts of kept and closed client connections when they were last updated.
     latest: Mutex<(Option<Tally>, [u64; 2])>,
 }
 
@@ -41,8 +41,9 @@ impl TallyRecord {
         Self { dir: dir.to_owned(), latest: Mutex::new((tally, [0; 2])) }
     }
 
-    /// Adds the growth of the relay's `totals` to the tally, and returns the tally. `running` holds the ID of the running
-    /// upgrade, if any, and the server's version if it is reachable.
+    /// Updates this node's upgrade statistics and returns them. `totals` holds the relay's cumulative counts of client
+    /// connections kept and closed at switchovers. `running` holds the ID of the running upgrade, if any, and the server's
+    /// version if the server is reachable.
     fn update(&self, running: Option<(u64, Option<String>)>, totals: [u64; 2]) -> Option<Tally> {
         let (tally, counted) = &mut *self.latest.lock();
         let [carried, closed] = std::mem::replace(counted, totals);

@@ -20,7 +20,7 @@ const FOR_ALL: &str = " (for all nodes)";
 pub struct AgreedTranslation {
     newest: Option<TranslationAuditEntry>,
     lasting: Option<TranslationAuditEntry>,
-    /// The latest change, if it is temporary, with its expiry as time since boot.
+    /// The latest mesh-wide translation change if it is temporary, and the host uptime at which it expires.
     temporary: Option<(TranslationAuditEntry, Duration)>,
 }
 
@@ -89,8 +89,8 @@ fn change(agreed: &TranslationAuditEntry) -> TranslationChange {
     }
 }
 
-/// Applies a permanent change. If the change predates this process (`is_new` is false), any active temporary setting stays in
-/// effect.
+/// Applies a permanent mesh-wide translation change. If the change was made before this process started (`is_new` is false), any
+/// active temporary setting stays in effect.
 fn set_lasting(relay: &Arc<RelayContext>, agreed: &TranslationAuditEntry, is_new: bool) {
     let current = relay.translation();
     let holds_for_a_while = current.mode_ends.is_some() || current.loss_ends.is_some();

@@ -112,8 +112,8 @@ fn has_host(config: &Config) -> bool {
     config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some())
 }
 
-/// Persists the server's role to its config files, and deletes the data that `transaction` kept for a rollback. A `transaction`
-/// of 0 means any transaction.
+/// Cleans up after an upgrade: persists the server's role to its config files, and deletes the data that was kept for a rollback.
+/// `transaction` is the upgrade's ID, or 0 to match any upgrade.
 ///
 /// # Errors
 /// A message for the operator.

@@ -89,7 +89,8 @@ codes! {
     WrongRole = "wrong-role": "The server's role has changed since the upgrade began." => "Start again.",
 }
 
-/// The cause codes for the free-text reasons in a transaction. Not every reason has a code.
+/// Machine-readable codes for why an upgrade is paused, has failed or is waiting. They accompany the free-text reasons, although
+/// not every reason has a code.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Codes {
     /// The code for why the transaction was last paused, or why it failed.

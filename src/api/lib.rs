@@ -128,8 +128,8 @@ pub struct LinkStatus {
     pub verdict: String,
     /// The release whose format is sent to the receiving server.
     pub target: Option<String>,
-    /// The release that an upgrade has pinned links to, if this link can't honor the pin because the receiving server shares no
-    /// format with that release.
+    /// Set if an upgrade has limited links to one release's formats, but this link's receiving server shares no format with that
+    /// release. Holds the release's name.
     #[serde(default)]
     pub unspoken: Option<String>,
     pub bytes_from_dialer: u64,
@@ -158,12 +158,12 @@ pub struct EndStatus {
     /// Databases and modules that the other server has and this one lacks, such as `databases 1 to 15` or `module bf 20802`.
     #[serde(default)]
     pub lacks: Vec<String>,
-    /// The reason why the last query for this server's command names failed. Until one succeeds, the sidecar assumes that no
-    /// command has been renamed.
+    /// The error from the last attempt to find out which commands this server has renamed. Until an attempt succeeds, the sidecar
+    /// assumes that none are.
     #[serde(default)]
     pub names_unknown: Option<String>,
-    /// Capabilities that this server did not report: `databases`, `modules` or both. For these, only the releases determine what
-    /// is forwarded.
+    /// What the sidecar could not find out about this server: its number of `databases`, its `modules`, or both. Without that
+    /// information, what is forwarded depends only on the two servers' releases.
     #[serde(default)]
     pub capabilities_unknown: Vec<String>,
 }
@@ -292,12 +292,12 @@ pub struct PinStatus {
     pub who: String,
     /// Whether the pin is in effect. It applies only if `mode` is `auto`, because a mode set by an operator takes precedence.
     pub in_force: bool,
-    /// Set if the sidecar has no mesh and therefore can't find out when the upgrade finishes. The operator must then remove the
-    /// pin by setting the mode to `auto`.
+    /// Set if the sidecar is not in a mesh and therefore can't find out when the upgrade finishes. Its links then stay limited to
+    /// the old release's formats until the operator sets the translation mode to `auto`.
     #[serde(default)]
     pub orphaned: bool,
-    /// The first content seen that the pinned release can't represent. If set, upgraded nodes have exchanged such content, so the
-    /// pin has been lifted and a rollback would lose data.
+    /// The first content exchanged by upgraded nodes that the old release can't represent. If set, links are no longer limited to
+    /// that release's formats, and a rollback would lose data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exceeded_by: Option<String>,
 }

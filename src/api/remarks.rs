@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Wraps a released response type, and serializes the additional fields alongside its own.
+/// An API response with extra notes. The notes' fields are serialized alongside the response's own, which extends the JSON
+/// without changing a public Rust type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Remarked<T> {
     #[serde(flatten)]

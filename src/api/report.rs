@@ -20,7 +20,7 @@ pub struct Report {
     pub nodes: Vec<NodeRecord>,
     pub longest_pause_ms: Option<u64>,
     pub losses: u64,
-    /// The portion of `losses` that occurs only in a rollback.
+    /// How many of the `losses` take effect only in a rollback, because the upgraded nodes still have the content.
     pub rollback_only: u64,
     /// The node and location of each pre-upgrade snapshot.
     pub snapshots: Vec<String>,
@@ -62,9 +62,9 @@ pub struct Tally {
     pub version_before: Option<String>,
     /// The exact version of the server when it was last seen during the upgrade.
     pub version_after: Option<String>,
-    /// Number of client connections that this sidecar's master links kept open across a switchover.
+    /// Number of client connections that this sidecar proxied to the master and kept open across a switchover.
     pub carried: u64,
-    /// Number of client connections that this sidecar's master links had to close at a switchover.
+    /// Number of client connections that this sidecar proxied to the master and had to close at a switchover.
     pub closed: u64,
 }
 

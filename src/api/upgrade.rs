@@ -137,11 +137,12 @@ pub struct NodeProblem {
 }
 
 impl NodeProblem {
-    /// The peer has no `dial` address, so replication from it would bypass the sidecars.
+    /// The config has no `dial` address (the sidecar link to replicate through) for a peer, so replication from that peer would
+    /// bypass the sidecars.
     pub const MISSING_DIAL: &str = "missing-dial";
     /// An external process keeps reconfiguring which master the node's server replicates from.
     pub const FOREIGN_ORDERS: &str = "foreign-orders";
-    /// There is no master. If `peer` is set, its server has to respond before another one can be promoted.
+    /// The cluster has no master. If `peer` is set, no server can be promoted until that peer's server responds.
     pub const NO_MASTER: &str = "no-master";
     /// The node's server has become master, but the `master_moved` hook has not succeeded yet.
     pub const CLIENTS_MISLED: &str = "clients-misled";
@@ -215,7 +216,7 @@ pub struct TransactionStatus {
     /// Number of losses since the upgrade started. This includes content dropped for older nodes, which a rollback does not
     /// restore, and content that a rollback would lose.
     pub losses: u64,
-    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
+    /// How many of the `losses` would take effect only in a rollback, because the upgraded nodes still have the content.
     #[serde(default)]
     pub rollback_only: u64,
     /// The longest period during which clients could not write, due to a switchover, an attempted switchover or a master outage.
@@ -316,7 +317,7 @@ pub struct PlanStatus {
     /// Modules that the servers have loaded and that the target release doesn't bundle, with their versions, such as `bf 20802`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub modules: Vec<String>,
-    /// The master whose upgrade is the point of no return, because the old release can't read its data afterwards.
+    /// The master whose upgrade rules out a rollback, because the old release can't read the data files that the new one writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_return_after: Option<String>,
     /// The expected downtime of each node, estimated from its data size.
@@ -332,8 +333,8 @@ pub struct PlannedShard {
     pub replicas: Vec<String>,
     /// Whether the shard has only one replica, leaving it without a failover candidate while either node is upgraded.
     pub lacks_spare: bool,
-    /// How long the shard is expected to be without a failover candidate per node upgraded, based on the measured durations of
-    /// earlier steps.
+    /// How long the shard is expected to have no replica to fail over to while one of its nodes is upgraded. The estimate is
+    /// based on the measured durations of earlier steps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lacks_spare_ms: Option<u64>,
 }
@@ -342,7 +343,8 @@ pub struct PlannedShard {
 pub struct PlannedStep {
     /// The node that the step runs on, or `None` if it applies to all nodes.
     pub node: Option<String>,
-    /// The step's label: one of those in [`StepStatus::step`], or `rest`, `soak`, `hold` or `decide`.
+    /// The step's label. This is either a value of [`StepStatus::step`] or a wait: `rest` (after the canary nodes), `soak` (after
+    /// all nodes), `hold` (before the master) or `decide` (before finalizing).
     pub step: String,
     /// A human-readable description of the step.
     pub does: String,

@@ -37,7 +37,7 @@ pub enum Added<T = TopLevel, U = OfUpgrade> {
 }
 
 impl<T: Subcommand, U: Subcommand> Added<T, U> {
-    /// Registers the additional subcommands on `released`, the clap definition of the public command enums.
+    /// Adds the subcommands defined in this module to `released`, the clap command that is derived from the public command enums.
     pub fn extend(released: clap::Command) -> clap::Command {
         // An enum's own description would replace that of its parent, so only its subcommands are taken.
         let subcommands = |augment: fn(clap::Command) -> clap::Command| {

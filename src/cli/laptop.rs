@@ -71,8 +71,8 @@ pub fn command() -> clap::Command {
         .mut_subcommands(with_added_options)
 }
 
-/// Applies option changes that can't be made to the public argument structs without breaking the API. It matches on the command's
-/// name because clap's `mut_subcommand` would move the command to the end of the help.
+/// Adds or relaxes those options of a subcommand that can't be changed in its public argument struct without breaking the Rust
+/// API. Subcommands are matched by name, because clap's `mut_subcommand` would move them to the end of the help.
 fn with_added_options(command: clap::Command) -> clap::Command {
     let optional = |argument: Arg| argument.required(false);
     match command.get_name() {

@@ -533,8 +533,8 @@ impl AdminArgs {
     }
 }
 
-/// Picks the config of the sidecar installed on this host. Returns `None` if the default instance or no sidecar is installed, and
-/// fails if there are several named instances to choose from.
+/// Returns the config path of this host's only sidecar, if that is a named instance such as `segue-7001`. Returns `None` if the
+/// default instance or no sidecar is installed, and fails if there are several named instances to choose from.
 fn config_of_instance(installed: &[Instance]) -> Result<Option<String>, Failure> {
     if installed.len() > 1 && !installed.iter().any(Instance::is_default) {
         let choices: Vec<_> =

@@ -30,7 +30,8 @@ use super::{
 
 /// Maximum number of differing keys listed in the text report. The JSON report isn't limited by this.
 const KEYS_SHOWN_MAX: usize = 20;
-/// Maximum length of a name in the text report, chosen to fit 80 columns. `EXAMPLE_CHARS_MAX` applies in the loss table.
+/// Maximum length of a key name or server description in the text report, chosen so that lines fit in 80 columns. Keys in the
+/// loss table are limited by `EXAMPLE_CHARS_MAX` instead.
 const NAME_CHARS_MAX: usize = 52;
 const EXAMPLE_CHARS_MAX: usize = 14;
 /// Largest value of `--keys`.

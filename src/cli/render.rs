@@ -85,7 +85,8 @@ pub(super) fn config_problems(status: &Status) -> String {
     text
 }
 
-/// Renders one line per config table, showing when its earliest certificate expires.
+/// Renders one line for each config table that specifies certificates (`[tls]` or `[mesh]`), showing when the first of them
+/// expires.
 pub(super) fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) -> String {
     let mut ends = BTreeMap::new();
     for CertificateStatus { table, ends_at_unix_s, .. } in certificates {

@@ -24,7 +24,8 @@ const STORE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Read buffer size. It is large enough for a login request or its reply.
 const READ_BYTES: usize = 4096;
 
-/// Writes the text to stdout as soon as stdin closes, SIGTERM arrives or the timeout expires.
+/// Writes `args.text`, the commands that restore a server's settings, to stdout as soon as stdin closes, SIGTERM arrives or the
+/// timeout expires.
 ///
 /// Stdout is a socket connected to the server. With TLS, this process performs the handshake, so the sidecar has to relay its
 /// login through this process.

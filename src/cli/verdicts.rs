@@ -10,8 +10,8 @@ use super::{
     table::{Align, table},
 };
 
-/// Verdict labels and their column headers. No pair has the `downshift` verdict, but its column is kept for compatibility with
-/// scripts.
+/// The label and column header of each verdict, which classifies how one release's stream is handled for another. No pair of
+/// releases has the `downshift` verdict, but its column is kept for compatibility with scripts.
 const VERDICTS: [(&str, &str); 4] = [
     ("same", "passes unchanged to"),
     ("downshift", "is sent in an older form to"),
@@ -50,7 +50,8 @@ fn unknown(protocol: &dyn Protocol, release: &Release) -> Failure {
     Failure { exit: Exit::Usage, message }
 }
 
-/// Verdicts for one sending release.
+/// One row of the `segue verdicts` table: a sending release, and the receiving releases grouped by how its stream is handled for
+/// them.
 pub struct Row {
     pub from: Release,
     /// The receiving releases for each verdict, in the order of [`Row::HEADERS`].

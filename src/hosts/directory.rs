@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use segue_config::host::VERSION;
 
-/// Expands a path template into the existing files that may be `product`'s binary for a version such as `8.0`. Where the template
-/// mentions one of the related products in `relatives`, `product` is tried in its place too.
+/// Returns the existing files that match a binary's path template for a `version` such as `8.0`. If the template contains one of
+/// the product names in `relatives`, such as `redis`, it is also tried with `product` in that place.
 #[must_use]
 pub fn candidates(template: &str, product: &str, relatives: &[&str], version: &str) -> Vec<PathBuf> {
     let mut patterns = vec![String::new()];

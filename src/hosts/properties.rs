@@ -47,7 +47,7 @@ pub struct Properties {
     limits: BTreeMap<String, Limit>,
     nice: Option<i32>,
     processors: Vec<usize>,
-    /// The process's `oom_score_adj`. `None` if the server sets it itself, relative to the value that it inherits.
+    /// The process's `oom_score_adj`. `None` if the server adjusts its own score at startup, relative to the inherited value.
     pub oom_score: Option<i32>,
 }
 

@@ -160,7 +160,8 @@ impl Service {
 }
 
 impl Launch {
-    /// Returns the current state of the launch. Without a systemd unit, the process counts as started as long as it is running.
+    /// Returns whether the server is still starting, has started or has exited. Without a systemd unit, the process counts as
+    /// started as long as it is running.
     ///
     /// # Errors
     /// systemd can't be queried.

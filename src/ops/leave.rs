@@ -32,7 +32,8 @@ const NAMES_SHOWN_MAX: usize = 16;
 pub struct Report {
     /// The sidecar address that the server replicated from before it was repointed, if any.
     pub left: Option<StoreAddress>,
-    /// Whether the sidecar carries the cluster bus, in which case the other nodes need it until they have all left.
+    /// Whether cluster bus traffic goes through this sidecar. If so, it must keep running until `segue leave` has been run on all
+    /// other nodes.
     pub has_bus: bool,
 }
 
@@ -264,8 +265,8 @@ async fn open_links(config: &Config) -> Result<Vec<LinkStatus>, Error> {
     Ok(typed::<Status>(response)?.links)
 }
 
-/// Checks that no clients are being forwarded from this node's address to another node's server. That happens if the master role
-/// moved away and has not returned.
+/// Checks that the sidecar isn't forwarding any clients from this node's address to another node's server. It does so after a
+/// switchover, until this node is master again.
 async fn check_fixed_address(config: &Config) -> Result<(), Error> {
     let (Some(intercept), Some(own)) = (&config.intercept, &config.node.store) else { return Ok(()) };
     let links = open_links(config).await?;

@@ -19,9 +19,9 @@ pub struct Control {
 }
 
 impl Control {
-    /// Spawns the control thread, which serves `listeners` and participates in the mesh until `stop` is cancelled. The admin Unix
-    /// socket arrives later through `local`, once any predecessor has handed over, because only one process can listen at its
-    /// path.
+    /// Spawns the control thread, which serves `listeners` and participates in the mesh until `stop` is cancelled. The admin
+    /// API's Unix socket is sent later through `local`, after any previous sidecar process has handed over, because only one
+    /// process can listen at that path.
     ///
     /// # Errors
     /// The thread or its runtime can't be started.

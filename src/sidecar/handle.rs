@@ -33,7 +33,7 @@ pub struct SidecarHandle {
     /// Cleared when the sidecar begins to shut down and drain its links.
     pub accepting: AtomicBool,
     pub config_file: PathBuf,
-    /// The active settings that are not part of the relay's `Config`.
+    /// The active settings that are stored outside `Config`, because adding fields to that type would break its public API.
     pub additions: ArcSwap<Additions>,
     pub set_log_level: SetLogLevel,
     /// Serializes config reloads, which both signals and the admin API can trigger.

@@ -118,7 +118,8 @@ pub(crate) enum Origin {
     Derived,
 }
 
-/// Like [`run`], but takes the `additions` that were parsed along with the config, and the config's `origin`.
+/// Like [`run`], but also takes `additions`, the settings that are stored outside `Config`, and `origin`, which specifies whether
+/// the config was written by an operator or generated.
 pub(crate) fn run_with(options: SidecarOptions, additions: Additions, origin: Origin) -> Result<(), Failure> {
     let main = runtime::Builder::new_current_thread().enable_all().build();
     let main = main.map_err(|error| Failure::failed(format_args!("cannot start the runtime: {error}")))?;

@@ -13,7 +13,8 @@ use super::{
     steps::{ActionId, Timestamp},
 };
 
-/// The sentinel action ID that marks a wrapped entry. No real action has it, because transactions are numbered from 1.
+/// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`AddedEntry`]. No real action has this ID,
+/// because transactions are numbered from 1.
 const NO_ACTION: ActionId = ActionId { transaction: 0, step: 0, attempt: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

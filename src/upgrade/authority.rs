@@ -14,17 +14,19 @@ use super::{
 /// [`format::FENCING`](super::format::FENCING) or later.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// Incremented whenever this record or the master changes. A sidecar may change a role only within the term that it observed.
+    /// A counter that is incremented whenever this fencing state or the master changes. A sidecar may change a server's role only
+    /// if the term is still the one that it observed.
     pub term: u64,
     /// The switchover in progress, from when it begins until it is committed or aborted.
     pub switchover: Option<ActionId>,
-    /// Successors that may have been promoted but are still blocked from accepting writes. They stay here until they are
-    /// released.
+    /// The nodes that a switchover may have promoted, but whose servers are still blocked from accepting writes. A node stays
+    /// listed until its writes are unblocked.
     ///
-    /// Each is stored with its server's run ID, because only that particular process is known to have every write at commit time.
+    /// Each is stored with its server's run ID, because only that particular process is known to have had every write when the
+    /// switchover was committed.
     pub held: BTreeMap<PeerName, Option<String>>,
-    /// The manager's (Sentinel's) epoch when the latest switchover began. As long as its epoch is unchanged, the manager has made
-    /// no newer decision.
+    /// The epoch of the failover manager, such as Sentinel, when the latest switchover began. As long as the manager still
+    /// reports this epoch, it has not chosen another master since.
     pub manager_epoch: Option<u64>,
     /// The successor chosen for the latest switchover attempt. A retry uses the same one.
     pub(super) target: Option<PeerName>,
@@ -33,11 +35,11 @@ pub struct Authority {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RoleChange {
-    /// Begins the switchover for `action`, and marks its successor as held.
+    /// Begins the switchover for `action`, and records that its successor is blocked from accepting writes.
     Begin { action: ActionId, run: Option<String>, manager_epoch: Option<u64> },
     /// Makes a node the agreed master. This commits a switchover to that node, and aborts a switchover to any other.
     Appoint(PeerName),
-    /// Records that a node is no longer held. This also aborts any uncommitted switchover.
+    /// Records that a node's server is no longer blocked from accepting writes. This also aborts any uncommitted switchover.
     Release(PeerName),
 }
 
@@ -65,7 +67,8 @@ impl Transaction {
         self.authority().map_or(self.topology.master_moves, |authority| authority.term)
     }
 
-    /// Returns a value that changes whenever an earlier role decision may have become stale.
+    /// Returns a version stamp for the roles. If it differs between two reads, a role decision based on the first one may be
+    /// stale.
     #[must_use]
     pub fn role_epoch(&self) -> (u64, u64, Option<ActionId>) {
         (

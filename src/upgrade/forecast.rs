@@ -28,7 +28,7 @@ pub enum ForecastEvent {
     Soak(Duration),
     /// A wait for the operator's go-ahead to upgrade the master.
     Hold,
-    /// A wait for the operator to finalize. Holds the delay if finalizing is automatic.
+    /// A wait for the operator to finalize the upgrade. If finalizing is automatic, holds the time until it happens.
     Decide(Option<Duration>),
     /// The transaction finishes in the given phase.
     End(Phase),

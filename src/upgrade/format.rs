@@ -88,7 +88,8 @@ pub const OPTIONS: u32 = 9;
 pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to return the master role or to upgrade a master without slots: \
      install this release of Segue on all nodes first";
 
-/// First level that is activated with [`Entry::RequireFormat`] rather than `RaiseFormat`.
+/// First level that the mesh switches to with [`Entry::RequireFormat`], which older sidecars can't parse, rather than with
+/// `RaiseFormat`.
 pub const REQUIRED: u32 = 9;
 
 /// First level at which a transaction tracks the releases that the servers actually run, and at which nodes can be dropped.

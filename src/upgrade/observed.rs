@@ -34,7 +34,8 @@ pub(super) struct Observed {
     silent_since: Option<Timestamp>,
     /// The wall-clock time minus the agreed time. The two drift apart because the agreed clock stops while no sidecar is running.
     pub clock_lag_ms: i64,
-    /// Pending journal lines, which the state drains after applying each entry.
+    /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
+    /// applied.
     #[serde(skip)]
     pub news: Vec<(PeerName, String)>,
     /// Set on the copy used for a forecast, which assumes that every node is reachable.
@@ -241,8 +242,8 @@ impl Transaction {
         }
     }
 
-    /// Pauses the transaction before a node is upgraded again, because whatever changed the node's release might change it once
-    /// more. A rollback continues without pausing.
+    /// Handles a node that has to be upgraded again because its release was changed outside Segue. The transaction is paused
+    /// first, because whatever changed the release might do so again. A rollback continues without pausing.
     fn reopen(&mut self, name: &PeerName, why: String) {
         match self.phase {
             Phase::Preflight | Phase::RollingBack { .. } => return,
@@ -273,7 +274,8 @@ impl Transaction {
         true
     }
 
-    /// Returns an unreachable node, if there is one, that keeps the transaction from confirming its outcome.
+    /// Returns a node that is unreachable and not yet finalized, if there is one. The transaction can't complete until that
+    /// node's release is confirmed.
     pub(super) fn silent_node(&self) -> Option<&PeerName> {
         self.observed.as_ref().filter(|observed| !observed.is_forecast)?;
         let unfinalized = self.nodes.iter().filter(|(_, node)| !node.finalized);

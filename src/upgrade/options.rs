@@ -39,7 +39,8 @@ pub struct Options {
 pub struct Returning {
     /// Nodes that have not yet been given their master role back.
     left: BTreeSet<PeerName>,
-    /// Deadline for the remaining nodes to get in sync or, if none remain, for the replicas to switch to the new master.
+    /// When to stop waiting for the nodes in `left` to get in sync. Once `left` is empty, this is when to stop waiting for the
+    /// replicas to switch to the restored master.
     until: Option<Timestamp>,
 }
 
@@ -102,7 +103,7 @@ impl Transaction {
         pending.waits_for = Some(text);
     }
 
-    /// Returns the deadline that [`Self::return_roles`] is currently waiting for, if any.
+    /// Returns when the current wait in [`Self::return_roles`] expires, or `None` if it isn't waiting.
     pub(super) fn returns_until(&self) -> Option<Timestamp> {
         self.options()?.returning.as_ref()?.until
     }

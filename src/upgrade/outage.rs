@@ -11,11 +11,13 @@ pub struct Outage {
     /// Whether the master was actually observed not serving. A master that is merely unreachable may still be serving behind a
     /// partition.
     is_certain: bool,
-    /// Whether the last poll without a serving master queried all servers. If not, it may have missed a new master.
+    /// Whether all servers were queried in the latest poll that found no serving master. If not, that poll may have missed a new
+    /// master.
     is_complete: bool,
     /// The run ID of the master that served most recently.
     served_by: Option<String>,
-    /// The replication offset of a held master at the previous poll. If it advances, that master has been released.
+    /// The replication offset, at the previous poll, of a new master that is recorded as still blocked from accepting writes. If
+    /// the offset advances, the block has been lifted.
     offset: Option<u64>,
 }
 

@@ -303,15 +303,15 @@ impl Transaction {
         };
     }
 
-    /// Records `node`'s latest cause code as the cause of the transaction's pause or failure.
+    /// Copies `node`'s latest cause code to the transaction, as the code for why it paused or failed.
     fn note_halt(&mut self, node: Option<&PeerName>) {
         if let Some(codes) = &mut self.codes {
             codes.halt = node.and_then(|node| codes.nodes.get(node)).copied();
         }
     }
 
-    /// Adopts an observed topology. If its master differs from the transaction's, the role has already moved, so the old master's
-    /// pending switchover is dropped, unless this change is that switchover's own commit.
+    /// Replaces the transaction's topology with a newly observed one. If the master has changed, the old master's pending
+    /// switchover is no longer needed and is dropped, unless it was that switchover's commit that changed the master.
     pub(super) fn on_topology(&mut self, mut topology: Topology) {
         topology.merge_losses(&self.topology);
         // The observation may be older than the removal of a node.
@@ -491,8 +491,8 @@ impl Transaction {
         self.topology.master()
     }
 
-    /// Returns whether `node` is a master whose upgrade rules out a rollback and that is being started on the new release, so
-    /// that it may already be accepting writes.
+    /// Returns whether `node` may already be accepting writes that the old release can't read. This applies to a master that is
+    /// being started in place on a new release with incompatible data files.
     #[must_use]
     pub fn may_serve(&self, node: &PeerName) -> bool {
         let progress = self.nodes.get(node).and_then(|node| node.progress);
@@ -595,7 +595,8 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Performs the work that follows the last batch. Returns true once all nodes run the new release and have their final roles.
+    /// Completes the upgrade after the last batch: upgrades any node still on the old release, waits for unreachable nodes, and
+    /// returns the master roles if requested. Returns true once all of that is done.
     fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         !self.upgrade_straggler(index, now, actions)
             && self.await_answers(now)

@@ -16,8 +16,8 @@ use super::{
     transaction::{Phase, Transaction},
 };
 
-/// Corrects a tally's `version_after` using the node's agreed release. The node's last report may predate its last restart,
-/// whereas the agreed release is always current.
+/// Returns a node's statistics with `version_after` corrected to match `release`, the node's release in the agreed state. The
+/// statistics may predate the node's last restart, whereas the agreed state is always current.
 fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
     let short = |version: &str| version.parse::<Release>().ok().map(|release| release.short());
     let is_current = |version: &&String| release.is_none_or(|release| short(release) == short(version));

@@ -23,7 +23,8 @@ pub struct Timers {
     pub grace: Duration,
     /// Delay before a master that an operator has promoted is adopted as the agreed master.
     pub adoption: Duration,
-    /// How long after an upgrade or a replication cycle the sidecars keep repointing replicas at the master.
+    /// How long the sidecars keep pointing misdirected replicas at the master after an upgrade has finished or a replication
+    /// cycle was seen.
     pub aftercare: Duration,
 }
 
@@ -51,10 +52,11 @@ pub struct View {
     /// Whether switchovers are fenced, which requires that the transaction has an [`Authority`](super::authority::Authority) and
     /// that the driver supports fencing.
     pub is_fenced: bool,
-    /// Whether this node's server replicates from an expected address: either the configured one for its upstream node, or that
-    /// of the manager's master.
+    /// Whether this node's server replicates from an expected address: the one configured for the node that it should replicate
+    /// from, or the master's address according to the failover manager.
     pub is_routed: bool,
-    /// The successor of an unfenced switchover, if this node's server has been demoted or restarted since the switchover began.
+    /// The node that may have become master in an unfenced switchover, which the agreed state records only afterwards. Set if
+    /// this node's server has been demoted or restarted since that switchover began.
     pub possible_successor: Option<PeerName>,
     pub pause_time_max: Duration,
     /// The host's uptime when the first server was queried.
@@ -100,7 +102,7 @@ pub enum Situation {
     Abandoned,
     /// A switchover has stalled after its commit.
     Unfinished,
-    /// This node's server is replicating from the wrong server, or is still held.
+    /// This node's server is replicating from the wrong server, or is still blocked from accepting writes after a switchover.
     Misdirected,
     TwoMasters,
     /// Another server has been promoted externally in place of the agreed master.
@@ -114,7 +116,8 @@ pub enum Situation {
     /// All reachable servers are replicas. Holds an unavailable node, if there is one, whose server might be master or have newer
     /// data.
     NoMaster(Option<PeerName>),
-    /// No upgrade is running, and the servers replicate from each other in a cycle. The node is as in `NoMaster`.
+    /// No upgrade is running, and the servers replicate from each other in a cycle. Holds an unavailable node, if there is one,
+    /// whose server might be master or have newer data.
     Ring(Option<PeerName>),
 }
 
@@ -136,7 +139,8 @@ type Finding = (Situation, Option<(Action, Duration)>);
 enum Origin {
     #[default]
     Unknown,
-    /// The server process was promoted: it has been seen as a replica since it was last the agreed master.
+    /// The server was promoted while running: the same process has been seen as a replica since the agreed state last recorded it
+    /// as master.
     Promoted,
     /// The server process started up as a master, with whatever data was in its files.
     Started,
@@ -146,7 +150,7 @@ enum Origin {
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     decided_at: Duration,
-    /// The latest finding, with its term and the time at which it first appeared.
+    /// The latest diagnosis, with the term in which it was made and the time at which it first appeared.
     finding: Option<(Finding, u64, Duration)>,
     own_run: Option<Option<String>>,
     origin: Origin,
@@ -176,8 +180,8 @@ pub fn still_holds(view: &View, memory: &Memory, action: &Action) -> bool {
     diagnose(view, memory).1.is_some_and(|(due, wait)| due == *action && wait <= memory.lasted(view.at))
 }
 
-/// Returns whether this node may continue its switchover to `successor`. That requires that no third server is master, and that
-/// the manager is neither failing over nor following a different master.
+/// Returns whether this node may continue its switchover to `successor`. It may not if any other server claims to be master, or
+/// if the failover manager (such as Sentinel) is failing over or has chosen a different master.
 #[must_use]
 pub fn is_undisputed(view: &View, successor: &PeerName) -> bool {
     let is_agreed = |node: &PeerName| view.transaction.topology.is_master(node);
@@ -354,7 +358,7 @@ fn follow(master: &PeerName) -> Option<(Action, Duration)> {
     Some((Action::Follow(master.clone()), Duration::ZERO))
 }
 
-/// Chooses a new master when every server is either a replica or held.
+/// Chooses a new master when no server accepts writes, because each is either a replica or still blocked by a switchover.
 fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation, wait: Duration) -> Finding {
     let transaction = &view.transaction;
     let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
@@ -386,11 +390,11 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
     (kind(None), action.map(|action| (action, wait)))
 }
 
-/// Returns the node with the newest data, which is the one with the highest offset in the most common replication history or in
-/// the last master's.
+/// Returns the candidate with the newest data. That is the one with the highest offset among those that have either the most
+/// common replication ID or that of `last_master`.
 ///
-/// A server that has lost its data or has served in isolation has a history of its own. It is considered only if that history
-/// branched off with all of the other servers' data, as happens when they have restarted from snapshots that predate a
+/// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
+/// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
 fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) -> Option<&'a PeerName> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -478,8 +482,8 @@ impl View {
         }
     }
 
-    /// Returns a finding that adopts `master` as the agreed master. If an unfenced switchover promoted it, the old master's
-    /// sidecar is left to finish that step instead.
+    /// Returns a diagnosis whose action records `master` in the agreed state after `wait`. There is no action if `master` was
+    /// promoted by an unfenced switchover that the old master's sidecar is still finishing.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
         let step = self.transaction.move_action().filter(|_| self.successor() == Some(master));
         let is_following = |it: &Server| !it.is_master && it.follows.as_ref().is_none_or(|of| of == master);

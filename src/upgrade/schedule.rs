@@ -30,8 +30,8 @@ impl NextStep {
 }
 
 impl Transaction {
-    /// Starts a batch, moving each node in `names` toward the generation that `goal` returns for it. No other node may be in
-    /// progress.
+    /// Starts upgrading or rolling back the nodes in `names` as one batch. `goal` returns the release, old or new, that each node
+    /// should switch to. No other node may be in progress.
     pub(super) fn begin_batch(
         &mut self,
         mut names: Vec<PeerName>,
@@ -70,8 +70,8 @@ impl Transaction {
         }
     }
 
-    /// Returns the node's next step. `Some(None)` means that an unnecessary step was skipped and the caller should try again.
-    /// `None` means that the node has nothing to do right now.
+    /// Returns the node's next step as `Some(Some(step))`. `Some(None)` means that an unnecessary step was skipped and the caller
+    /// should call again. `None` means that the node has nothing to do right now.
     fn next_step(&mut self, name: &PeerName, index: &Index, now: Timestamp) -> Option<Option<NextStep>> {
         let next = self.nodes.get(name)?.progress?.next();
         let is_rolling_back = matches!(self.phase, Phase::RollingBack { .. });

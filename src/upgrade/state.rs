@@ -46,7 +46,7 @@ pub const STEPS_MAX: usize = 1024;
 /// Maximum number of mesh-wide translation changes to keep.
 pub const CHANGES_MAX: usize = 256;
 
-/// The prefix of the command text that the journal records for [`AddedEntry::Forget`].
+/// The text that precedes the node's name in the journal line for [`AddedEntry::Forget`].
 const FORGET: &str = "forget ";
 
 /// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
@@ -171,8 +171,8 @@ pub enum Entry {
     Ended { at: Timestamp, id: ActionId, outcome: Outcome, output: Vec<String> },
     /// Applies an operator's command.
     Command { at: Timestamp, who: String, command: Command },
-    /// Raises the format level, provided that all `members` support it. The members are listed explicitly because the registry
-    /// also contains nodes that have left the cluster.
+    /// Raises the state's format level, provided that all `members` of the mesh support it. They are listed explicitly because
+    /// the state's node registry also contains nodes that have left the cluster.
     RaiseFormat { at: Timestamp, format: u32, members: BTreeSet<PeerName> },
     /// Records the changes to the agreed topology. Replaces `Seen` from format level 2.
     Observe { at: Timestamp, changes: TopologyChanges },

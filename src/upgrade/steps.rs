@@ -84,7 +84,7 @@ impl Step {
         matches!(self, Self::GateBefore | Self::GateAfter | Self::CatchUp)
     }
 
-    /// Returns whether this step's action specifies the node's target generation.
+    /// Returns whether an action for this step specifies which release, old or new, the node is switching to.
     pub(super) const fn names_generation(self) -> bool {
         match self {
             Self::SetAside | Self::Install | Self::Notify => true,
@@ -221,8 +221,8 @@ pub enum Outcome {
     Failed(String),
 }
 
-/// The JSON representation of an [`Action`] that sidecars store and exchange. Unlike in `Action`, the arguments are part of the
-/// step.
+/// The JSON representation of an [`Action`] that sidecars store and exchange. It nests the target generation and the new master
+/// inside the step, whereas `Action` has separate fields for them.
 #[derive(Serialize, Deserialize)]
 struct StoredAction {
     id: ActionId,

@@ -17,16 +17,17 @@ pub const SMALL_NODES_MAX: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
     pub members: BTreeMap<PeerName, NodeView>,
-    /// For each node, the number of losses since the transaction began: content that it dropped for older nodes. A rollback makes
-    /// these losses permanent.
+    /// For each node, the number of items that its sidecar has dropped since the transaction began because an older release can't
+    /// hold them. A rollback makes these losses permanent.
     pub losses: BTreeMap<PeerName, u64>,
-    /// The portion of `losses` that would occur only in a rollback, because the upgraded nodes still have the content.
+    /// For each node, how many of its `losses` would take effect only in a rollback, because the upgraded nodes still have the
+    /// content.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollback_only: BTreeMap<PeerName, u64>,
     /// When the topology was observed.
     pub seen_at: Timestamp,
-    /// The number of master changes that the observer was aware of. It is used to discard observations that predate the latest
-    /// change.
+    /// The number of master changes that the leader knew of when it observed this topology. It is used to discard observations
+    /// that predate the latest change.
     #[serde(default, rename = "moves")]
     pub master_moves: u64,
 }
@@ -43,7 +44,7 @@ pub struct TopologyChanges {
     /// The new rollback-only loss count of each node whose count has changed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rollback_only: BTreeMap<PeerName, u64>,
-    /// The number of master changes that the observer was aware of.
+    /// The number of master changes that the leader knew of when it observed these differences.
     pub master_moves: u64,
 }
 
@@ -139,9 +140,9 @@ impl Topology {
         self.members.len() > SMALL_NODES_MAX
     }
 
-    /// In a large cluster, clamps offsets to 1 in every shard whose master is reachable, so that client writes don't keep
-    /// changing the state that all sidecars store. A reachable master hands over all its data in a switchover, so any in-sync
-    /// replica is an equally good successor. An offset of 0 is kept, because it marks a replica as the last resort.
+    /// In a large cluster, caps the replication offsets at 1 in every shard whose master is reachable, so that client writes
+    /// don't keep changing the state that all sidecars store. Exact offsets aren't needed there, because a switchover brings any
+    /// in-sync replica fully up to date. An offset of 0 is kept, so that such a replica is still the last choice for promotion.
     pub fn level_offsets(&mut self) {
         if !self.is_large() {
             return;
@@ -228,8 +229,8 @@ impl Topology {
         self.members.get(node).is_some_and(|member| member.reachable)
     }
 
-    /// Chooses the replica to promote from the nodes in `shard` that are reachable, in sync and accepted by `may`. A `preferred`
-    /// node wins, with ties broken by the highest offset and then the lowest node number.
+    /// Chooses the replica to promote among the nodes in `shard` that are reachable, in sync and accepted by the predicate `may`.
+    /// Nodes for which `preferred` is true come first, then those with the highest offset, then the lowest node number.
     #[must_use]
     pub fn elect(
         &self,

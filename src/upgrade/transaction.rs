@@ -56,7 +56,8 @@ pub struct Transaction {
     pub(super) steps: u64,
     /// Set once the operator has given the go-ahead to upgrade the master. See `hold_before_master`.
     pub(super) barrier_open: bool,
-    /// Cause codes for this transaction's reasons, if it began at a format level that supports them.
+    /// Machine-readable codes for why the transaction or its nodes are paused, waiting or failed. `None` if the transaction began
+    /// at a format level without such codes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) codes: Option<Codes>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -184,7 +185,7 @@ impl NodeProgress {
         Step::sequence(self.to).get(self.done).copied()
     }
 
-    /// Rewinds the node's progress to the switchover step.
+    /// Rewinds the node's progress, so that its next step is the switchover that hands over the master role.
     pub(super) fn return_to_move(&mut self) {
         let steps = Step::sequence(self.to);
         self.done = steps.iter().position(|step| *step == Step::MoveMaster).unwrap_or_default();

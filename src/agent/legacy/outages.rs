@@ -35,8 +35,8 @@ enum Seen {
 }
 
 impl Outages {
-    /// Returns the duration of the longest outage that has ended since the last call. `topology_age` is the time since the agreed
-    /// master was last known to be serving, possibly as observed by a previous leader.
+    /// Returns the duration of the longest master outage that has ended since the last call. `topology_age` is the time since the
+    /// masters in `topology` were last seen serving, whether by this leader or a previous one.
     pub fn ended(
         &mut self,
         reports: &[ReceivedReport],

@@ -48,7 +48,7 @@ pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
 
 /// How long the readiness check waits for the pod's server to start listening. After that, the pod may not have a server at all,
-/// so readiness is left to its own probes.
+/// so the check leaves readiness to the pod's other probes.
 const SERVER_WAIT: Duration = Duration::from_secs(30);
 
 /// The server that a command works on.
@@ -154,8 +154,8 @@ pub async fn ready(
     checked.map_err(Failure::failed)
 }
 
-/// Returns whether the pod's server may still be starting up. The pod's age is taken from the token file, which is written when
-/// its sidecar first starts.
+/// Returns whether the pod is young enough that its server may still be starting up. The pod's age is taken from the admin token
+/// file, which is written when the sidecar first starts.
 fn is_starting(config: &Config) -> bool {
     let created = fs::metadata(config.state.dir.join(TOKEN_FILE)).and_then(|token| token.modified());
     created.is_ok_and(|created| created.elapsed().unwrap_or_default() < SERVER_WAIT)

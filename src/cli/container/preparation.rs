@@ -95,8 +95,8 @@ pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result
     execute(&args.command)
 }
 
-/// Installs shims so that the start script invokes `segue` instead of the server, and returns the `PATH` to run the script with.
-/// Returns `None` if shims can't be used with this command.
+/// Installs symlinks that make a container's start script invoke `segue` when it runs the server binary, and returns the `PATH`
+/// to run the script with. Returns `None` if that wouldn't work for this command.
 fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsString) -> Option<OsString> {
     if args.program.is_some() || !stand_in::fits(&args.command, search_path) {
         return None;
@@ -109,8 +109,8 @@ fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsStrin
     stand_in::install(&env::current_exe().ok()?, arguments, search_path).ok()
 }
 
-/// If a start script invoked this binary as a shim for the server, returns a future that prepares the data directory and execs
-/// the real server.
+/// Detects whether a start script invoked this binary through a symlink with the server's name. If so, returns a future that
+/// prepares the data directory and execs the real server.
 pub(crate) fn as_stand_in(environment: Environment<'_>) -> Option<impl Future<Output = Result<(), Failure>>> {
     let command: Vec<_> = env::args_os().collect();
     let call = stand_in::call(command.first()?.as_ref(), &env::var_os("PATH").unwrap_or_default())?;

@@ -156,8 +156,8 @@ impl PodArgs {
         ServerCommand::parse_with_script(&self.command, &std::env::current_dir().unwrap_or_default())
     }
 
-    /// If `--front` is set, starts a thread that rebinds the sidecar's link to the server's address whenever the server is
-    /// running.
+    /// If `--front` is set, starts a thread that moves the server to loopback whenever it is running, and has the sidecar listen
+    /// at the server's original address.
     ///
     /// # Errors
     /// Fails if the thread can't be spawned.
@@ -207,8 +207,8 @@ pub(super) fn set_login(
     Ok(())
 }
 
-/// Returns the listen addresses for metrics and the admin API. If the metrics port is overridden, the admin API moves to the next
-/// port up, because its default port conflicts with Envoy's.
+/// Returns the listen addresses for metrics and for the admin API. If the metrics port is overridden, the admin API uses the next
+/// higher port, because the admin API's default port is also Envoy's.
 fn listen_addresses(environment: Environment<'_>) -> [SocketAddr; 2] {
     let given = environment("SEGUE_METRICS_PORT").and_then(|text| text.parse::<u16>().ok());
     let (metrics_port, admin_port) = match given.filter(|port| *port != METRICS_DEFAULT.port()) {

@@ -29,8 +29,8 @@ use crate::cli::{Failure, store_access};
 const START_PERIOD: Duration = Duration::from_millis(250);
 const LOGIN_PERIOD: Duration = Duration::from_secs(3);
 
-/// Starts the upkeep thread. If `environment` is given, the thread also keeps the credentials current and holds the lock on the
-/// server's data directory.
+/// Starts the thread that keeps a pod sidecar's config up to date with its server. If `environment` is given, the thread also
+/// keeps the credentials current and holds the lock on the server's data directory.
 pub(super) fn start(
     args: &PodArgs,
     config: &Config,
@@ -163,7 +163,8 @@ impl LiveConfig {
 struct Front<'a> {
     live: &'a LiveConfig,
     address: SocketAddr,
-    /// The placeholder `link` config, which is used while the sidecar isn't listening on the server's address.
+    /// The placeholder `link` entry from the original config, which is put back while the sidecar isn't listening on the server's
+    /// address.
     closed: Option<Value>,
     is_open: bool,
 }

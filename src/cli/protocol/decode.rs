@@ -78,8 +78,8 @@ struct Decoding<'a> {
 struct Link<'a> {
     connection: Connection,
     decoder: Decoder<'a>,
-    /// For each side, the number of bytes skipped so far while looking for the first message boundary, or `None` once that is
-    /// known.
+    /// For each side of the connection, the number of bytes skipped while searching for the first message boundary. `None` once
+    /// the boundary is known.
     skipped: [Option<usize>; 2],
     /// Segments buffered for the next message boundary search.
     held: Vec<(Side, Vec<u8>)>,

@@ -166,8 +166,8 @@ fn show_pair(args: &ShowArgs) -> Result<(), Failure> {
     print(&render(&name(&args.from, from_taken_for), &name(&args.to, to_taken_for), &messages))
 }
 
-/// Returns the listed release that is substituted for `release` if the description doesn't list it, following the same rules as
-/// releases in a config file. Fails if there is no substitute.
+/// If the protocol description doesn't list `release`, returns the listed release to use instead, chosen as for a release in a
+/// config file. Fails if there is no suitable one.
 fn taken_for(described: &Described, release: &Release) -> Result<Option<Release>, Failure> {
     let stand_in = described.stand_in(release);
     let is_listed = described.releases().contains(&release.short()) || described.releases().contains(release);

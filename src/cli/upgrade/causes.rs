@@ -3,8 +3,8 @@
 use segue_api::{code::Code, upgrade::TransactionStatus};
 use serde::Serialize;
 
-/// Maps phrases in a reason to cause codes, for sidecars up to format level 8, which store only the text. The first match wins.
-/// This table is frozen: add new causes as variants of [`segue_store::cause::Cause`] instead.
+/// Maps phrases in a free-text reason to cause codes, for sidecars up to format level 8, which don't store codes. The first match
+/// wins. This table is frozen: add new causes as variants of [`segue_store::cause::Cause`] instead.
 const RELEASED_PHRASES: [(Code, &str); 45] = [
     // Also contains what the hook said.
     (Code::ClientsMisled, "clients may not find the new master"),

@@ -87,7 +87,7 @@ pub(super) enum Topic {
     /// A phase change, a node restart, a failure, or a change made outside Segue.
     Progress,
     Switchover,
-    /// Included in the report, but omitted from a command's progress output.
+    /// A minor event, which is included in the upgrade report but omitted from a command's progress output.
     Detail,
 }
 
@@ -185,7 +185,8 @@ impl Narrator {
         }
     }
 
-    /// Resets the deduplication state. Used when the earlier events were never shown to the user.
+    /// Forgets which failures and notes have been reported, so that they are no longer suppressed as duplicates. Used when the
+    /// earlier events were never shown to the user.
     pub fn forget_reported(&mut self) {
         self.failures.clear();
         self.notes.clear();

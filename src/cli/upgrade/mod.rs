@@ -53,7 +53,8 @@ pub(super) use watch::{Caller, Until, shutdown_signal};
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;
 
-/// Runs a `segue upgrade` subcommand. `user` is recorded as its author, and `terminal` applies if stdout is a terminal.
+/// Runs a `segue upgrade` subcommand. `user` is recorded as its author. `terminal` describes the terminal's capabilities, and is
+/// ignored unless stdout is a terminal.
 ///
 /// # Errors
 /// Fails if the sidecar is unreachable or rejects the command.

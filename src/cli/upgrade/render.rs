@@ -272,7 +272,8 @@ fn impact(transaction: &TransactionStatus) -> Vec<String> {
     lines
 }
 
-/// Describes the phase that the upgrade has just entered, if it is a waiting or final phase.
+/// Returns the lines to print when the upgrade enters a new phase. The result is empty unless the upgrade is now waiting, for a
+/// timer or the operator, or has finished.
 pub(super) fn arrival(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some((state, remedy)) = decision(status) {
         return [impact(transaction), vec![state, format!("what to do: {remedy}")]].concat();
@@ -318,8 +319,8 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
     Some((state, choice.to_owned() + &automatic.unwrap_or_default()))
 }
 
-/// Lists the blocked nodes with their remedies. A block that caused the current pause is skipped, because the pause is shown
-/// separately.
+/// Lists the nodes that can't continue, each with a remedy. A node whose problem caused the current pause is skipped, because the
+/// pause is shown separately.
 fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let can_turn_back = ![Phase::Finalizing.label(), "rolling-back"].contains(&&*transaction.phase);
     let alternative = if can_turn_back { ", or segue upgrade rollback" } else { "" };
@@ -349,8 +350,8 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
     found
 }
 
-/// Lists the nodes whose upgrade failed while the operator had paused it. These failures would otherwise be hidden, because a
-/// pause keeps only its first reason.
+/// Lists the nodes whose upgrade failed during a pause that the operator requested. These failures would otherwise be hidden,
+/// because the status shows only the original reason for a pause.
 fn abandoned_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let is_by_operator =
         transaction.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Operator.label());

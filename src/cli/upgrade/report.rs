@@ -96,8 +96,8 @@ impl Record {
         table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
     }
 
-    /// Summarizes how many client connections on links to the master were carried over or closed, or returns `None` if there were
-    /// none. Directly connected clients are listed under each switchover instead.
+    /// Summarizes how many proxied client connections were kept open across switchovers and how many were closed, or returns
+    /// `None` if there were none. Clients connected directly to the master are listed under each switchover instead.
     fn carried_connections(&self) -> Option<String> {
         let tallies: Vec<&Tally> = self.report.nodes.iter().filter_map(|node| node.tally.as_ref()).collect();
         let carried: u64 = tallies.iter().map(|tally| tally.carried).sum();

@@ -36,7 +36,7 @@ impl Goal {
 
 /// The state of a command that is waiting on an upgrade because of `--wait`.
 pub(super) struct Waiting {
-    /// The ID of the previous transaction. If set, only a transaction with a higher ID is waited for.
+    /// When waiting for an upgrade that is about to start, the ID of the previous one. Only an upgrade with a higher ID counts.
     after: Option<u64>,
     time_max: Option<Duration>,
     events: EventLines,

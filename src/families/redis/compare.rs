@@ -17,8 +17,8 @@ use super::{
 pub const KEYS_MAX: usize = 10_000;
 /// Maximum memory usage of a value that is compared in full. For larger values, only the type and length are compared.
 const VALUE_BYTES_MAX: u64 = 1 << 20;
-/// Number of rounds in which a key must differ before it is reported. This filters out keys that differ only because of
-/// replication lag or constant writes.
+/// Number of times that a key is compared, and must differ, before it is reported. This filters out keys that differ only because
+/// of replication lag or constant writes.
 const ROUNDS_MAX: u32 = 6;
 const ROUND_PERIOD: Duration = Duration::from_millis(250);
 /// Number of keys read per batch. A batch blocks the server's other clients while it runs.
@@ -40,7 +40,7 @@ pub struct Key {
 pub struct Comparison {
     /// Number of compared keys.
     pub keys: usize,
-    /// Number of keys whose difference was expected.
+    /// Number of keys that differ in a way that the caller's [`IsExpected`] predicate accepts.
     pub expected: usize,
     /// The keys that differ unexpectedly.
     pub differing: Vec<Key>,

@@ -66,7 +66,8 @@ enum Watch<'a> {
 /// `REPLICAOF`, `CONFIG`, `MULTI` and `EXEC`, and needs read access for key comparison.
 pub struct RedisDriver {
     pub(crate) directory: Arc<NodeDirectory>,
-    /// Backoff state shared across switchovers, because each failed attempt lengthens the next attempt's write pause.
+    /// Determines the length of the write pause on servers older than 6.2. It is kept across switchover attempts, because each
+    /// failed attempt lengthens the next pause.
     pub(crate) backoff: PauseBackoff,
     pub(crate) call_offs: CallOffs,
     pub(crate) sentinels: SentinelWatch,
@@ -118,7 +119,8 @@ impl RedisDriver {
         }
     }
 
-    /// Runs `watch` against this node's server forever, reconnecting whenever the connection closes.
+    /// Monitors this node's server for the kind of event given by `watch`, reconnecting whenever the connection closes. Never
+    /// returns.
     async fn repeat(&self, watch: Watch<'_>) {
         let log_throttle = LogThrottle::default();
         loop {

@@ -16,7 +16,8 @@ use crate::{
     settings::without_hold,
 };
 
-/// Options that control where a server listens or writes, with their defaults. A trial start overrides them.
+/// Config options that control where a server listens or writes, with their defaults. They are overridden when a release is
+/// test-started next to the running server.
 pub const PLACES: [(&str, &str); 13] = [
     ("aclfile", ""),
     ("bind", ""),
@@ -32,7 +33,8 @@ pub const PLACES: [(&str, &str); 13] = [
     ("unixsocketgroup", ""),
     ("unixsocketperm", "0"),
 ];
-/// Options that are specific to one run of a server. A trial start overrides these too.
+/// Config options that are specific to one server process, such as its working directory and master. Like [`PLACES`], they are
+/// overridden when a release is test-started.
 pub const OF_RUN: [&str; 5] = ["daemonize", "dir", "preload-file", "replicaof", "supervised"];
 /// Options that aren't compared across releases, because their defaults include the product name or they no longer have any
 /// effect.
@@ -170,7 +172,8 @@ pub fn normalized(name: &str, mut value: Word) -> Word {
     }
 }
 
-/// Returns whether an option holds the path of a TLS file or directory. A trial start makes these paths absolute.
+/// Returns whether a config option holds the path of a TLS file or directory. Such paths are made absolute when a release is
+/// test-started.
 pub fn is_tls_path(name: &str) -> bool {
     name.starts_with("tls-") && (name.ends_with("-file") || name.ends_with("-dir"))
 }

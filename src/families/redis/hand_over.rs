@@ -29,7 +29,7 @@ use crate::{
     info::Info,
 };
 
-/// How long a check of the Sentinels stays valid. Role commands may only be sent within this lease.
+/// How long commands that change a server's role may be sent after the Sentinels were last checked for a conflicting failover.
 const LEASE: Duration = segue_upgrade::roles::TIMERS.lease;
 /// Maximum write pause per attempt.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -89,7 +89,7 @@ struct HandOver<'a> {
 #[derive(Default)]
 struct State {
     successor: Option<StoreAddress>,
-    /// When the current lease started, measured as the host's uptime.
+    /// The host's uptime when the Sentinels were last checked and found to have no conflicting failover.
     observed_at: Option<Duration>,
     longest_pause: Duration,
     has_paused: bool,
@@ -262,8 +262,9 @@ impl SwitchoverControl for HandOver<'_> {
         self.may_act().await
     }
 
-    /// Returns whether role commands may be sent, renewing the lease if needed. Renewal fails if the Sentinels are failing over
-    /// or have chosen a third server.
+    /// Returns whether commands that change a server's role may be sent. Unless the Sentinels were checked recently, they are
+    /// queried again, and the result is false if they are failing over or have chosen neither this server nor its successor as
+    /// master.
     async fn may_act(&self) -> bool {
         let is_fresh = |at: Duration| boot_time::now().saturating_sub(at) < LEASE;
         let (observed_at, successor) = {

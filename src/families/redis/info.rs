@@ -118,9 +118,9 @@ impl Info {
         self.is_set("cluster_enabled")
     }
 
-    /// Returns whether this master has been a replica of another server since it had `replication_id`. A promotion keeps the
-    /// previous master's ID in `master_replid2`, whereas a master that changes its ID on its own clears that field or stores its
-    /// own old ID there.
+    /// Returns whether this master has been demoted and promoted again since its replication ID was `replication_id`. A promotion
+    /// leaves the previous master's ID in `master_replid2`, whereas a master that merely changes its ID clears that field or
+    /// stores its own old ID there.
     pub fn has_followed_since(&self, replication_id: &str) -> bool {
         self.second_replication_id().is_some_and(|second| second != replication_id)
     }
@@ -212,8 +212,9 @@ impl Info {
         self.text.lines().filter_map(replica).collect()
     }
 
-    /// Returns whether this master may not have started streaming yet to a replica whose acknowledged offset is `acknowledged`.
-    /// After a diskless sync, a master waits for the first ACK, which a replica older than 6.2 can take up to a second to send.
+    /// Returns whether this master may still be holding back its replication stream from a replica that has acknowledged the
+    /// offset `acknowledged`. After a diskless sync, a master waits for the first ACK, which a replica older than 6.2 can take up
+    /// to a second to send.
     pub fn may_withhold_stream(&self, acknowledged: u64) -> bool {
         acknowledged == 0 && self.is_set("master_repl_offset")
     }

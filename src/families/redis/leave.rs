@@ -10,7 +10,8 @@ use segue_store::{control::Store, driver::Manager};
 
 use crate::connection::same_address;
 
-/// Names under which the sample hooks keep another release's data in the server's data directory.
+/// The names of the pre-upgrade snapshot and of the directory of set-aside files, which the sample hooks leave in the server's
+/// data directory.
 pub const KEPT_COPIES: [&str; 2] = ["before-upgrade.rdb", "aside"];
 /// The server settings that may still contain a sidecar's address, for use in messages.
 pub const ADDRESS_SETTINGS: &str = "replicaof, replica-announce-* or cluster-announce-*";

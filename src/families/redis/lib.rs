@@ -53,7 +53,8 @@ pub use fuzz::fuzz_answer;
 pub use probe::RedisProbe;
 use wording::WORDING;
 
-/// Keeps [`Environment`](container::Environment) at the path that the public signatures of the container commands use.
+/// Defines [`Environment`](container::Environment) in this crate, because the public signatures of the container commands refer
+/// to it by this path.
 pub mod container {
     /// A function that looks up an environment variable, returning `None` if it is unset or empty.
     pub type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -33,7 +33,7 @@ use super::{
     write_refusal,
 };
 
-/// The probe for Redis-compatible servers. It queries their version and the given capabilities.
+/// Queries Redis-compatible servers for their version, and for the protocol capabilities in the wrapped list.
 pub struct RedisProbe(pub Vec<&'static Capability>);
 
 /// Maximum memory usage of a value that is fetched with `DUMP`. Dumping a larger one could stall the server's clients.

@@ -35,7 +35,8 @@ pub async fn tell(new_master: &mut Connection, known_as: &StoreAddress) -> Resul
     notify(new_master, CHANNEL, &known_as.to_string(), PROMOTED_TIME_MAX).await.map(drop)
 }
 
-/// Publishes a notice, and waits until its listeners have unsubscribed. Returns whether there were any.
+/// Publishes `notice` on `channel`, and waits up to `time_max` for the subscribers to acknowledge it by unsubscribing. Returns
+/// whether there were any subscribers.
 pub async fn notify(
     server: &mut Connection,
     channel: &str,

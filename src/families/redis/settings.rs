@@ -24,7 +24,8 @@ pub const REPLICAS: &str = "min-replicas-to-write";
 pub const LAG: &str = "min-replicas-max-lag";
 /// The setting that lets a replica serve requests while it is disconnected from its master.
 pub const STALE_DATA: &str = "replica-serve-stale-data";
-/// The temporary value of each setting. No server has 1000 replicas, so that value blocks all writes.
+/// The value that each setting is given during a switchover. Setting `min-replicas-to-write` to 1000 blocks all writes, since no
+/// server has that many replicas.
 const TEMPORARY: [(&str, &str); 3] = [(REPLICAS, "1000"), (LAG, "10"), (STALE_DATA, "yes")];
 
 #[derive(Debug, thiserror::Error)]
@@ -152,8 +153,8 @@ impl ConfigFile {
     }
 }
 
-/// Returns whether a config file contains one of the `temporary` values, or a `replicaof` for the parking address used during
-/// switchovers.
+/// Returns whether the config file `text` has leftovers from a switchover: one of the `temporary` setting values, or a
+/// `replicaof` with the unreachable address that a demoted master is given.
 fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
     let unreachable = parking_address();
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
@@ -164,7 +165,8 @@ async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
     store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
 }
 
-/// If a switchover is currently blocking writes, removes the temporarily changed entries from `settings`.
+/// Returns `settings` without the entries that a switchover changes temporarily, if they show that a switchover is blocking
+/// writes. Otherwise returns them unchanged.
 pub fn without_hold(mut settings: Settings) -> Settings {
     if settings.get(REPLICAS).map(Vec::as_slice) == temporary_value(REPLICAS).map(str::as_bytes) {
         settings.retain(|name, _| temporary_value(name).is_none());

@@ -23,8 +23,9 @@ pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreE
     Ok(of_scripts_in(&info, stops.as_deref(), save.as_deref()))
 }
 
-/// The pure part of [`of_scripts`]. Settings that couldn't be read are assumed to have their defaults, which is the safe choice
-/// because a rejected script leaves stale data on the replica.
+/// Implements [`of_scripts`] without I/O. `stops` and `save` are the values of `stop-writes-on-bgsave-error` and `save`. If they
+/// couldn't be read, their defaults are assumed, which is the safe choice because a rejected script leaves stale data on the
+/// replica.
 fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option<String> {
     if info.is_master() || info.obeys_scripts_of_master() {
         return None;

@@ -36,7 +36,7 @@ impl Copied {
         Some(Self { copy: Path::new(COPIES).join(name), installed })
     }
 
-    /// Returns the directory in the copy that corresponds to `/`.
+    /// Returns the directory into which this copy's packages were unpacked, which takes the place of `/` in their paths.
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.copy.join(ROOT)
@@ -83,7 +83,8 @@ impl Packages {
     }
 }
 
-/// Deletes all copies except those that contain one of `programs` or were made from one of `packages`.
+/// Deletes the unpacked package copies that are no longer needed. A copy is kept if it contains one of `programs` or was made
+/// from one of `packages`.
 pub fn remove_unused(programs: &[PathBuf], packages: &[&Packages]) {
     for copy in fs::read_dir(COPIES).into_iter().flatten().flatten().map(|entry| entry.path()) {
         let is_started = programs.iter().any(|program| program.starts_with(&copy));

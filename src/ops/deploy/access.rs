@@ -21,9 +21,9 @@ pub(super) struct Token {
 }
 
 impl Token {
-    /// Determines a host's token, reusing the existing one so that the operator's other machines and scripts keep working. A
-    /// managed token is regenerated if it is missing, is world-readable, or requires challenge-response that the host's Segue
-    /// doesn't support.
+    /// Determines a host's admin token, reusing the existing one so that the operator's other machines and scripts keep working.
+    /// A token in [`TOKEN_FILE`] is regenerated if it is missing, is world-readable, or requires challenge-response
+    /// authentication while the host's Segue doesn't support that.
     pub fn of_host(shell: &mut Shell, members: &Members, has_challenge: bool) -> Result<Self, Error> {
         if let Some(file) = members.admin.token_file.as_ref().filter(|file| *file != TOKEN_FILE) {
             let Some(secret) = read(shell, file)? else {

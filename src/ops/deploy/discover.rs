@@ -208,7 +208,8 @@ impl<'a> Discovery<'a> {
         self.visit(&destination, Search { port: None, likely_port, ..search })
     }
 
-    /// Appends advice to an inspection error if the host belongs to an already deployed cluster.
+    /// Extends the error from inspecting a host with advice to wait or run `segue upgrade forget`, if that host belongs to an
+    /// already deployed cluster.
     fn with_way_out(&self, error: Error, neighbour: &Neighbour) -> Error {
         let Some(host) = self.known.and_then(|cluster| cluster.host(&neighbour.host)) else { return error };
         Error::failed(format_args!(
@@ -314,7 +315,8 @@ impl<'a> Discovery<'a> {
     }
 }
 
-/// Fails if the first host also runs a server outside the discovered cluster, because the operator may have meant that one.
+/// Fails if the host where discovery started also runs a server of another cluster, because the operator may have meant that
+/// cluster.
 fn check_unambiguous(hosts: &[Visited]) -> Result<(), Error> {
     let Some((first, server)) = hosts.first().and_then(|first| Some((first, first.server()?))) else {
         return Ok(());

@@ -42,8 +42,8 @@ pub struct Host {
     /// The port of the node's server. Absent for a witness and in entries written by Segue 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
-    /// The number in the node's alias (`n1`, `n2`, …), assigned at deployment if the node is named after its host. See
-    /// [`Cluster::id_of`].
+    /// The number in the node's alias, such as 2 for `n2`. Nodes that are named after their hosts get such an alias at
+    /// deployment. See [`Cluster::id_of`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<usize>,
 }

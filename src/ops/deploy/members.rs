@@ -62,7 +62,8 @@ impl Members {
         toml::from_str(config).context("the sidecar's segue.toml is invalid; correct or delete it")
     }
 
-    /// Returns whether this config is for a standalone server, and so has no interception to translate for a replica.
+    /// Returns whether this config is for a standalone server. Such a config has no other servers and no `[intercept]` table, so
+    /// the sidecar couldn't translate for a replica.
     pub fn is_single(&self) -> bool {
         self.node.store.is_some() && self.intercept.is_none() && self.peer.iter().all(|peer| peer.witness)
     }

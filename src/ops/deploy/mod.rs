@@ -127,7 +127,8 @@ pub enum Change {
     RenewCertificate,
     /// Add this machine's CA to those that the mesh already trusts.
     AddCa,
-    /// Delete the stale state of a sidecar that was dropped or skipped, because it would override that of a new, empty mesh.
+    /// Delete the stale mesh state left by a sidecar that was dropped from its cluster or skipped during removal. That state
+    /// would otherwise override the state of a new, empty mesh.
     DiscardState,
 }
 

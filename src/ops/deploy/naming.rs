@@ -66,8 +66,8 @@ pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     Ok(named)
 }
 
-/// Returns the address to use for a server that no other server refers to. Fails unless it is a standalone master, which can be
-/// upgraded on its own.
+/// Returns the address for a server whose address can't be learned from any other server, which is its local IP address. Fails
+/// unless it is a standalone master, which can be upgraded on its own.
 fn address_of_single(host: &Visited, servers: usize) -> Result<String, Error> {
     let is_single = |server: &&super::node::Server| {
         servers == 1 && server.description.is_master && !server.description.has_shards

@@ -66,8 +66,8 @@ pub struct Search {
     /// Whether credentials found in the server's own config may be tried as well.
     pub may_guess: bool,
     pub is_witness: bool,
-    /// The port that the cluster lists for the server. It is only used to choose among several servers, because a server may
-    /// announce a port other than its real one.
+    /// The port under which the other servers know the wanted server. It is only a hint for choosing among several servers on the
+    /// host, because a server may announce a port other than its real one.
     #[serde(default)]
     pub likely_port: Option<u16>,
     /// The cluster's servers, used to distinguish its witness from another cluster's witness on the same host.
@@ -132,10 +132,11 @@ pub struct Inspection {
     /// for its token.
     #[serde(default)]
     pub is_after_0_3: bool,
-    /// The sidecar instance that `config` belongs to, or the one to install.
+    /// Identifies the sidecar on the host that `config` belongs to or, if there is no config, the sidecar to be installed.
     #[serde(default)]
     pub instance: Instance,
-    /// The port slots that are available for a new sidecar. Absent in replies from Segue 0.3, which supports only the first slot.
+    /// The sidecar slots, each a set of default ports, that are free on this host. Absent in replies from Segue 0.3, which
+    /// supports only the first slot.
     #[serde(default)]
     pub free_slots: Option<Vec<u16>>,
 }
@@ -298,8 +299,8 @@ fn resolve(address: &StoreAddress, is_witness: bool) -> Neighbour {
     }
 }
 
-/// Returns the path of the marker file that flags a running sidecar's config as stale. It exists from a config change until the
-/// sidecar is replaced, so that a rerun can finish an interrupted deployment.
+/// Returns the path of the marker file which shows that a running sidecar still uses an outdated config. The file exists from a
+/// config change until the sidecar process is replaced, so that a rerun can finish an interrupted deployment.
 fn stale_file(instance: Instance) -> PathBuf {
     format!("/run/{}-deploy.stale", instance.name()).into()
 }

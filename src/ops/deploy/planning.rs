@@ -87,7 +87,8 @@ fn first_host(options: &DeployOptions, known: Option<&Cluster>) -> Result<Destin
     Ok(Destination { user: options.user.clone().or(ssh.user.clone()), ..ssh.clone() })
 }
 
-/// Returns the port of the selected cluster's server on the first host. That host may also run servers of other clusters.
+/// If the operator selected a known cluster by name, returns the port of its server on the host `first`. This tells it apart from
+/// other clusters' servers on that host.
 fn likely_port(options: &DeployOptions, known: Option<&Cluster>, first: &Destination) -> Option<u16> {
     if !is_cluster_given(options) {
         return None;

@@ -16,7 +16,8 @@ use crate::{
     init::{CONFIG_FILE, Instance, Questions, set_up::PROGRAM},
 };
 
-/// Temporary copy of a host's config for `segue leave`, without the peers that the removal skips.
+/// The name of a temporary copy of a sidecar's config that `segue leave` is run with. It omits the peers excluded with `segue
+/// remove --skip`.
 const LEAVE_FILE: &str = "leave.toml";
 
 /// Returns the shell commands for manually uninstalling these sidecars from their host.

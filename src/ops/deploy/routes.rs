@@ -34,8 +34,9 @@ impl Routes {
         Self { first, aliases: aliases.into_iter().filter_map(resolve).collect() }
     }
 
-    /// Chooses the SSH destination for a host. It prefers an alias from the SSH config, then a name that has a known host key.
-    /// Without an alias or its own proxy setting, the host is reached with the first host's user and jump host.
+    /// Chooses the SSH destination for a discovered host, preferring an alias from the SSH config, then a name that has a known
+    /// host key. If the SSH config has neither an alias nor a proxy setting for the host, the user and jump host of the
+    /// operator's initial destination are reused.
     pub fn to(&self, neighbour: &Neighbour) -> Destination {
         let ips = neighbour.ips.iter().map(ToString::to_string);
         let names: Vec<_> =
@@ -68,8 +69,8 @@ fn settings(destination: &Destination) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Collects the `Host` aliases from an SSH config file and its includes. These are only candidates, and evaluating the config for
-/// each is left to ssh.
+/// Collects the `Host` aliases from an SSH config file and its includes. Only the names are read here, because ssh itself is
+/// later queried for each one's settings.
 fn read_aliases(file: &Path, home: &Path, depth: usize, aliases: &mut Vec<String>) {
     let text = fs::read(file).unwrap_or_default();
     for line in String::from_utf8_lossy(&text).lines() {

@@ -30,8 +30,8 @@ fn install(shell: &mut Shell) -> Result<(), Error> {
     ))
 }
 
-/// Removes a sidecar's interception rules by withholding them and restarting it. On shutdown, the sidecar deletes its rules and
-/// resets the connections that depended on them.
+/// Removes a sidecar's interception rules by restarting it with rule installation disabled. On shutdown, the sidecar deletes its
+/// rules and resets the connections that depended on them.
 fn withdraw(shell: &mut Shell) -> Result<(), Error> {
     withhold(shell)?;
     shell.succeed(&format!("systemctl daemon-reload && systemctl restart {}", shell.instance.name()))
@@ -65,9 +65,9 @@ impl Situation {
         findings
     }
 
-    /// Repeats the checks until they pass or the replicas have had enough time to reconnect. On an idle cluster, new rules don't
-    /// break a link until the replica's next acknowledgement, so a link can be up when a check starts and down by the time it is
-    /// tested.
+    /// Checks the nodes after interception rules have been installed, repeating until the checks pass or the replicas have had
+    /// enough time to reconnect. On an idle cluster, new rules don't break a replication link until the replica's next
+    /// acknowledgement, so a link can go down in the middle of a check.
     fn check_after_installing(self, fleet: &mut Fleet) -> Vec<Finding> {
         let reconnected_by = Instant::now() + RECONNECT_TIME_MAX;
         loop {
@@ -102,7 +102,7 @@ fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
     !PATHS.contains(&&*finding.check) || restarting.contains(&finding.node)
 }
 
-/// Checks all nodes, then installs the withheld interception rules if the checks show that it is safe.
+/// Checks all nodes and, if that shows it to be safe, lets the newly deployed sidecars install their interception rules.
 pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<Finding>, Error> {
     let forbids_rules = |finding: &Finding| situation.forbids_rules(finding);
     let mut new = BTreeSet::new();

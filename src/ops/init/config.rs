@@ -183,7 +183,8 @@ pub struct Content<'a> {
     /// The name of the file that holds the managers' (Sentinels') password, if they have one.
     pub manager_password_file: Option<&'a str>,
     pub data_dir: Option<String>,
-    /// Whether the cluster is sharded, in which case a server can't be given its master at startup.
+    /// Whether the cluster is sharded. If so, a server's master can't be specified when it is started, because the cluster
+    /// determines it.
     pub has_shards: bool,
     /// Whether to keep the master's address usable during an upgrade. See [`Plan::keeps_address`](super::Plan::keeps_address).
     pub keeps_address: bool,

@@ -327,8 +327,9 @@ impl Plan {
             && !has_hook
     }
 
-    /// Returns the replicas that must be repointed at a sidecar link, each with the member whose link to use. This is empty if
-    /// managers are present, because they would make the master a replica of its own sidecar.
+    /// Returns the replicas that must be reconfigured to replicate through a sidecar, each paired with the member whose sidecar
+    /// it should connect to. The result is empty if there are managers such as Sentinel, because they would make the master a
+    /// replica of its own sidecar.
     pub fn follow(&self) -> Vec<(&PlannedNode, &Member)> {
         let master = self.nodes.iter().find(|planned| planned.node.description.is_master);
         let master = master.and_then(|master| self.members.iter().find(|member| member.id == master.node.id));
@@ -439,8 +440,8 @@ fn rejected_options(error: ConfigError) -> Error {
     ))
 }
 
-/// Checks that Segue can restart the servers without hooks. `hooks` is the suggestion that is appended to the error message if it
-/// can't.
+/// Checks that Segue can restart the servers without custom hooks. If it can't, the advice in `hooks` is appended to the error
+/// message.
 fn check_starter(starter: Starter, nodes: &[Node], wording: &Wording, hooks: &str) -> Result<Starter, Error> {
     if let Some(Node { address, .. }) = nodes.iter().find(|node| node.description.config_file.is_none()) {
         return Err(Error::failed(format_args!(

@@ -82,8 +82,8 @@ async fn examine(plan: &Plan, member: &Member, probe: &dyn Probe) -> Found {
     if may_have_other && is_in_use(USUAL.mesh).await { Found::Sidecar } else { Found::Nothing }
 }
 
-/// Returns whether `link` already leads to this member's own server, which means that it belongs to the member's existing
-/// sidecar.
+/// Returns whether connecting to the address `link` reaches this member's own server. If so, the port is in use by the member's
+/// existing sidecar rather than by another process.
 async fn leads_to_own_server(plan: &Plan, member: &Member, link: &StoreAddress, probe: &dyn Probe) -> bool {
     let options = cluster::options(link.clone(), plan.access.credentials.as_ref(), plan.access.keys.as_ref());
     let behind = probe.describe(&options).await.ok().zip(plan.node(member));

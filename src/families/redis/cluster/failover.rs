@@ -36,7 +36,7 @@ struct Pair<'a> {
     own: Connection,
     replica: Connection,
     control: &'a (dyn SwitchoverControl + 'a),
-    /// The last time that the roles were observed to be unchanged. The sidecar may have been frozen since then.
+    /// When the two servers were last seen in their original roles. This can be long ago if the sidecar process was frozen.
     unmoved_at: Instant,
     /// How long to wait before assuming that the replica has abandoned the failover.
     time_max: Duration,
@@ -93,8 +93,9 @@ impl Pair<'_> {
         Err(self.wait(&why))
     }
 
-    /// Forces the replica to reconnect to its master, and returns a note for the operator. A link that was established while
-    /// either sidecar was down bypasses that sidecar, which then can't map the offset in the master's pings.
+    /// Forces the replica to reconnect to its master, and returns a note for the operator. A replication link that was
+    /// established while a sidecar was down bypasses that sidecar, which then can't correct the offset that the master announces
+    /// on the cluster bus.
     async fn reconnect_replica(&mut self) -> String {
         let cause = "; its link may go past a sidecar";
         match self.replica.ask::<()>(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await {
@@ -105,8 +106,9 @@ impl Pair<'_> {
         }
     }
 
-    /// For a replica whose offsets differ from its master's, returns whether the sidecar must pause writes itself. This is the
-    /// case if the replica can't detect that it has caught up, but the sidecar can.
+    /// Returns whether the sidecar must pause the master's writes itself, for a replica whose offsets differ from the master's
+    /// because of translation. This is needed if only the sidecar, and not the replica, can detect that the replica has caught
+    /// up.
     fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
         let can_tell =
             self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements();
@@ -227,16 +229,16 @@ impl Pair<'_> {
     }
 }
 
-/// Returns whether a replica has caught up with its paused master. `position` maps the master's offset to the corresponding
-/// offset in the rewritten stream.
+/// Returns whether a replica has caught up with a master whose writes are paused. `position` pairs an offset in the master's
+/// stream with the corresponding offset in the translated stream that the replica receives.
 fn has_everything(replica: &Info, master: &Info, position: Option<StreamPosition>) -> bool {
     position.is_some_and(|position| {
         master.offset() == Some(position.master) && replica.offset() >= Some(position.replica)
     })
 }
 
-/// Returns whether the replica has acknowledged the master's entire stream. If the master doesn't list it at this address, all
-/// replicas must have done so.
+/// Returns whether the replica at the address `replica` has acknowledged the master's entire stream. If the master lists no
+/// replica at that address, returns whether all of its replicas have.
 fn has_acknowledged(master: &Info, replica: &StoreAddress) -> bool {
     let mut lines = master.replicas();
     let is_at = |line: &ReplicaLine| line.ip == replica.host() && line.port == replica.port();

@@ -92,8 +92,8 @@ fn lagging_replicas(answer: &Answer, limits: ClusterLimits) -> Option<String> {
     })
 }
 
-/// Returns a problem description if the nodes disagree on the masters or the current epoch. Epochs must agree because an election
-/// needs one that is new to every voter.
+/// Returns a problem description if the nodes disagree on which nodes are masters or on the current epoch. The epochs must agree
+/// because a replica can win a failover election only with an epoch that is new to every voting master.
 fn disagreement(answers: &BTreeMap<PeerName, Answer>) -> Option<String> {
     let epochs: BTreeSet<_> = answers
         .values()

@@ -16,8 +16,8 @@ use segue_ops::{Error, Progress};
 use segue_store::directory::NodeDirectory;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
-/// An unusual loopback address that serves as a marker. If a server listens here but not on the pod's address, a sidecar has
-/// rebound it. This can be detected without credentials.
+/// An unusual loopback address that the sidecar includes when it rebinds a server to loopback. A server that listens here but not
+/// on the pod's address has therefore been rebound, which can be detected without credentials.
 const MARK: Ipv4Addr = Ipv4Addr::new(127, 73, 46, 1);
 const MOVED_BIND: &str = "127.0.0.1 -::1 127.73.46.1";
 /// The server's default `bind`, used as a fallback when a previous sidecar process rebound the server and the original value is
@@ -43,8 +43,8 @@ pub trait Listener {
     fn set(&mut self, is_open: bool) -> impl Future<Output = Result<(), String>>;
 }
 
-/// Keeps the listener open while the server is running and closed otherwise, because a starting server must be able to bind the
-/// address itself.
+/// Keeps the sidecar listening at the server's original address while the server is running. The listener is closed whenever the
+/// server is down, because a starting server must be able to bind that address itself.
 pub async fn keep(directory: &NodeDirectory, listener: impl Listener) {
     let mut keeper = Keeper { listener, original_bind: DEFAULT_BIND.to_owned(), config: None };
     let mut logged = String::new();
@@ -114,7 +114,8 @@ impl<L: Listener> Keeper<L> {
         }
     }
 
-    /// Opens an unauthenticated connection to the marker address, so that its closing signals that the server has stopped.
+    /// Opens an idle, unauthenticated connection to the server at the [`MARK`] address. The caller detects that the server has
+    /// stopped when this connection closes.
     async fn watch(&self) -> Result<TcpStream, String> {
         TcpStream::connect((MARK, self.listener.address().port())).await.map_err(|error| error.to_string())
     }
@@ -145,8 +146,8 @@ impl<L: Listener> Keeper<L> {
     }
 }
 
-/// Watches the server's config file in order to restore its `bind` line. `CONFIG REWRITE` persists the sidecar's loopback `bind`,
-/// which would lock out clients if a later pod ran without Segue.
+/// Watches the server's config file in order to restore the original `bind` line. `CONFIG REWRITE` saves the loopback `bind` that
+/// the sidecar has set, which would lock out clients if a later pod ran without Segue.
 struct ConfigFile {
     path: PathBuf,
     /// The file's modification time when it was last checked.
@@ -205,8 +206,8 @@ async fn listens_at(address: SocketAddr) -> bool {
     matches!(tokio::time::timeout(RETRY_PERIOD, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
-/// Returns whether the server sets `replica-announce-ip`. Without it, the master lists the replica as 127.0.0.1, where Sentinel
-/// would find the master itself.
+/// Returns whether the server sets `replica-announce-ip`. Without that setting, its master would list it as 127.0.0.1, and a
+/// Sentinel that connects to that address would reach the master instead.
 async fn is_announced(server: &mut Connection) -> bool {
     server.announced("replica-announce-ip").await.is_some()
 }

@@ -17,7 +17,7 @@ pub enum Found {
     NoAnswer,
     /// The server accepted these credentials, or needs none if this is `None`.
     Accepted(Option<Login>),
-    /// The server or its master can't be queried with any of the credentials. Holds the reason.
+    /// None of the credentials allow querying both the server and its master. Holds the reason.
     Refused(String),
 }
 
@@ -54,8 +54,8 @@ fn is_lasting(error: &StoreError) -> bool {
     error.is_refused_login() || error.to_string().contains("unknown command")
 }
 
-/// Returns whether a peer is reachable but rejects both these credentials and unauthenticated access. Both are tested because the
-/// sidecar tries both.
+/// Returns whether the server `peer` is reachable but rejects both the credentials in its options and unauthenticated access. The
+/// sidecar would try both.
 async fn refuses(peer: &ConnectOptions) -> bool {
     let is_refused =
         async |options: &ConnectOptions| read(options).await.is_err_and(|error| error.is_refused_login());

@@ -29,7 +29,7 @@ pub enum Readiness {
 /// The state of a replica's master.
 enum Master {
     Serves(Info),
-    /// The master is down, has no data itself, or rejects the credentials.
+    /// The master is down, has no data to sync from, or rejects the sidecar's credentials.
     Unavailable,
 }
 

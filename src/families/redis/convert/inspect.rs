@@ -16,7 +16,8 @@ use super::{
     source::{Part, Source},
 };
 
-/// Number of bytes at the end of a snapshot to search for module data. Module data that starts before this window can't be empty.
+/// Number of bytes at the end of a snapshot to search for module data when its keys are skipped. Module data that starts any
+/// earlier is too long to be empty.
 const TAIL_BYTES: u64 = 4096;
 
 /// Checks whether the release `to` can load a file. Module data and unknown commands are assumed to be loadable.
@@ -26,9 +27,10 @@ pub struct Inspector<'a> {
     pub renamed: &'a [(String, String)],
     /// The server's `appendfilename`.
     pub log_name: &'a Path,
-    /// Returns true once enough is known about the content to stop reading.
+    /// A predicate that stops the inspection early by returning true for the content found so far.
     pub is_enough: fn(&Content) -> bool,
-    /// Returns true for files that contain only a snapshot and whose keys don't need to be read.
+    /// A predicate that selects the files whose keys don't need to be read. It must only select files that contain nothing but a
+    /// snapshot.
     pub skips_keys_of: &'a dyn Fn(&Path) -> bool,
 }
 
@@ -64,7 +66,8 @@ impl Inspector<'_> {
         Inspection { content, error }
     }
 
-    /// Feeds every part of the input to `rewriter`. If a part's keys are skipped, its last bytes are appended to `tails` instead.
+    /// Feeds the file at `path`, or each file of an AOF directory, to `rewriter`. If a file's keys are skipped, its last bytes
+    /// are appended to `tails`, to be searched for module data.
     fn read(&self, path: &Path, rewriter: &mut Rewriter, tails: &mut Vec<u8>) -> Result<(), Stop> {
         let unreadable = |error| Stop::Unreadable(Error::cannot("read", path)(error));
         let mut output = BytesMut::new();

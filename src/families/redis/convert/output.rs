@@ -34,14 +34,15 @@ pub(super) enum Output {
     },
 }
 
-/// A writer for one output file, which may combine several input parts.
+/// A writer for one output file. Several input files (parts), such as those of an AOF directory, may be written to it in
+/// sequence.
 pub(super) struct Sink {
     writer: Box<dyn Write + Send>,
     /// A second handle to the file, used for truncation. `None` for a stream.
     file: Option<File>,
-    /// Total size of the completed parts, in bytes.
+    /// Number of bytes written for the input files that have been fully converted.
     ended_bytes: u64,
-    /// Bytes written to the current part so far.
+    /// Number of bytes written so far for the input file that is being converted.
     part_bytes: u64,
 }
 
@@ -170,7 +171,7 @@ impl Sink {
         self.writer.write_all(bytes).map_err(Error::cannot("write", Path::new("OUT")))
     }
 
-    /// Truncates the current part, which must be the last one, to this length.
+    /// Truncates the output of the current input file to `part_bytes`. No further input file may follow.
     pub(super) fn truncate(&mut self, part_bytes: u64) -> Result<(), Error> {
         if part_bytes == self.part_bytes {
             return Ok(());
@@ -185,7 +186,7 @@ impl Sink {
         truncated.map_err(Error::cannot("write", Path::new("OUT")))
     }
 
-    /// Completes the current part and returns its length.
+    /// Finishes the output of the current input file, and returns its length in bytes.
     pub(super) fn end_part(&mut self) -> Result<u64, Error> {
         let ended = std::mem::take(&mut self.part_bytes);
         self.ended_bytes = self.ended_bytes.saturating_add(ended);

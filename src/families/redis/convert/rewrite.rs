@@ -24,7 +24,7 @@ const TRANSFER_MARK: &str = "it begins with the mark of a transfer between serve
 pub(super) struct Job {
     pub work: Work,
     pub parts: Vec<Part>,
-    /// Either one sink per part, in the same order, or a single sink for all parts.
+    /// The output writers: either one for each input file, in the same order, or a single one for all of them.
     pub sinks: Vec<Sink>,
     pub progress: Progress,
 }
@@ -80,7 +80,7 @@ impl Job {
         Ok(report)
     }
 
-    /// Converts one part of the input, writing it to the sink at index `sink`.
+    /// Converts one input file, and writes the result to `self.sinks[sink]`.
     fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Error> {
         let Some(sink) = self.sinks.get_mut(sink) else { return Ok(()) };
         let mut input = BytesMut::new();

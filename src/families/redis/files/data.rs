@@ -147,9 +147,9 @@ impl DataFiles {
         modified(&self.snapshot).is_some_and(|saved| saved >= appended)
     }
 
-    /// Makes the data directory loadable by `reader`. Readable files are kept, the snapshot is converted if that is lossless, and
-    /// all other files are set aside. If `writer` is unknown, no file is assumed to be readable. With `uses_snapshot`, the server
-    /// starts from an up-to-date snapshot even if AOF is enabled.
+    /// Makes the data directory, last written by the release `writer`, loadable by the release `reader`. Readable files are kept,
+    /// the snapshot is converted if that is lossless, and all other files are set aside. If `writer` is unknown, no file is
+    /// assumed to be readable. With `uses_snapshot`, the server starts from an up-to-date snapshot even if AOF is enabled.
     ///
     /// # Errors
     /// Fails if a file can't be moved or the step is cancelled.
@@ -185,8 +185,8 @@ impl DataFiles {
         Ok(fitted)
     }
 
-    /// Returns whether a switch from `writer` to `reader` needs a snapshot, because there is no append-only file that `reader`
-    /// can load.
+    /// Returns whether a server needs a snapshot to keep its data when it switches from the release `writer` to the release
+    /// `reader`. It does unless it has an append-only file that `reader` can load.
     #[must_use]
     pub fn needs_snapshot(&self, writer: &Release, reader: &Release) -> bool {
         !(self.appends && reads_log(writer, reader, true))
@@ -236,8 +236,8 @@ impl DataFiles {
     }
 
     /// Like [`Self::fit`], but for a server that has no master to sync from and so must keep its data. Append-only files that
-    /// `reader` can't load are replaced with a copy of the snapshot, which every release accepts as an AOF. If the server didn't
-    /// save on shutdown, as `skipped_save` guarantees, they are converted instead.
+    /// `reader` can't load are replaced with a copy of the snapshot, which every release accepts as an AOF. If the snapshot is
+    /// outdated, or `skipped_save` indicates that none was saved on shutdown, the append-only files are converted instead.
     ///
     /// # Errors
     /// Fails if the server would lose data. In that case, no files have been set aside.

@@ -143,8 +143,8 @@ fn guards_access(option: &str) -> bool {
         .contains(&option)
 }
 
-/// Returns whether an ACL rule refers to a command that `ACL SAVE` on 6.x writes out, but that no longer exists in this release.
-/// Such a rule has no effect and is safe to drop.
+/// Returns whether an ACL rule refers to a command that no longer exists in the release `level`, such as `STRALGO` in 7.0. `ACL
+/// SAVE` on 6.x writes such rules, which have no effect later and are safe to drop.
 fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
     const REMOVED_IN_7_0: [&str; 3] = ["post", "host:", "stralgo"];
     let command = rule.strip_prefix(['+', '-']).and_then(|rule| rule.split('|').next()).unwrap_or_default();

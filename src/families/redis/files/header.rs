@@ -1,4 +1,5 @@
-//! Reads a snapshot's header to find out which release wrote it. Conversions leave that field unchanged.
+//! Reads a snapshot's header to find out which release wrote it. A converted snapshot still records the release that wrote the
+//! original.
 
 use std::{fs::File, io::Read, path::Path};
 

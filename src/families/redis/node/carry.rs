@@ -41,8 +41,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Reverts the `earlier` edits and applies these changes. Returns the build-specific edits, which a rollback must undo, and
-    /// the names of the options that the build doesn't support.
+    /// Undoes the `earlier` edits in `files`, then applies these changes. Returns the edits that are specific to the target
+    /// build, which a rollback must undo, and the names of the options that this build doesn't support.
     pub fn apply(
         &self,
         files: &mut ServerFiles,
@@ -76,8 +76,8 @@ impl Changes {
 
 impl Node<'_> {
     /// Computes the config edits for moving a server from the build `current` to `target`. For a rollback, `earlier` holds the
-    /// pre-upgrade settings and the upgrade's edits, and a setting that can't be preserved is only noted instead of causing an
-    /// error.
+    /// pre-upgrade settings and the edits that the upgrade made. A setting that can't be preserved is an error in an upgrade, but
+    /// only produces a note in a rollback.
     pub(super) async fn carry(
         &self,
         running: &Running,
@@ -208,7 +208,8 @@ fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<C
     Ok(changes)
 }
 
-/// Returns the running server's ports and paths that would change if it were started from `files`.
+/// Returns the port and path settings whose values on the running server differ from those in its config `files`, so that a
+/// restart would change them.
 fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Settings {
     let Running { effective, given, server, .. } = running;
     let default = |name: &str| {

@@ -15,7 +15,7 @@ use super::{
 pub struct Installer<'a> {
     pub record_file: &'a Path,
     pub reporter: &'a Reporter,
-    /// Whether Segue selects the server's binary. False if a custom start hook does that.
+    /// Whether Segue chooses which binary the server starts with. False if the operator's own start hook chooses it.
     pub selects_server: bool,
 }
 

@@ -86,8 +86,8 @@ pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
     Ok(idle)
 }
 
-/// Unmasks the `held` units and disables them. Their package has enabled them, so they would otherwise start with the stock
-/// config at the next boot.
+/// Unmasks and disables the systemd units that were masked during a package installation. The package has enabled them, so they
+/// would otherwise start with the stock config at the next boot.
 pub fn release_units(held: &[Unit]) -> Result<()> {
     for unit in held {
         unit.control(&["unmask"])?;
@@ -170,9 +170,9 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     Ok(Some(moved))
 }
 
-/// Completes a migration from `left` to `server`: moves the data files, changes the owner of files that stay in place, and
-/// enables the new unit at boot. Neither unit can start while the files are moving, and the old one stays masked because it would
-/// start without its data.
+/// Completes a server's migration to another product's unit, user and paths. `left` describes the server before the migration,
+/// and `server` after it. This moves the data files, changes the owner of files that stay in place, and enables the new unit at
+/// boot. Neither unit can start while the files are moving, and the old one stays masked because it would start without its data.
 pub fn take_over(
     left: &Server,
     server: &Server,

@@ -112,7 +112,7 @@ pub async fn run(
     }
 }
 
-/// Returns the tasks' state directory and the path of their record file.
+/// Returns the state directory of `segue host`, and the path of the file in it that holds this server's upgrade record.
 fn state_of<'a>(config: &'a Config, host: &Host, options: &ConnectOptions) -> (&'a Path, PathBuf) {
     let dir = if host.socket.is_some() { Path::new(ROOT_STATE_DIR) } else { &config.state.dir };
     (dir, dir.join(format!("host-{}.json", options.address.port())))
@@ -155,8 +155,8 @@ impl Node<'_> {
         Ok(record.filter(|record| record.transaction == self.request.transaction))
     }
 
-    /// Loads this upgrade's record. If there is none, because the node joined late or was already upgraded and so skipped the
-    /// check, one is created from the running server.
+    /// Loads what earlier steps of this upgrade have recorded about the node. If there is no record, one is created from the
+    /// running server. That happens if the node skipped the preflight check because it joined late or was already upgraded.
     async fn record(&self) -> Result<Record> {
         if let Some(record) = self.stored_record()? {
             return Ok(record);
@@ -389,9 +389,9 @@ impl Node<'_> {
         Ok(())
     }
 
-    /// Fails with `why`. During the rollback of a server without replicas, it first restarts the server on the new release, so
-    /// that clients aren't left without service while the rollback is paused. During an upgrade, the agent restores the old
-    /// release on its own.
+    /// Returns `why` as the error of a failed step. If a server without replicas is being rolled back, it is first restarted on
+    /// the new release, so that clients have service while the rollback is paused. No restart is needed during an upgrade,
+    /// because the agent then restores the old release.
     async fn serve_again(&self, record: Record, why: anyhow::Error) -> Result<()> {
         if !self.has_only_copy(&record) || !self.request.is_rollback {
             return Err(why);

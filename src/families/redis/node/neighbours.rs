@@ -57,7 +57,7 @@ pub fn is_of_product(program: &Path) -> bool {
 }
 
 /// Lists the servers on this host other than `own`. Systemd units are checked as well as processes, because a server may be in
-/// the middle of a restart. Units in `known` were in use earlier, and are included even if they no longer are.
+/// the middle of a restart. The units in `known` are included even if they are now stopped and disabled.
 pub fn find(own: Option<&Server>, known: &[Unit]) -> Result<Vec<Neighbour>> {
     let own_unit = own.and_then(|own| own.service.unit.as_ref());
     let mut found: Vec<Neighbour> = Vec::new();

@@ -39,7 +39,8 @@ impl Node<'_> {
         Ok(found)
     }
 
-    /// Checks that `build` can be deployed without affecting other servers on the host, and reports if it will run from a copy.
+    /// Checks that `build` can be deployed without affecting other servers on the host. If they share the installed binary,
+    /// notifies the operator that this server will run from an unpacked copy of the packages.
     pub(super) fn check_placement(&self, server: &Server, build: &Build) -> Result<()> {
         let dependents = self.dependents(server, &[], build)?;
         let others = neighbours::list(&dependents);
@@ -92,8 +93,8 @@ impl Node<'_> {
         self.installer().install_packages(record, &build)
     }
 
-    /// Installs the packages for a server that runs from a copy, provided that no other server still needs the installed binary.
-    /// Units that use the copy are then switched back to the installed binary.
+    /// If the server runs from an unpacked copy of its packages, installs them normally, provided that no other server still
+    /// needs the currently installed binary. Systemd units that use the copy are then switched back to the installed binary.
     pub(super) fn settle_packages(&self, record: &mut Record, running: &Running) -> Result<()> {
         if record.packages().next().is_none() {
             return Ok(());

@@ -24,7 +24,8 @@ pub struct Record {
     pub new: Side,
     /// The server, followed by the Sentinels on this host that are upgraded along with it.
     pub servers: Vec<Server>,
-    /// During a migration to another product's paths, the index into `servers` and that entry's previous description.
+    /// Set while a server or Sentinel is being migrated to another product's paths. Holds its index in `servers`, and its
+    /// description from before the migration.
     pub moving: Option<(usize, Server)>,
     /// The server's settings before the upgrade.
     pub before: Settings,
@@ -36,7 +37,7 @@ pub struct Record {
     pub edits: Vec<LineEdit>,
     /// Whether the data files may have been written by the new release.
     pub has_new_data: bool,
-    /// Whether the set-aside files must be kept, because the server started without their data.
+    /// Whether the data files that were moved aside must not be deleted, because the server started without their data.
     pub keeps_aside: bool,
     /// The release that the server was running when it was stopped. Cleared once its files have been adapted to the next release.
     #[serde(default, skip_serializing_if = "Option::is_none")]

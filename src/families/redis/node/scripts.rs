@@ -176,8 +176,8 @@ async fn check_start(release: &str, config: &str, mut build: Build, account: &Ac
     trial(&build, &files, &[], account, &Reporter::plain()).await.map(drop)
 }
 
-/// Backs up the config and ACL files of release `from` when upgrading, or restores them when rolling back. Then configures the
-/// server to replicate from `master`, if given.
+/// Prepares the config and ACL files for starting `release`. An upgrade backs up the files of the old release `from`, and a
+/// rollback restores that backup. The server is then configured to replicate from `master`, if given.
 fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config: &Path) -> Result<()> {
     let copy = |from: &Path, to: &Path| {
         command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)

@@ -130,8 +130,8 @@ fn plan(goal: &Goal) -> Result<Option<Record>> {
     Ok(Some(Record::of_sentinels([old, new], sentinels.into_iter().map(|(sentinel, _)| sentinel).collect())))
 }
 
-/// Returns a Sentinel's build with its path changed to the server binary, which is what packages and other builds are looked up
-/// by.
+/// Returns a copy of a Sentinel's build that points to the server binary in the same directory, such as `redis-server`. Packages
+/// and other builds are looked up by that path.
 fn as_server(build: &Build, kind: &HostKind) -> Result<Build> {
     let mut server = build.clone();
     server.program = build.program.with_file_name(format!("{}-server", build.product));

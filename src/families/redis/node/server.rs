@@ -45,7 +45,8 @@ pub struct Server {
     pub daemonize: Option<String>,
     /// The binary that the server's systemd unit ran before the upgrade.
     pub unit_program: Option<PathBuf>,
-    /// Paths referenced by the config that weren't relocated by a migration to another product.
+    /// Paths in the server's config that stayed in place when the server was migrated to another product, such as from Redis to
+    /// Valkey.
     pub named: Vec<PathBuf>,
     /// Whether to enable the server's unit at boot once a migration is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -53,8 +54,8 @@ pub struct Server {
     /// Whether the server keeps its unit, user and paths when switching products, because it may share them with other servers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_place: bool,
-    /// Whether the systemd unit specifies this config file, which makes it safe for root to write the file on the server's
-    /// behalf.
+    /// Whether the config file's path comes from the server's systemd unit, which makes it safe for root to write that file on
+    /// the server's behalf.
     is_trusted: bool,
 }
 
@@ -131,8 +132,8 @@ impl Server {
         Ok((server, files))
     }
 
-    /// Updates this description from a newer observation, keeping the pre-upgrade fields. If the systemd unit has changed,
-    /// everything is replaced.
+    /// Replaces this description with the newer one in `now`, but keeps `unit_program`, `product` and `keeps_place`, which date
+    /// from before the upgrade. If the systemd unit has changed, those are replaced too.
     pub fn update(&mut self, now: Self) {
         if now.service.unit != self.service.unit {
             *self = now;

@@ -19,11 +19,11 @@ use crate::{
 
 /// The commands that a replica sends to sync from its master.
 const REPLICATION: &[&[&str]] = &[&["REPLCONF"], &["PSYNC", "?", "-1"]];
-/// The ACL rules that allow the replication commands. Both are always suggested, because some releases report only one as
-/// missing.
+/// The ACL rules that a user needs in order to replicate. If either is missing, the error suggests granting both, because some
+/// releases report only one of them as missing.
 const REPLICATION_RIGHTS: [&str; 2] = ["+replconf", "+psync"];
-/// Write commands that are often disabled, and are therefore exempt from the check for renamed commands. If one was in fact
-/// renamed, both temporary servers keep keys that the live server has flushed, so they still match each other.
+/// Write commands that operators often disable, so a rehearsal doesn't fail if they appear to be renamed on the live server. If
+/// one really was renamed, both temporary servers keep the keys that it flushes, so they still match each other.
 const OFTEN_DISABLED: [&str; 2] = ["flushall", "flushdb"];
 /// The `repl-timeout` for the temporary servers. It is very long because the replication stream is paused during a comparison.
 const LINK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -224,7 +224,8 @@ async fn are_known(store: &ConnectOptions, commands: &[String]) -> Result<Vec<bo
     Ok(answer.iter().map(|entry| matches!(entry, Value::Array(parts) if !parts.is_empty())).collect())
 }
 
-/// The replication position of a replica that has a downstream replica of its own.
+/// The replication position of the reference server, which replicates from the live server and has the scratch server as its own
+/// replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Offset of the last command that the replica has applied.

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::rehearse::commands::{self, Key};
 
-/// How long the scratch server replicates live writes between the two comparisons.
+/// How long the scratch server replicates the live server's writes before keys are compared again.
 const FOLLOW_TIME: Duration = Duration::from_secs(5);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 /// A sync is considered failed after this long without progress.
@@ -55,7 +55,7 @@ pub struct Compared {
 pub struct Exact {
     /// Number of keys that were compared again after clients wrote to them.
     pub written: u64,
-    /// Number of keys with content that the older release can't hold, indexed by the labels of the loss's kind and grade.
+    /// For each kind and grade of loss, the number of keys with content that the older release can't hold.
     pub losing: BTreeMap<(&'static str, &'static str), u64>,
     /// Number of keys whose values couldn't be checked for losses, usually because they are too large.
     pub unread: u64,
@@ -99,7 +99,8 @@ fn names(loss: &LossStatus, key: &Key) -> bool {
     name && loss.db == key.db && loss.grade == Grade::Data.label()
 }
 
-/// The proxy through which a temporary server replicates: the gate or the rehearsal's sidecar.
+/// The proxy through which a temporary server replicates: either the [`Gate`], which can pause the stream, or the rehearsal's
+/// translating sidecar.
 pub enum Source<'a> {
     Gate(&'a Gate),
     Sidecar(&'a Sidecar),

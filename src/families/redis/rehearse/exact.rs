@@ -37,25 +37,27 @@ use crate::rehearse::commands::{self, Dumped, Key, Position, Reader};
 /// Number of rounds in which newly written keys are compared. Each round first collects writes for `FOLLOW_TIME`.
 const SAMPLES: usize = 2;
 const FOLLOW_TIME: Duration = Duration::from_secs(3);
-/// Timeout for the reference server to drain the gate's buffer.
+/// Timeout for the reference server to receive the writes that were buffered while replication was paused.
 const RELEASE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Timeout for both servers to reach the same offset after the gate closes. Replicas only acknowledge once a second.
+/// Timeout for the reference and scratch servers to reach the same offset once replication is paused. It has to allow for
+/// replicas acknowledging only once a second.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 const LOSSES_PERIOD: Duration = Duration::from_millis(250);
-/// Maximum number of attempts to compare a batch when heavy writes keep overflowing the gate.
+/// Maximum number of attempts to compare one batch of keys. An attempt fails if client writes fill the replication buffer, which
+/// forces replication to resume.
 const TRIES_MAX: u32 = 10;
 /// Batch size for comparing newly written keys.
 const KEYS_TOGETHER_MAX: usize = 1000;
-/// Batch size for rechecking keys that differ. A key has at most two differences, its expiry and its value, so all of a batch's
-/// differences are recorded.
+/// Batch size for rechecking keys that differ. It is half the number of differences that a comparison records, because a key can
+/// have two: its expiry and its value.
 const DIFFERING_TOGETHER_MAX: usize = DIFFERENCES_KEPT_MAX / 2;
 /// Reply timeout for the temporary servers. It is generous because the host may be busy.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of differing keys listed in the report. Any further ones are only counted.
 const NAMED_MAX: usize = commands::KEYS_MAX;
-/// Maximum number of key names remembered from the sidecar's loss reports. Keys that still contain unsupported content can be
-/// explained from their values alone.
+/// Maximum number of key names remembered from the sidecar's loss reports, which are used to explain differences. Beyond that, a
+/// difference can still be explained if the key's current value has content that the older release can't hold.
 const LOSSES_NAMED_MAX: usize = 100_000;
 /// Delay before rechecking a key that differs, in case part of it expired between the two reads.
 const EXPIRY_PERIOD: Duration = Duration::from_millis(20);
@@ -121,7 +123,7 @@ struct Examiner<'a> {
     reference: &'a Reference,
     sidecar: &'a Sidecar,
     stage: &'a mut Stage,
-    /// `None` only while the comparer has been moved to a blocking thread.
+    /// Compares keys between the two temporary servers. It is `None` only while it has been moved to a blocking thread.
     comparer: Option<Comparer>,
     reader: Reader,
     target: Option<Target>,
@@ -275,8 +277,8 @@ impl Examiner<'_> {
         self.blocking(compare).await
     }
 
-    /// Adds a batch's results to the totals. Key and loss counts are only updated during the full pass (`is_of_all`), so that no
-    /// key is counted twice.
+    /// Adds the results for one batch of keys to the totals. Key and loss counts are updated only during the pass over all keys
+    /// (`is_of_all`), so that no key is counted twice.
     async fn enter(&mut self, db: u64, piece: Piece, is_of_all: bool) -> Result<(), Error> {
         let Piece { keys, differing, losses } = piece;
         if is_of_all {
@@ -327,8 +329,8 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Closes the gate, waits until both servers reach the same offset, and returns that offset. Drains the gate first if its
-    /// buffer is filling up.
+    /// Pauses replication from the live server, waits until both temporary servers reach the same offset, and returns that
+    /// offset. If too many writes have been buffered during an existing pause, they are let through first.
     async fn settle(&mut self) -> Result<u64, Error> {
         let gate = &self.reference.gate;
         if let Some(offset) = self.settled.filter(|_| gate.is_closed() && !gate.is_filling()) {

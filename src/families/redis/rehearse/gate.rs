@@ -29,9 +29,10 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-/// Buffer limit of a closed gate. When it is reached, the gate opens automatically.
+/// Maximum number of bytes buffered while the replication stream is paused. When it is reached, the stream resumes automatically.
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Buffer limit of an open gate. When it is reached, reading from the live server stops until the reference server catches up.
+/// Maximum number of bytes buffered while the replication stream is flowing. When it is reached, reading from the live server
+/// stops until the reference server catches up.
 const PASSING_BYTES_MAX: usize = 256 << 10;
 const READ_BYTES: usize = 64 << 10;
 const POLL_PERIOD: Duration = Duration::from_millis(20);
@@ -167,8 +168,8 @@ mod tests {
 
     use super::*;
 
-    /// Starts a closed gate. Returns its state, the live and reference ends of its pipes, each with a capacity of `bytes`, and
-    /// its task.
+    /// Starts a closed gate between two in-memory pipes with a capacity of `bytes` each. Returns the gate's state, the live
+    /// server's end, the reference server's end, and the forwarding task.
     fn closed(bytes: usize) -> (Arc<Shared>, DuplexStream, DuplexStream, JoinHandle<io::Result<()>>) {
         let is_closed = watch::Sender::new(true);
         let shared = Arc::new(Shared { is_closed, received: AtomicU64::new(0), held: AtomicUsize::new(0) });

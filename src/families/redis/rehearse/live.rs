@@ -80,8 +80,8 @@ impl Live {
         Ok(Self { is_master: description.is_master, options, release, version, load })
     }
 
-    /// Returns whether the live release is strictly older than `other`: its stream needs no translation for `other`, but the
-    /// reverse does.
+    /// Returns whether the live server's release is strictly older than `other`. That is the case if `other` can read the live
+    /// release's stream untranslated, but not the other way around.
     pub fn is_older_than(&self, other: &Release) -> bool {
         Redis.verdict(&self.release, other) == Verdict::Same
             && Redis.verdict(other, &self.release) != Verdict::Same

@@ -36,7 +36,8 @@ const FIRST_TO_END: &str = "1000";
 pub struct Stage {
     pub progress: Progress,
     programs: Vec<Program>,
-    /// Declared last, so that the child processes are killed before the directory is removed.
+    /// The rehearsal's temporary directory. This field is declared last, so that the child processes are killed before the
+    /// directory is removed.
     directory: TempDir,
 }
 

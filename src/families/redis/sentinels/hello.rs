@@ -61,9 +61,9 @@ impl Hello {
         )
     }
 
-    /// Builds a hello that makes the receiving Sentinel drop this one from its peers and raise its current epoch to `epoch`,
-    /// without changing the master. It announces an invalid port: a Sentinel removes a peer whose address has changed, and then
-    /// fails to add it again.
+    /// Builds a hello that raises the receiving Sentinel's current epoch to `epoch` without changing its master, and makes it
+    /// drop this hello's Sentinel from its peers. To that end, the hello announces an invalid port: the receiver removes a peer
+    /// whose address has changed, and then fails to add it again.
     pub fn withdrawal(&self, epoch: u64) -> String {
         let Self { sentinel, run_id, group, master, .. } = self;
         format!("{},-1,{run_id},{epoch},{group},{},{},0", sentinel.host(), master.host(), master.port())

@@ -25,8 +25,8 @@ use super::{
     view::{Instance, View, any_of, query, views},
 };
 
-/// How far the announced epoch is set above the highest one seen. This leaves a gap for a concurrent failover, which would use
-/// the next epoch.
+/// The increment over the highest Sentinel epoch seen, used when announcing a new master. It skips one epoch, which a concurrent
+/// Sentinel failover would use.
 const EPOCH_STEP: u64 = 2;
 /// Timeout for every Sentinel to confirm the new master in its own hello. Each sends one every 2 s.
 const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
@@ -55,8 +55,9 @@ impl SentinelGroup {
         heard.max().unwrap_or_default().saturating_add(EPOCH_STEP)
     }
 
-    /// Returns whether all Sentinels have announced `master` since `since`. If `is_late` is set, silent Sentinels are ignored, as
-    /// they may have died. Addresses are resolved, because Sentinels may report an IP for a master that announces a host name.
+    /// Returns whether every Sentinel has announced `master` in a hello sent after `since`. If `is_late` is set, Sentinels that
+    /// have sent no hello are ignored, as they may have died. Addresses are resolved, because Sentinels may report an IP for a
+    /// master that announces a host name.
     async fn confirms(&self, master: &StoreAddress, since: Instant, is_late: bool) -> bool {
         let mut is_confirmed = false;
         for named in self.named_since(since).filter(|named| !is_late || named.is_some()) {
@@ -95,8 +96,8 @@ pub async fn tell(
     if hellos.is_empty() { Ok(()) } else { new_master.ask_all(&hellos).await }
 }
 
-/// Waits until all reachable Sentinels report the new master. They are first informed directly, unless `is_told` indicates that
-/// hellos were already published.
+/// Waits until all reachable Sentinels report the new master. It is first announced to them directly, unless `is_told` indicates
+/// that it has already been announced through hello messages on the master.
 pub async fn await_adoption(
     groups: &[SentinelGroup],
     own: &ConnectOptions,
@@ -120,8 +121,9 @@ pub async fn await_adoption(
     }
 }
 
-/// Checks that a Sentinel group can be informed of a new master, either by a hello on this server or directly. Only the former
-/// reaches the Sentinels before writes resume, so a warning is returned if the permission for it is missing.
+/// Checks that a Sentinel group can be informed of a new master, either by publishing a hello message on the server or by sending
+/// one directly to the Sentinels. Returns a warning if the sidecar lacks permission to publish on the server, because only that
+/// method reaches the Sentinels before writes resume.
 ///
 /// # Errors
 /// Fails if neither method works. The Sentinels would then keep sending clients to the old master, and eventually promote another
@@ -221,10 +223,11 @@ pub async fn confirm(
     Ok(())
 }
 
-/// Sends the hello directly to the Sentinels, unless one of them already knows the new master and will propagate it.
+/// Announces the new master by sending a hello message directly to the Sentinels. Does nothing if one of them already knows the
+/// new master, because it will inform the others.
 ///
-/// The epoch is reserved first, so every failover is either visible in the checks that follow or has a higher epoch. The hello
-/// is therefore harmless however late it arrives.
+/// The Sentinels' current epoch is first raised to the one that the hello will carry. Any Sentinel failover is then either
+/// visible in the checks that follow or has a higher epoch, so the hello is harmless however late it arrives.
 async fn inform(
     group: &SentinelGroup,
     own: &ConnectOptions,
@@ -290,9 +293,9 @@ fn publish(message: &str) -> Cmd {
     redis::cmd("PUBLISH").arg(CHANNEL).arg(message).take()
 }
 
-/// Connects to a Sentinel, authenticating only if it requires that. Anyone can publish a hello with an arbitrary address, so the
-/// server's credentials are never sent, and the Sentinel credentials are only sent to a host that has a Sentinel connection to
-/// this node's server.
+/// Connects to the Sentinel that sent `hello`, authenticating only if required. Anyone can publish a hello with an arbitrary
+/// address, so the server's credentials are never sent there. The Sentinel credentials are sent only if this node's server has a
+/// Sentinel connected from that host.
 pub(super) async fn open(
     hello: &Hello,
     group: &SentinelGroup,

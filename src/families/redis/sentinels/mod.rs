@@ -143,8 +143,8 @@ impl SentinelWatch {
         }
     }
 
-    /// Describes a Sentinel that was active within [`SILENCE_MAX`], but has sent no hello recently or none after `since`. This
-    /// works even if all Sentinels are silent.
+    /// Returns a message about a Sentinel that has gone silent, if any: one that was active within [`SILENCE_MAX`], but has sent
+    /// no hello recently or none after `since`. This works even if all Sentinels are silent.
     pub fn silent(&self, since: Option<Instant>) -> Option<String> {
         let since = since.max(lately());
         let heard = self.heard.lock();
@@ -157,8 +157,8 @@ impl SentinelWatch {
         heard.values().any(|heard| heard.is_on_own_host && heard.is_expected())
     }
 
-    /// If a Sentinel runs on this node's host, describes a Sentinel on another host that is currently silent. Upgrading this node
-    /// would then leave both down at once.
+    /// Returns a message if upgrading this node would leave two Sentinels down at once, because one runs on this node's host and
+    /// one on another host is already silent.
     pub fn needed(&self) -> Option<String> {
         if !self.are_on_own_host() {
             return None;

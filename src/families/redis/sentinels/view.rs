@@ -77,8 +77,9 @@ impl View {
         Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
     }
 
-    /// Fails if the Sentinel knows a replica under an address that the master doesn't list. Comparing run IDs can take up to 10 s
-    /// to reveal such an alias, which is too late if the replica has just restarted with a different address.
+    /// Fails if the Sentinel knows a replica under an address that isn't in `listed`, the master's own list of replicas. This
+    /// detects a second address for the same server sooner than comparing run IDs, which can take up to 10 s and so misses a
+    /// replica that has just restarted with a different address.
     async fn check_listed(&self, listed: &[StoreAddress]) -> Result<(), String> {
         let Some(master) = self.master.address() else { return Ok(()) };
         let mut unlisted = Vec::new();

@@ -64,7 +64,7 @@ impl StorePair<'_> {
     }
 
     /// Checks that the successor's `maxclients` and `maxmemory` can accommodate the master's clients and data. This runs before
-    /// any client connections are opened to it.
+    /// the sidecars open any connections to the successor on behalf of clients.
     ///
     /// # Errors
     /// Fails if one of these limits is both lower than the master's and insufficient.
@@ -94,8 +94,9 @@ impl StorePair<'_> {
         Ok(())
     }
 
-    /// Copies the master's client-visible settings to the successor during an upgrade, or if links are carrying clients. A
-    /// standalone hand-over only warns, because it may be part of a rollout that changes them on purpose.
+    /// Copies the master's client-visible settings to the successor, during an upgrade or if sidecars are proxying clients.
+    /// Otherwise, as in a plain `segue hand-over`, differences only cause a warning, because a rollout may be changing the
+    /// settings on purpose.
     ///
     /// # Errors
     /// Fails if a value can't be copied.

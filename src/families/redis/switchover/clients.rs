@@ -15,11 +15,13 @@ use crate::{
 /// Maximum number of clients for which `CLIENT LIST` is used to count them. That command blocks the server for about 2 µs per
 /// client.
 const LISTED_CLIENTS_MAX: usize = 1000;
-/// The number of connections assumed to belong to Segue per subscription, used when there are too many clients to list.
+/// The estimated number of connections that Segue itself has to a server for each of its pub/sub subscriptions there. It is used
+/// to count application clients when there are too many for `CLIENT LIST`.
 const OWN_CONNECTIONS_PER_LISTENER: usize = 4;
 
-/// Disconnects blocked clients, which would otherwise get an `UNBLOCKED` error from `REPLICAOF`. Later calls can set
-/// `only_reads`, because paused write commands can no longer block.
+/// Disconnects clients that are waiting in a blocking command, which would otherwise get an `UNBLOCKED` error from `REPLICAOF`.
+/// With `only_reads`, only those in `XREAD`, `WAIT` or `WAITAOF` are disconnected. That is enough for repeat calls, because write
+/// commands can't start blocking while writes are paused.
 async fn kill_blocked(server: &mut Connection, only_reads: bool) -> Result<(), StoreError> {
     let clients: String = server.ask(redis::cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
     kill(server, blocked_ids(&clients, only_reads)).await.map(drop)

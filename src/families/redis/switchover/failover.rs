@@ -18,8 +18,9 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 const FAILOVER_STATE: &str = "master_failover_state";
 const IN_HANDSHAKE: &str = "failover-in-progress";
 
-/// Returns whether `FAILOVER` can be used. Both servers must support it, and this node's server must list the replica at `dial`,
-/// because `FAILOVER` only accepts a listed address and the old master then replicates from it.
+/// Returns whether the `FAILOVER` command can be used for this switchover. Both servers must support it, and the master must list
+/// the replica at `dial`, the address that it should replicate from afterwards. `FAILOVER` only accepts a listed address, and
+/// makes the old master replicate from that address.
 ///
 /// The replication IDs must also match. A different ID means that a sidecar is translating the replica's stream and may have
 /// shifted its offsets, so the handshake would be rejected.

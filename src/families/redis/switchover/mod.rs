@@ -45,17 +45,19 @@ pub use write_block::Tools;
 
 /// Polling interval while waiting for a server's state to change.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// How long clients are held while the new master waits for the replicas that `min-replicas-to-write` requires. The replicas'
-/// sidecars notice the commit within one second, and would take over the switchover after two.
+/// How long clients are kept waiting after a switchover until the new master has the replicas that `min-replicas-to-write`
+/// requires. The replicas' sidecars notice a committed switchover within one second, and would take it over after two.
 const REPLICAS_TIME_MAX: Duration = Duration::from_millis(1500);
-/// How far ahead of the write pause the links are put on hold. This is usually enough for in-flight commands to finish.
+/// How long before the write pause the sidecars start holding back their clients' commands. This is usually enough for in-flight
+/// commands to finish.
 const LINKS_LEAD: Duration = Duration::from_millis(40);
 /// Maximum time for which clients are held while the Sentinels adopt the new master.
 const ADOPTION_TIME_MAX: Duration = Duration::from_millis(500);
 /// Maximum replication lag, in bytes, at which a switchover may start. More lag would keep writes paused for too long.
 const LAG_BYTES_MAX: u64 = 1 << 20;
-/// The `CLIENT PAUSE` duration used to hold a successor: one year, in milliseconds. Unlike a config setting, a pause also blocks
-/// scripts, makes clients wait instead of failing, is never written to a config file, and can be lifted by anyone.
+/// The `CLIENT PAUSE` duration that keeps a successor from accepting writes until it is released: one year, in milliseconds.
+/// Unlike a config setting, a pause also blocks scripts, makes clients wait instead of failing, is never written to a config
+/// file, and can be lifted by anyone.
 const HOLD_MS: u64 = 31_536_000_000;
 
 struct StorePair<'a> {
@@ -68,7 +70,8 @@ struct StorePair<'a> {
     /// The address under which Sentinels and clients know the successor.
     known_as: StoreAddress,
     can_hold: bool,
-    /// When to start the pause if it must wait for a replication ACK: just before the successor's next one is due.
+    /// When to pause writes, if the switchover depends on the successor's replication ACKs. This is just before the next ACK is
+    /// due, which keeps the pause short.
     acknowledges_at: Option<Instant>,
     pause: Option<WritePause>,
     postponement: Option<Postponement>,
@@ -76,14 +79,14 @@ struct StorePair<'a> {
     links: Announcer<'a>,
     /// Number of clients connected directly to the old master, rather than through a link.
     direct_clients: usize,
-    /// When the links resumed their clients.
+    /// When the sidecars resumed forwarding their clients' commands.
     links_resumed_at: Option<Instant>,
     /// Whether the clients' wait time has already been reported.
     is_wait_reported: bool,
     notes: Vec<String>,
     disconnect_error: Option<StoreError>,
-    /// The old master's offset up to which the successor is known to be in sync, for use when their offsets aren't directly
-    /// comparable.
+    /// The offset in the old master's stream that the successor is known to have reached. It is needed when translation makes the
+    /// two servers' offsets incomparable.
     synced_until: Option<u64>,
 }
 
@@ -212,9 +215,9 @@ impl Pair for StorePair<'_> {
         Ok(self.wait_until_synced(&point).await?)
     }
 
-    /// Parks the old master. The commands are sent as a pipeline rather than a transaction, because older servers write a `MULTI`
-    /// to their replication stream. That would advance the final offset without reaching any replica, since they are all
-    /// disconnected by then.
+    /// Demotes the old master by making it a replica of an unreachable address. The commands are sent as a pipeline rather than a
+    /// transaction, because older servers write a `MULTI` to their replication stream. That would advance the master's final
+    /// offset without reaching any replica, since they are all disconnected by then.
     async fn demote(&mut self) -> Result<(), StepError> {
         self.disconnect_blocked(false).await;
         let Some(pause) = self.pause.as_mut().filter(|pause| pause.is_long_enough()) else {
@@ -339,8 +342,8 @@ impl Pair for StorePair<'_> {
 }
 
 impl StorePair<'_> {
-    /// Prepares the clients for the switchover before writes are paused: checks the successor's limits, prepares the links and
-    /// copies settings.
+    /// Does the client-related work that precedes the write pause: checks the successor's limits, has the sidecars prepare their
+    /// proxied connections, and copies client-visible settings to the successor.
     async fn prepare_clients(&mut self, successor_run: &str) -> Result<(), StepError> {
         self.check_room().await?;
         let applications = clients::count_applications(&mut self.own.connection).await.unwrap_or_default();
@@ -352,8 +355,8 @@ impl StorePair<'_> {
         self.align_settings().await
     }
 
-    /// Reports how long clients had to wait. This is skipped if the lease has been lost, because another sidecar may then have
-    /// ended the wait earlier.
+    /// Reports how long the switchover kept clients waiting. This is skipped if this sidecar is no longer allowed to change
+    /// roles, because another sidecar may then have ended the wait earlier.
     async fn report_wait(&mut self, ended: Instant, disconnected: usize) {
         let Some(started) = self.links.held_since().or(self.pause.as_ref().map(WritePause::started)) else {
             return;

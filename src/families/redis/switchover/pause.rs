@@ -28,12 +28,13 @@ use super::{
     write_block::WriteBlock,
 };
 
-/// Duration of the first attempt's full pause on a server older than 6.2. Such a pause can't be lifted early.
+/// How long all clients are paused in the first switchover attempt on a server older than 6.2, which can neither pause only
+/// writes nor lift a pause early.
 const FULL_PAUSE_TIME: Duration = Duration::from_millis(100);
-/// The upper limit to which [`PauseBackoff`] extends a full pause.
+/// The longest that [`PauseBackoff`] pauses all clients of a server older than 6.2 after failed switchover attempts.
 const FULL_PAUSE_TIME_MAX: Duration = Duration::from_millis(400);
-/// Duration of a full pause if the replication IDs differ. The replica's progress is then only visible through its ACKs, which it
-/// sends once a second.
+/// How long all clients of a server older than 6.2 are paused if its replica has a different replication ID. The replica's
+/// progress is then only visible through its ACKs, which it sends once a second.
 const FULL_PAUSE_TIME_TO_ACKNOWLEDGE: Duration = Duration::from_millis(1500);
 /// Interval at which a replica sends `REPLCONF ACK`.
 const ACKNOWLEDGEMENT_PERIOD: Duration = Duration::from_secs(1);
@@ -41,14 +42,14 @@ const ACKNOWLEDGEMENT_PERIOD: Duration = Duration::from_secs(1);
 const ACKNOWLEDGEMENT_LEAD: Duration = Duration::from_millis(40);
 /// Timeout for resolving a node's host name.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
-/// Minimum time that must remain in a pause for the demotion to reach the server before writes resume.
+/// Minimum time that must remain in a write pause before the master is demoted, so that `REPLICAOF` arrives before writes resume.
 const PAUSE_LEFT_MIN: Duration = Duration::from_millis(50);
 
 /// An active write pause on this node's server.
 pub struct WritePause {
     started: Instant,
     until: Instant,
-    /// Whether the demotion has been sent, after which writes no longer resume on their own.
+    /// Whether `REPLICAOF` has been sent to demote the server, after which writes no longer resume on their own.
     is_demoted: bool,
     /// Whether only writes are paused. If false, the server responds to no client at all during the pause.
     writes_only: bool,
@@ -59,8 +60,8 @@ pub struct WritePause {
 }
 
 impl WritePause {
-    /// Records that the demotion is being sent, and returns how much extra time to allow for the reply. A server older than 6.2
-    /// may not reply until the pause expires.
+    /// Records that `REPLICAOF` is being sent to demote the server, and returns how much extra time to allow for the reply. A
+    /// server older than 6.2 may not reply until its pause expires.
     pub fn begin_demotion(&mut self) -> Duration {
         self.is_demoted = true;
         if self.writes_only { Duration::ZERO } else { self.time_left() }
@@ -124,8 +125,9 @@ impl ReplicationPoint {
         Self::between(master, master)
     }
 
-    /// Combines the replica list from before a demotion with the final offset from after it, when the server no longer lists any
-    /// replicas. A replica that had already acknowledged that offset is fully caught up.
+    /// Combines a master's `INFO` from just before and just after its demotion. The replicas come from `before`, because a
+    /// demoted server lists none, and the final offset comes from `after`. A replica that had already acknowledged that offset is
+    /// fully caught up.
     pub fn between(before: &Info, after: &Info) -> Self {
         let replication_id = after.replication_id().map(str::to_owned);
         Self { replication_id, offset: after.offset(), replicas: before.replicas() }
@@ -178,7 +180,8 @@ impl ReplicaAddresses {
             .unwrap_or_else(|| self.announced.clone())
     }
 
-    /// Returns the offset that the successor has acknowledged, or the lowest one if several entries could be the successor.
+    /// Returns the offset that the successor has acknowledged, according to the master's list of `replicas`. If several entries
+    /// could be the successor, returns the lowest of their offsets.
     fn acknowledged(&self, replicas: &[ReplicaLine]) -> Option<u64> {
         self.candidates(replicas).iter().map(|replica| replica.offset).min()
     }

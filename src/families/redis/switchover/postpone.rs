@@ -19,7 +19,8 @@ use crate::{
 
 const READ_ONLY: &str = "replica-read-only";
 const GUARD_COMMANDS: &str = "CONFIG SET replica-read-only yes\r\nCLIENT UNPAUSE\r\n";
-/// How long after `pause_time_max` the guard process intervenes.
+/// Delay between the switchover's `pause_time_max` expiring and the guard process making the old master read-only and unpausing
+/// it.
 const GUARD_DELAY: Duration = Duration::from_secs(2);
 
 /// A handle for making writes to the demoted master block instead of failing. If it is dropped, a guard process restores the
@@ -59,7 +60,8 @@ impl Postponement {
         Ok(Self { guard: guard.map_err(|error| format!("the guard can't be started: {error}"))? })
     }
 
-    /// Appends the commands that start postponing writes. They must follow the demotion in the same socket write.
+    /// Appends the commands that make writes to a demoted master block instead of failing. They must directly follow its
+    /// `REPLICAOF`, in the same socket write.
     pub fn begin(commands: &mut Pipeline) {
         commands.cmd("CLIENT").arg("PAUSE").arg(HOLD_MS).arg("WRITE").ignore();
         commands.add_command(settings::set(READ_ONLY, "no")).ignore();
@@ -82,8 +84,8 @@ impl Postponement {
     }
 }
 
-/// Cleans up a write postponement that another process left on a parked server. This must run before any change to the server's
-/// role or pause.
+/// Makes a demoted master read-only again and unpauses it, if another sidecar process left it blocking writes partway through a
+/// switchover. This must run before any other change to the server's role or pause.
 pub async fn end_left_over(server: &mut RedisSession<'_>) -> Result<(), StoreError> {
     let info = Info::from(server.connection.ask::<String>(redis::cmd("INFO").arg("replication")).await?);
     // A server that can't be held was writable by the operator's choice.

@@ -31,8 +31,8 @@ pub struct RedisSession<'a> {
     pub(super) options: ConnectOptions,
     pub(super) connection: Connection,
     is_own: bool,
-    /// Whether the server is the successor and so can't be parked. This skips a check, saving round trips while writes are
-    /// paused.
+    /// Whether the server is the one being promoted. If so, the check for leftovers from an earlier demotion is skipped, which
+    /// saves round trips while writes are paused.
     pub(super) is_successor: bool,
 }
 

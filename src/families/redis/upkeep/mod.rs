@@ -37,11 +37,13 @@ const BACKLOG: &str = "repl-backlog-size";
 /// Reply timeout for a server that is loading data, during which it only responds after every 2 MB.
 const BUSY_ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The fixed cost of one save and reload. This and the two rates below were measured with `bench/` on a slow host.
+/// The fixed part of the time that a server needs to save and reload its data. It was measured with `bench/` on a slow host, as
+/// were `RESTART_KEYS_PER_S` and `RESTART_BYTES_PER_S`.
 const RESTART_TIME_MIN: Duration = Duration::from_secs(1);
 const RESTART_KEYS_PER_S: u64 = 800_000;
 const RESTART_BYTES_PER_S: u64 = 150 << 20;
-/// The replication backlog is sized to cover this many restarts, plus `BACKLOG_TIME_MIN` for the installation.
+/// The replication backlog is sized to hold the writes made during this multiple of the estimated restart time, plus
+/// `BACKLOG_TIME_MIN` for installing the release.
 const BACKLOG_RESTARTS: u32 = 4;
 const BACKLOG_TIME_MIN: Duration = Duration::from_secs(60);
 
@@ -239,8 +241,8 @@ impl Upkeep for RedisDriver {
     }
 }
 
-/// Updates config files to match the running server's role and original backlog size, since Sentinel may have persisted the
-/// enlarged one. With `has_login`, `masteruser` and `masterauth` are written too.
+/// Updates config files to match the running server's role. Also restores the original `repl-backlog-size`, because Sentinel may
+/// have saved the larger value that is used during an upgrade. With `has_login`, `masteruser` and `masterauth` are written too.
 pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has_login: bool) {
     let master = info.follows().filter(|_| !info.is_master());
     if !info.is_of_cluster() && master != Some(parking_address()) {

@@ -1,4 +1,4 @@
-//! Applies the patch to a stream of manifests. Documents without a server pass through byte for byte.
+//! Injects Segue into the pods in a stream of Kubernetes manifests. Documents without a server pass through byte for byte.
 
 use segue_ops::Error;
 use serde_json::Value;

@@ -1,11 +1,13 @@
-//! The pod properties that the patch depends on. Each is implemented in both CEL and Rust, and the two must agree.
+//! The properties of a pod that determine how Segue is injected into it. Each is implemented twice, in CEL for the admission
+//! policy and in Rust for manifests, and the two must agree.
 
 use serde_json::{Value, json};
 
 use super::{recognize, resources};
 
 const METRICS_PORT_DEFAULT: u16 = segue_config::METRICS_DEFAULT.port();
-/// The metrics port used if the pod also runs other applications, because OpenTelemetry uses the same default port as Segue.
+/// The metrics port to use if the pod also runs other applications. They might use OpenTelemetry, whose default port is the same
+/// as Segue's.
 const METRICS_PORT_RARE: u16 = 29464;
 
 /// Labels, other than `managed-by`, that Kubernetes operators put on the pods that they manage.
@@ -71,7 +73,8 @@ pub(super) fn cel_is_wanted() -> String {
     )
 }
 
-/// Returns the CEL variables that the inputs refer to, in dependency order.
+/// Returns the name and expression of each admission policy variable that the CEL form of an [`Input`] refers to, in dependency
+/// order.
 pub(super) fn cel_variables(is_front: bool) -> [(&'static str, String); 4] {
     let mounts = Input::Mounts.cel();
     let is_claim = "object.spec.volumes.exists(v, v.name == m.name && has(v.persistentVolumeClaim))";
@@ -153,7 +156,8 @@ impl<'a> Pod<'a> {
         })
     }
 
-    /// Evaluates `input` for this pod. A missing field yields null, or an empty list or object if the patch appends to it.
+    /// Returns the value of the property `input` for this pod. A missing field yields null, or an empty list or object if
+    /// injection appends to that field.
     pub fn value(&self, input: Input) -> Value {
         let Self { pod, index, .. } = self;
         let spec = &self.pod["spec"];

@@ -42,7 +42,7 @@ enum Term {
     Object(Vec<(&'static str, Term)>),
     /// The concatenation of several lists or strings.
     Join(Vec<Term>),
-    /// Evaluates to the first term if the input is true, and to the second otherwise.
+    /// A conditional: evaluates to the first term if the given pod property is true, and to the second otherwise.
     If(Input, Box<[Term; 2]>),
 }
 
@@ -85,8 +85,9 @@ struct Add {
     value: Term,
 }
 
-/// Builds the JSON patch for a pod. Segue's containers are placed after the pod's own init containers, which may generate the
-/// server's config. Except for `segue-init`, they run the server's image with the server's user, volumes and environment.
+/// Builds the JSON patch that injects Segue into a pod. Segue's containers are placed after the pod's own init containers, which
+/// may generate the server's config. All of Segue's containers except `segue-init` run the server's image with the server's user,
+/// volumes and environment.
 fn patch(image: &str) -> Vec<Add> {
     use Input::*;
     let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": STATE_VOLUME, "mountPath": STATE }]);

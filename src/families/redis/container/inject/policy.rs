@@ -1,4 +1,4 @@
-//! Renders the patch as a MutatingAdmissionPolicy.
+//! Generates the Kubernetes MutatingAdmissionPolicy that injects Segue into pods.
 
 use segue_ops::Error;
 use serde_json::{Value, json};

@@ -37,7 +37,8 @@ pub(super) fn cel_index() -> String {
     format!("object.spec.containers.exists(c, {preferred}) ? {} : {}", index(&preferred), index(&other))
 }
 
-/// Returns the CEL versions of the preferred and fallback conditions in [`index`], for a container named `c`.
+/// Returns two CEL conditions that test whether a container `c` runs the server, mirroring [`index`]. The first uses the pod's
+/// annotations and the container's ports, and the second is the fallback based on its image.
 fn cel_conditions() -> [String; 2] {
     let name = cel_annotation("container", "''");
     let port = cel_annotation("port", &format!("'{PORT_DEFAULT}'"));

@@ -66,7 +66,8 @@ pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
     edits
 }
 
-/// Stages all new files, and returns the warnings to show once they are in place.
+/// Writes the converted data files and edited config files to the staging directory. Returns the warnings to show once they have
+/// replaced the originals.
 ///
 /// # Errors
 /// Fails if a required conversion fails or would lose content.

@@ -30,7 +30,8 @@ pub(super) struct Volume {
     pub snapshot: Option<DataFile>,
     pub log_file: Option<DataFile>,
     pub log_directory: Option<DataFile>,
-    /// Snapshots and append-only files under names that the server doesn't use.
+    /// Other snapshots and append-only files in the directory, whose names differ from those that the server is configured to
+    /// load.
     pub others: Vec<DataFile>,
     /// The file name for a single-file AOF. Every release loads this file unless it finds an AOF directory.
     pub log_name: PathBuf,
@@ -82,8 +83,8 @@ pub(super) struct Conversion {
     pub lacking_types: Vec<String>,
 }
 
-/// The error for a server that would start empty even though the volume has data. The message identifies the file that would be
-/// ignored.
+/// The error returned if the server would start empty even though its volume has data. The message identifies the data file that
+/// the server would ignore.
 #[derive(Debug)]
 pub(super) struct Ignored(pub String);
 
@@ -116,8 +117,8 @@ pub(super) fn decide(
     Ok(plan)
 }
 
-/// Returns the newest snapshot that was saved after the one with the expected name. Its presence suggests that a script
-/// configures a different file name.
+/// Returns the newest snapshot that has a different name than the server is expected to load, and was saved later than the
+/// expected one. Such a file suggests that a start script configures a different file name.
 fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
     let expected = volume.snapshot.as_ref()?;
     let is_later =
@@ -129,7 +130,7 @@ fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
 #[derive(Clone, Copy)]
 struct Source<'a> {
     file: &'a DataFile,
-    /// Whether the server would only load this data after it is converted to a single-file AOF.
+    /// Whether the server would ignore this file as it is, so that it must first be converted to a single-file AOF.
     is_misplaced: bool,
 }
 
@@ -139,8 +140,9 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Chooses the file that a server with AOF enabled should start from. Such a server ignores the snapshot and the other AOF
-/// layout, so one of those is substituted if its own AOF is missing, or is both empty and older.
+/// Chooses the file that a server with AOF enabled should start from. Such a server loads only the AOF in its own layout (a
+/// single file or a directory). If that AOF is missing, or is both empty and older, the AOF in the other layout or the snapshot
+/// is chosen instead.
 fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     let file = volume.log_file.as_ref();
     let directory = volume.log_directory.as_ref();
@@ -159,8 +161,8 @@ fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     }
 }
 
-/// Returns whether `other` definitely holds the only data. It doesn't if `loaded` is an empty file that was saved later, which
-/// means that the data was deleted on purpose.
+/// Returns whether `other` is certainly the only file with data, and so should replace `loaded`, the file that the server would
+/// load. This is false if `loaded` is empty but was saved later, which means that the data was deleted on purpose.
 fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
     let emptied_at_s = loaded.and_then(|loaded| loaded.saved_at_s);
     seems_only_data(other, loaded) && (emptied_at_s.is_none() || other.saved_at_s > emptied_at_s)

@@ -20,7 +20,7 @@ use segue_ops::{Event, Progress};
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Interval at which the "waiting" message is repeated.
 const EXPLAIN_PERIOD: Duration = Duration::from_secs(60);
-/// How long the files must stay unchanged after an unknown process has written to them.
+/// How long the data files must stay unchanged before they are converted, if an unidentified process has been writing to them.
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(10);
 
 /// An `flock` on a directory. Where locking is unsupported, as on NFS, every attempt succeeds.

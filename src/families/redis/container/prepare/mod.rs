@@ -40,7 +40,8 @@ use lock::Waiting;
 use observe::Target;
 use swap::Swap;
 
-/// The file in which Segue 0.3.0 records the last release. It is deleted, because a stale copy would mislead that version.
+/// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
+/// copy would mislead 0.3.0.
 const RELEASE_NOTE: &str = ".segue-release";
 
 /// Options for `segue prepare`. See the command's help for details.
@@ -111,7 +112,7 @@ struct Preparation<'a> {
 #[derive(PartialEq, Eq)]
 enum Attempt {
     Done,
-    /// The files may have changed during the attempt, so it must be repeated with a fresh observation.
+    /// Another process may have changed the data files during the attempt, so they must be inspected again before retrying.
     Disturbed,
 }
 

@@ -45,14 +45,14 @@ pub(super) struct Target {
     pub renamed: Vec<(String, String)>,
     command: ServerCommand,
     modules: Modules,
-    /// Whether keys that belong to a missing module get dropped. If not, they prevent the server from starting, with or without
-    /// Segue.
+    /// Whether to drop keys whose type belongs to a module that the server lacks. If they are kept, the server fails to start, as
+    /// it would without Segue.
     drops_module_keys: bool,
 }
 
 enum Modules {
-    /// Module files found in the command or the image. A script may load others, so this list is only used if a file needs
-    /// converting anyway.
+    /// The module files found in the container's command or image. A start script may load others, so this list is only used if a
+    /// data file needs converting anyway.
     Guessed(Vec<PathBuf>),
     /// The operator listed the modules with `--modules`.
     Listed,
@@ -218,8 +218,8 @@ impl Target {
         inspector.inspect(&self.dir.join(name))
     }
 
-    /// Returns whether the server supports every data type of the release that saved this snapshot. The RDB version in the header
-    /// is checked separately, because a conversion changes that version but not the recorded writer.
+    /// Returns whether the server supports every data type of the release that originally saved the snapshot at `path`. The
+    /// snapshot's RDB version is checked separately, because a conversion changes the RDB version but not the recorded release.
     fn reads_writer_of(&self, path: &Path) -> bool {
         writer(path).is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
     }

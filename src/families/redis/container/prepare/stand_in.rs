@@ -41,13 +41,13 @@ const DOUBTS: [&str; 14] = [
     "command",
 ];
 
-/// The data that a stand-in needs when it is invoked. It is stored in a file next to the symlinks, because a script may clear the
-/// environment.
+/// The data that `segue` needs when a start script invokes it through a stand-in, a symlink with the server's name. It is stored
+/// in a file next to the symlinks, because the script may clear the environment.
 #[derive(Serialize, Deserialize)]
 struct Record {
     /// The arguments for `segue prepare`, excluding the server's command line.
     arguments: Vec<String>,
-    /// The path of the real binary for each stand-in name.
+    /// Maps the name of each symlink, such as `redis-server`, to the path of the real server binary.
     programs: BTreeMap<String, PathBuf>,
 }
 
@@ -55,7 +55,7 @@ struct Record {
 pub struct Call {
     pub arguments: Vec<String>,
     pub program: PathBuf,
-    /// `PATH` with the stand-in directory removed.
+    /// The `PATH` for the real server, without the directory of symlinks that redirected the call to `segue`.
     pub search_path: OsString,
 }
 
@@ -78,14 +78,15 @@ pub fn is_tool(command: &[OsString]) -> bool {
     command.iter().take(2).any(is_tool)
 }
 
-/// Returns whether a command consists only of a wrapper script that does `exec "$@"`, leaving it nothing to run.
+/// Returns whether a command is just a wrapper script that calls `exec "$@"`, with no arguments for it to execute.
 #[must_use]
 pub fn lacks_arguments(command: &[OsString], search_path: &OsStr) -> bool {
     let [only] = command else { return false };
     !is_server(only) && script(only.as_ref(), search_path).is_some_and(|text| text.contains("exec \"$@\""))
 }
 
-/// Returns whether a stand-in would work for `command`: it and its scripts appear to look up the server through `PATH`.
+/// Returns whether `command` and the scripts that it runs appear to look up the server through `PATH`. Only then can a symlink to
+/// `segue` (a stand-in) intercept the call.
 #[must_use]
 pub fn fits(command: &[OsString], search_path: &OsStr) -> bool {
     let line = command.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join("\n");
@@ -179,7 +180,8 @@ pub fn install(segue: &Path, arguments: Vec<String>, search_path: &OsStr) -> io:
     env::join_paths([dir.keep()].into_iter().chain(env::split_paths(search_path))).map_err(io::Error::other)
 }
 
-/// Returns the invocation details if this process was started through a stand-in. `called_as` is its `argv[0]`.
+/// Returns the invocation details if this process was started through a stand-in, a symlink with the server's name. `called_as`
+/// is the process's `argv[0]`.
 #[must_use]
 pub fn call(called_as: &Path, search_path: &OsStr) -> Option<Call> {
     let name = called_as.file_name()?.to_str().filter(|name| PROGRAMS.contains(name))?;

@@ -52,8 +52,8 @@ impl<'a> Swap<'a> {
         dir.join(STAGING).join(PLAN).exists()
     }
 
-    /// Recovers from an interrupted swap by finishing half-done renames and discarding the rest. Returns the directory that holds
-    /// the originals, if any.
+    /// Recovers from an interrupted replacement of data files: half-done renames are finished, and the other staged files are
+    /// discarded. Returns the directory that holds the original files, if any.
     pub fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
         let staging = dir.join(STAGING);
         let file = dir.join(STAGING).join(PLAN);
@@ -88,7 +88,8 @@ impl<'a> Swap<'a> {
         self.renames.push(Rename { old: Some(name.to_owned()), new: name.to_owned() });
     }
 
-    /// Schedules a staged file to be added. Any existing file with that name is useless to the server and gets set aside.
+    /// Schedules a staged file to be added to the data directory. Use this if the server doesn't need any existing file with that
+    /// name, which gets set aside.
     pub fn add(&mut self, name: &Path) {
         self.renames.push(Rename { old: None, new: name.to_owned() });
     }
@@ -238,7 +239,7 @@ fn staged(dir: &Path, name: &Path) -> PathBuf {
     dir.join(STAGING).join("new").join(name)
 }
 
-/// Deletes the plan, and then the staged files that it refers to.
+/// Deletes the staging directory, starting with the file that lists the planned renames.
 fn finish(dir: &Path) -> io::Result<()> {
     let staging = dir.join(STAGING);
     fs::remove_file(staging.join(PLAN))?;

@@ -39,7 +39,8 @@ pub(super) enum Admission {
         error: String,
         remedy: &'static str,
     },
-    /// The dry run was inconclusive: a quota also counted the pod being replaced, or the user isn't allowed to create pods.
+    /// The dry run was inconclusive. Either the user isn't allowed to create pods, or a quota was exceeded while it still counted
+    /// the pod that would be replaced.
     Unknown,
 }
 
@@ -75,7 +76,7 @@ pub(super) fn check_strategy(workload: &Value, pod: &Summary) -> Option<Problem>
     })
 }
 
-/// Reports each resource in a quota that has too little headroom for the sidecars yet to be added.
+/// Returns a problem for each resource whose quota would be exceeded once the given `sidecars` are added to the namespace.
 pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
     // Which pods a scope covers is the API server's business.
     if !quota["spec"]["scopes"].is_null() || !quota["spec"]["scopeSelector"].is_null() {

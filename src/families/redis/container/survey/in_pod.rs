@@ -51,7 +51,8 @@ pub struct Report {
     pub state: Option<State>,
     pub losses_in_memory: Vec<String>,
     pub losses_in_log: Vec<String>,
-    /// Losses in an existing snapshot that the server will load at startup but never overwrites, because automatic saving is off.
+    /// What the target release would lose from an existing snapshot file. This applies if automatic saving is off, so that the
+    /// server loads that file at startup but never overwrites it.
     pub losses_in_snapshot: Vec<String>,
 }
 

@@ -153,8 +153,8 @@ struct Surveyor<'a> {
 }
 
 impl Surveyor<'_> {
-    /// Checks each workload's next pod, and returns whether Segue is injected into new pods. `seems_enabled` is the fallback if
-    /// no dry run is conclusive.
+    /// Checks, with a dry run, the next pod that each workload would create. Returns whether Segue is injected into new pods, or
+    /// `seems_enabled` if no dry run is conclusive.
     fn check_workloads(&mut self, workloads: &[(&Value, Summary)], seems_enabled: bool) -> bool {
         let mut observed = None;
         for (workload, pod) in workloads {

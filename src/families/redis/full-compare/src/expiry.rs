@@ -12,9 +12,10 @@ use redis::{Value, cmd};
 
 use super::pair::{Side, parse};
 
-/// Tolerance on both sides of the bounds, because a server may use a cached clock for a command.
+/// Margin added to both ends of an estimated expiry range, because a server may use a cached clock for a command.
 const TOLERANCE_MS: i64 = 1;
-/// If an expiry's bounds are wider than this, it is measured again, up to [`TRIES_MAX`] times. The narrowest result is used.
+/// Maximum width of an estimated expiry range. A key with a wider range is measured again, up to [`TRIES_MAX`] times, and the
+/// narrowest result is used.
 const BOUNDS_WIDTH_MAX_MS: i64 = 1;
 const TRIES_MAX: u32 = 10;
 /// Number of `PTTL` commands sent between consecutive `TIME` commands.

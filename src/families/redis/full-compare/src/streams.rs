@@ -118,7 +118,7 @@ fn first_unequal(what: &str, first: &Named, second: &Named) -> Option<String> {
 }
 
 fn pending(pair: &mut Pair, key: &[u8], group: &[u8]) -> Result<Option<String>> {
-    /// ID, consumer, idle time in milliseconds, and delivery count.
+    /// A pending entry from `XPENDING`: its ID, consumer, idle time in milliseconds, and delivery count.
     type Entry = (String, Vec<u8>, i64, i64);
     let mut from = Id::START;
     loop {

@@ -1,4 +1,5 @@
-//! The coordinator's side of the notice protocol, which steps the sidecars' client links through one switchover attempt.
+//! Publishes the steps of a switchover to the sidecars that proxy clients to the master, and collects their replies. This runs in
+//! the sidecar that performs the switchover.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,10 +20,11 @@ use crate::{
     role_notice::{count_listeners, publish_counted},
 };
 
-/// Maximum number of attempts that are aborted because connections aren't ready. The next attempt closes those connections
-/// instead.
+/// Maximum number of times that a switchover is aborted because proxied client connections aren't ready to move. The next attempt
+/// closes those connections instead.
 const CALL_OFFS_MAX: u32 = 4;
-/// Aborted attempts older than this are attributed to an earlier switchover and no longer counted.
+/// How long an aborted switchover attempt counts toward [`CALL_OFFS_MAX`]. An older one is assumed to belong to an earlier
+/// switchover.
 const CALL_OFF_AGE_MAX: Duration = Duration::from_secs(60);
 /// A sidecar that sends neither a reply nor a heartbeat for this long is considered unresponsive.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -57,21 +59,24 @@ impl CallOffs {
     }
 }
 
-/// The sidecars that take part in an attempt.
+/// The sidecars that proxy clients to the master and take part in one switchover attempt.
 struct Audience {
     attempt: Attempt,
     replies: Messages,
-    /// Number of sidecars that received the first notice.
+    /// Number of sidecars that received the `Prepare` notice, which opens a switchover attempt.
     listeners: usize,
-    /// The connection count of each sidecar that has replied to every notice so far, keyed by [`Reply::sender`].
+    /// The sidecars that have replied to every notice so far, keyed by [`Reply::sender`], each with the number of client
+    /// connections that it proxies.
     members: BTreeMap<u64, usize>,
 }
 
 pub struct Announcer<'a> {
     call_offs: &'a CallOffs,
-    /// The participating sidecars. `None` if there are none, or once they have been notified of the outcome.
+    /// The sidecars that take part in this switchover attempt. `None` if there are none, or once they have been notified of its
+    /// outcome.
     audience: Option<Audience>,
-    /// Whether sidecars of older Segue versions are holding their clients until they learn the outcome.
+    /// Whether sidecars of older Segue versions are holding back their clients' commands, and must be notified of the
+    /// switchover's outcome.
     holds_earlier: bool,
     held_since: Option<Instant>,
     /// Notes for the operator about connections that couldn't be carried over in the final attempt.
@@ -88,12 +93,13 @@ impl<'a> Announcer<'a> {
         Some(self.audience.as_ref()?.members.values().sum())
     }
 
-    /// Returns when the links started holding client commands, if they have.
+    /// Returns when the sidecars started holding back their clients' commands, or `None` if they haven't.
     pub const fn held_since(&self) -> Option<Instant> {
         self.held_since
     }
 
-    /// Sends the `Prepare` notice, so that the links do as much work as possible while clients are still being served.
+    /// Instructs the sidecars that proxy clients to prepare for the switchover, so that as much work as possible is done while
+    /// clients are still being served.
     ///
     /// # Errors
     /// Fails if a connection isn't ready, which aborts the attempt.
@@ -127,7 +133,8 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Publishes the first notice and returns its audience, or `None` if no sidecar is subscribed.
+    /// Starts a switchover attempt by publishing its `Prepare` notice on the master. Returns the sidecars that received it, or
+    /// `None` if none is subscribed.
     async fn open(
         &self,
         master: &mut Connection,
@@ -150,7 +157,7 @@ impl<'a> Announcer<'a> {
         Ok(Some(audience))
     }
 
-    /// Instructs the links to hold new commands and wait for outstanding replies.
+    /// Instructs the sidecars to hold back their clients' new commands, and to wait for the replies to those already sent.
     ///
     /// # Errors
     /// Same as [`Self::prepare`].
@@ -172,8 +179,8 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Instructs the links to re-create their clients' subscriptions on the successor within `time_max`, the remainder of the
-    /// pause.
+    /// Instructs the sidecars to re-create their clients' pub/sub subscriptions on the successor. They must finish within
+    /// `time_max`, the remainder of the write pause.
     ///
     /// # Errors
     /// Same as [`Self::prepare`].
@@ -189,7 +196,8 @@ impl<'a> Announcer<'a> {
         self.decide(objection)
     }
 
-    /// Instructs the links to resume their clients on the successor, which now accepts writes.
+    /// Instructs the sidecars to resume forwarding their clients' commands, now to the successor, which has started accepting
+    /// writes.
     pub async fn resume(&mut self, successor: &mut Connection) {
         let mut audience = self.audience.take();
         if let Some(audience) = &mut audience {
@@ -203,8 +211,8 @@ impl<'a> Announcer<'a> {
         }
     }
 
-    /// Instructs the links to resume their clients on the old master, if it is still the master. Does nothing if they have
-    /// already been notified of an outcome.
+    /// After an aborted switchover, instructs the sidecars to resume forwarding their clients' commands to the old master, if it
+    /// is still the master. Does nothing if they have already been notified of an outcome.
     pub async fn stay(&mut self, master: &mut Connection) {
         if std::mem::take(&mut self.holds_earlier) {
             earlier::resume(master).await;
@@ -217,7 +225,8 @@ impl<'a> Announcer<'a> {
         }
     }
 
-    /// Aborts the attempt if there is an objection. On the final attempt, the objection is only noted.
+    /// Aborts the switchover attempt if a sidecar has objected, for example because its client connections aren't ready. The
+    /// final attempt proceeds anyway, and records the objection as a note for the operator.
     fn decide(&mut self, objection: Option<String>) -> Result<(), StepError> {
         let (Some(why), Some(audience)) = (objection, &self.audience) else { return Ok(()) };
         if !audience.attempt.is_last {
@@ -250,7 +259,8 @@ impl Audience {
         publish(NOTICES, &Notice { attempt: self.attempt.clone(), step })
     }
 
-    /// Publishes the notice for `step` and collects the replies. Returns the first objection from a sidecar, if any.
+    /// Instructs the sidecars to perform `step`, and waits for their replies. Returns the first reason that any of them gives for
+    /// not being ready.
     async fn direct(&mut self, successor: &mut Connection, step: Step) -> Option<String> {
         if let Err(error) = successor.ask::<()>(&self.notice(step)).await {
             return Some(format!("the links to the master can't be notified: {error}"));
@@ -258,7 +268,8 @@ impl Audience {
         self.collect(step).await
     }
 
-    /// Collects the replies to a notice, waiting as long as any sidecar keeps sending heartbeats. Returns the first objection.
+    /// Collects the sidecars' replies for `step`, waiting as long as any of them keeps sending heartbeats. Returns the first
+    /// reason that any of them gives for not being ready.
     async fn collect(&mut self, step: Step) -> Option<String> {
         let expected = if step == Step::Prepare { self.listeners } else { self.members.len() };
         let mut answered = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! The legacy notice protocol, used by older Segue versions. A sidecar acknowledges a notice by unsubscribing.
+//! The pub/sub protocol with which older Segue versions announce a switchover to the sidecars that proxy clients. A sidecar
+//! acknowledges each notice by unsubscribing.
 //!
 //! 1. [`HOLD`] is published on the old master and identifies the successor. The links stop sending commands and wait for
 //!    outstanding replies.
@@ -28,7 +29,8 @@ use crate::{
 pub const HOLD: &str = "__segue__:hold";
 const MASTER: &str = "__segue__:master";
 const STALL_TIME_MAX: Duration = Duration::from_millis(400);
-/// How long the switchover waits for acknowledgements, and how long each sidecar waits for those of the other sidecars.
+/// Timeout for the sidecars to acknowledge a switchover notice by unsubscribing. It applies both to the sidecar that sent the
+/// notice and to each receiver as it waits for the others.
 const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_millis(600);
 
 /// Sends the legacy notice that makes links hold their commands. Returns whether any sidecar was subscribed.
@@ -51,7 +53,8 @@ pub async fn resume(server: &mut Connection) {
     }
 }
 
-/// Carries `clients` through a legacy switchover, starting from the `notice` that was received on `holds`.
+/// Moves the proxied `clients` to the new master during a switchover that an older Segue version has announced. `notice` is its
+/// opening message, which was received on the subscription `holds`.
 pub async fn follow(
     directory: &NodeDirectory,
     old: &Server,

@@ -1,4 +1,5 @@
-//! The sidecar's side of the notice protocol, which moves its client connections through the steps that a switchover announces.
+//! Receives the steps of a switchover in a sidecar that proxies clients to the master, and moves their connections to the new
+//! master accordingly.
 
 use std::{
     future::pending,
@@ -30,14 +31,17 @@ use crate::{
 
 /// Interval between heartbeats while a sidecar is working on a step.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(200);
-/// How long standby connections are kept open without a further notice. It is long because other sidecars may be slow to prepare.
+/// How long a sidecar that has prepared for a switchover keeps its connections to the successor open while waiting for the next
+/// step. It is long because other sidecars may be slow to prepare.
 const PREPARED_TIME_MAX: Duration = Duration::from_secs(120);
-/// How long the links wait for the outcome after the switchover's own pause limit has passed.
+/// How long a sidecar keeps waiting for a switchover's outcome after the time limit for the write pause has passed.
 pub(super) const OUTCOME_TIME_MAX: Duration = Duration::from_secs(3);
-/// How long the first attempt holds all clients while no busy connection makes progress. It doubles with each aborted attempt.
+/// How long the first switchover attempt keeps all clients on hold while waiting for connections with unfinished commands to make
+/// progress. The limit doubles with each aborted attempt.
 const FIRST_STALL_TIME_MAX: Duration = Duration::from_millis(50);
 const STALL_DOUBLINGS_MAX: u32 = 4;
-/// Timeout for a sidecar's [`Barrier`] to reach the successor. If it expires, all subscribers are moved during the pause instead.
+/// Timeout for a [`Barrier`] message to replicate from the master to the successor. If it expires, pub/sub clients can't be moved
+/// ahead of time, and are all moved during the write pause instead.
 const BARRIER_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub struct Notices;
@@ -135,7 +139,7 @@ pub(super) async fn is_master(server: &mut Connection) -> bool {
     info.is_ok_and(|info| Info::from(info).is_master())
 }
 
-/// A sidecar's connections to the successor.
+/// A sidecar's connections to the replica that is about to become master.
 struct Successor {
     master: Master,
     notices: Messages,
@@ -153,7 +157,8 @@ struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    /// Handles the attempt's notices until it finishes. If a new attempt supersedes it, returns that attempt.
+    /// Performs each announced step of a switchover attempt until the attempt finishes. If a newer attempt is announced first,
+    /// returns that one.
     async fn run(&self, on_old: &mut Messages) -> Result<Option<Attempt>, DriverError> {
         let mut old = Connection::open(&self.old.options).await.map_err(not_yet(&self.old.options))?;
         let mut successor = match self.report_during(&mut old, Step::Prepare, self.reach_successor()).await {
@@ -233,8 +238,8 @@ impl Follower<'_> {
         settled.and(connected)
     }
 
-    /// Sends a barrier message through replication. Returns true once it arrives, which proves that the successor has received
-    /// everything published earlier.
+    /// Publishes a [`Barrier`] message on the old master, and returns whether it arrives on the successor in time. Its arrival
+    /// proves that the successor has received everything published earlier.
     async fn pass_barrier(&self, old: &mut Connection, on_new: &mut Messages) -> bool {
         let own = Barrier { barrier_of: self.sender };
         if old.ask::<()>(&publish(NOTICES, &own)).await.is_err() {
@@ -270,7 +275,7 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Waits for a later step of this attempt, or for the start of another one.
+    /// Waits for a notice that announces either a step after `last` in this switchover attempt, or the start of a new attempt.
     async fn next_notice(
         &self,
         last: Step,

@@ -19,7 +19,8 @@ pub enum Step {
     /// Do as much work as possible while clients are still being served.
     Prepare,
     Hold,
-    /// Move the remaining subscriptions. The old master is parked, and the successor hasn't been promoted yet.
+    /// Move the remaining pub/sub subscriptions to the successor. At this point the old master has been demoted, and the
+    /// successor hasn't been promoted yet.
     Subscribe,
     /// Reissue blocking commands on the successor, which now accepts writes.
     MoveBlocked,
