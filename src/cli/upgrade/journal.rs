@@ -222,8 +222,13 @@ impl Narrator {
             return emit(Topic::Switchover, output.join("; "));
         }
         for text in output {
-            let is_new_note = step == Step::Preflight && self.notes.insert(text.clone());
-            emit(if is_new_note { Topic::Progress } else { Topic::Detail }, text);
+            let is_needed = match step {
+                Step::Preflight => self.notes.insert(text.clone()),
+                // These steps print the output of package managers and init scripts.
+                Step::Stop | Step::Install | Step::Start => false,
+                _ => true,
+            };
+            emit(if is_needed { Topic::Progress } else { Topic::Detail }, text);
         }
     }
 
