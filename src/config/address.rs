@@ -43,6 +43,7 @@ impl StoreAddress {
 
     /// Returns whether the host is `localhost` or a loopback address.
     #[must_use]
+    #[doc(hidden)]
     pub fn is_loopback(&self) -> bool {
         self.host == "localhost" || self.socket_addr().is_some_and(|address| address.ip().is_loopback())
     }
