@@ -30,7 +30,7 @@ fn set_wrong_password(port: u16, is_wrong: bool) -> Result<()> {
 
 fn finalize_until_it_waits(lab: &Lab, at: usize, replica: &str) -> Result<()> {
     lab.command(at, &["finalize"])?;
-    let waits = format!("waits for {replica} to reconnect");
+    let waits = format!("the link of {replica} is reconnecting");
     await_at(lab, at, &waits, |status| status["journal"].to_string().contains(&waits)).map(drop)
 }
 

@@ -148,7 +148,9 @@ fn a_rollback_waits_for_a_sentinel_that_does_not_come_back() -> Result<()> {
     lab.command(&["rollback"])?;
     let waiting = lab.await_status("a server that is not stopped", |status| {
         let pending = &status["transaction"]["pending"][0];
-        let waits = pending["waits_for"].as_str().is_some_and(|why| why.contains("is not heard"));
+        let waits = pending["waits_for"]
+            .as_str()
+            .is_some_and(|why| why.contains("has stopped sending hello messages"));
         pending["step"] == "stop" && pending["node"] != "n1" && waits
     })?;
     let released = lab.sites().map(|site| Ok(site.info("server")?.get("redis_version").map(str::to_owned)));
