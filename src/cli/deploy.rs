@@ -339,22 +339,24 @@ async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operato
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }
     let remaining = cluster.without(&skipped.iter().map(|host| &*host.id).collect::<Vec<_>>());
-    let saved = saved_report::save(&remaining, &operator).await?;
+    let record = saved_report::fetch(&remaining, &operator).await;
     let work = move || {
         let questions = Prompts::new(operator.asks);
         if !args.yes {
             questions.confirm()?;
         }
+        let saved = record.map(|record| saved_report::save(record, &remaining, &operator)).transpose()?;
         let skipped: Vec<_> = skipped.iter().collect();
-        Ok(deploy::remove(
+        let packaged = deploy::remove(
             (&inventory, &cluster),
             &skipped,
             args.full_sync,
             &questions,
             &progress::on_stderr(),
-        )?)
+        )?;
+        Ok((saved, packaged))
     };
-    let packaged =
+    let (saved, packaged) =
         interruptible(work, "the servers keep running: run the command again to complete the removal")
             .await?;
     if args.json {

@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
-use segue_api::upgrade::UpgradeStatus;
 use segue_base::atomic_file;
-use segue_ops::{Error, client, deploy::Cluster};
+use segue_ops::{Error, deploy::Cluster};
 
 use super::{
     Failure,
@@ -13,7 +12,7 @@ use super::{
     laptop::Operator,
     progress,
     table::escape_control,
-    upgrade::report::Record,
+    upgrade::{fetch_status, report::Record},
 };
 
 pub struct Saved {
@@ -32,34 +31,53 @@ impl Saved {
     }
 }
 
-/// Saves the report of the latest upgrade, or returns `None` if no upgrade has finished. Unreachable sidecars only cause a
-/// warning, since they can still be removed.
+/// Fetches the record of the latest upgrade, or returns `None` if no upgrade has finished. A failure only causes a warning, because
+/// a broken sidecar must remain removable. Call this before the confirmation, so that the operator can still decline.
+pub async fn fetch(cluster: &Cluster, operator: &Operator) -> Option<Record> {
+    try_fetch(cluster, operator).await.unwrap_or_else(|failure| {
+        progress::notify(&warning(&failure));
+        None
+    })
+}
+
+async fn try_fetch(cluster: &Cluster, operator: &Operator) -> Result<Option<Record>, Failure> {
+    let connection = Connection::open(cluster, None, Access::Read, operator).await?;
+    let sidecar = connection.sidecar();
+    let status = fetch_status(&sidecar).await?;
+    if status.transaction.as_ref().is_none_or(|transaction| !transaction.over) {
+        return Ok(None);
+    }
+    Record::fetch_for(&sidecar, status).await.map(Some)
+}
+
+fn warning(failure: &Failure) -> String {
+    let first_cause = failure.message.lines().next().unwrap_or_default();
+    let cause = first_cause.strip_prefix("segue: ").unwrap_or(first_cause);
+    format!(
+        "warning: the report of the last upgrade can't be saved, and is deleted with the sidecars: {cause}"
+    )
+}
+
+/// Writes the report next to the inventory.
 ///
 /// # Errors
 /// Fails if the file can't be written.
-pub async fn save(cluster: &Cluster, operator: &Operator) -> Result<Option<Saved>, Failure> {
-    let record = match fetch(cluster, operator).await {
-        Ok(Some(record)) => record,
-        Ok(None) => return Ok(None),
-        Err(_) => {
-            progress::notify("warning: no sidecar answers, so no report of an upgrade is saved");
-            return Ok(None);
-        }
-    };
+pub fn save(record: Record, cluster: &Cluster, operator: &Operator) -> Result<Saved, Failure> {
     let file =
         operator.clusters.join(format!("{}-{}.md", cluster.name, record.start_time().replace(':', "")));
     let markdown = record.markdown(&HostNames::of(cluster));
     atomic_file::write(&operator.clusters, &file, markdown.as_bytes())
         .map_err(Error::cannot("write", &file))?;
-    Ok(Some(Saved { file, snapshots: record.report.snapshots }))
+    Ok(Saved { file, snapshots: record.report.snapshots })
 }
 
-async fn fetch(cluster: &Cluster, operator: &Operator) -> Result<Option<Record>, Failure> {
-    let connection = Connection::open(cluster, None, Access::Read, operator).await?;
-    let sidecar = connection.sidecar();
-    let status: UpgradeStatus = client::typed(client::get(&sidecar, "/v1/upgrade").await?)?;
-    if status.transaction.is_none_or(|transaction| !transaction.over) {
-        return Ok(None);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_has_the_actual_cause() {
+        let warning = warning(&Failure::failed("the token was refused\nsegue: db2 is down"));
+        assert!(warning.ends_with("is deleted with the sidecars: the token was refused"), "{warning}");
     }
-    Record::fetch(&sidecar).await.map(Some)
 }

@@ -34,8 +34,13 @@ pub(in crate::cli) struct Record {
 
 impl Record {
     pub async fn fetch(admin: &Sidecar) -> Result<Self, Failure> {
+        Self::fetch_for(admin, watch::fetch(admin).await?).await
+    }
+
+    /// Like [`Self::fetch`], for a caller that already has the status.
+    pub async fn fetch_for(admin: &Sidecar, status: UpgradeStatus) -> Result<Self, Failure> {
         let Remarked { main: report, remarks } = typed(client::get(admin, PATH).await?)?;
-        Ok(Self { report, remarks, status: watch::fetch(admin).await? })
+        Ok(Self { report, remarks, status })
     }
 
     pub fn start_time(&self) -> String {

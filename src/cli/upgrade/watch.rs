@@ -181,7 +181,7 @@ async fn show_view(
     outcome.unwrap_or(Ok(()))
 }
 
-pub(super) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
+pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
     Ok(typed(client::get(admin, "/v1/upgrade").await?)?)
 }
 
