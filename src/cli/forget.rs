@@ -4,7 +4,7 @@ use clap::{ArgMatches, Args};
 use hyper::Method;
 use segue_api::upgrade::UpgradeStatus;
 use segue_ops::{
-    client::{self, Sidecar, typed},
+    client::{self, Sidecar},
     deploy::{self, Inventory},
 };
 use serde_json::json;
@@ -17,7 +17,7 @@ use super::{
     laptop::{Operator, Target},
     print, print_prose, progress,
     table::escape_control,
-    upgrade::{author, lone_masters},
+    upgrade::{author, fetch_status, lone_masters},
 };
 
 #[derive(Clone, Debug, Args)]
@@ -54,7 +54,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
     let remaining = cluster.without(&nodes);
     let connection = Connection::open(&remaining, through.as_deref(), Access::Control, operator).await?;
     let sidecar = connection.sidecar();
-    let mut status = fetch(&sidecar).await?;
+    let mut status = fetch_status(&sidecar).await?;
     for node in &nodes {
         // Another operator may have dropped it already.
         if lost.is_empty() || status.mesh.members.iter().any(|member| member.id == *node) {
@@ -82,15 +82,11 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
     report(&nodes, &steps, args.json)
 }
 
-async fn fetch(sidecar: &Sidecar) -> Result<UpgradeStatus, Failure> {
-    Ok(typed(client::get(sidecar, "/v1/upgrade").await?)?)
-}
-
 /// Sends the request to forget `node`, and returns the updated upgrade status.
 async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<UpgradeStatus, Failure> {
     let body = json!({ "who": who, "node": node }).to_string();
     client::request(sidecar, Method::POST, "/v1/upgrade/forget", body.into()).await?;
-    fetch(sidecar).await
+    fetch_status(sidecar).await
 }
 
 /// Lists the manual steps that remain after a node is forgotten, such as resetting Sentinels or running `CLUSTER FORGET`.

@@ -8,7 +8,6 @@ use std::{
 };
 
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
-use segue_api::upgrade::UpgradeStatus;
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use segue_ops::{
@@ -218,7 +217,7 @@ impl Target {
             return finalize.await;
         }
         let final_release = async || {
-            let status: UpgradeStatus = client::typed(client::get(sidecar, "/v1/upgrade").await?)?;
+            let status = upgrade::fetch_status(sidecar).await?;
             let done = status.transaction.filter(|transaction| transaction.phase == Phase::Done.label());
             Ok::<_, Failure>(
                 done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),

@@ -65,8 +65,7 @@ impl Process {
 
     /// Returns the value of a field in `/proc/PID/status`.
     pub(crate) fn status(self, name: &str) -> Option<String> {
-        let status = self.read("status");
-        Some(status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim().to_owned())
+        status_field(&self.read("status"), name).map(str::to_owned)
     }
 
     /// Sends SIGTERM.
@@ -126,8 +125,9 @@ impl Process {
     /// # Errors
     /// The process has exited.
     pub fn account(self) -> Result<Account> {
+        let status = self.read("status");
         let numbers = |name: &str| -> Vec<u32> {
-            let field = self.status(name).unwrap_or_default();
+            let field = status_field(&status, name).unwrap_or_default();
             field.split_whitespace().filter_map(|number| number.parse().ok()).collect()
         };
         let effective =
@@ -174,6 +174,10 @@ impl Process {
             Some((entry.file_name().into_string().ok()?, fs::read_link(entry.path()).ok()?))
         })
     }
+}
+
+fn status_field<'a>(status: &'a str, name: &str) -> Option<&'a str> {
+    status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
 /// Returns whether any socket is listening on this TCP port.

@@ -6,7 +6,7 @@ use segue_api::upgrade::{JournalLine, PauseStatus, PendingStatus, TransactionSta
 
 use super::{
     super::{Failure, host_names::HostNames, table::escape_control},
-    journal::{NORMAL_WAIT_MS_MAX, Narrator, Topic},
+    journal::{Narrator, Topic},
     render,
     view::View,
 };
@@ -110,9 +110,8 @@ impl EventLines {
     fn slow_steps(&mut self, status: &UpgradeStatus) -> Vec<String> {
         let mut lines = Vec::new();
         for pending in status.transaction.iter().flat_map(|transaction| &transaction.pending) {
-            let PendingStatus { id, node, step, waits_for, asked_at_ms, deadline_ms, .. } = pending;
-            let is_slow = status.at_ms.saturating_sub(*asked_at_ms) > NORMAL_WAIT_MS_MAX;
-            if !is_slow || !self.slow_steps.insert(id.clone()) {
+            let PendingStatus { id, node, step, waits_for, deadline_ms, .. } = pending;
+            if !render::is_slow(pending, status) || !self.slow_steps.insert(id.clone()) {
                 continue;
             }
             let state = match waits_for {

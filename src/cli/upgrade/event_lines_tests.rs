@@ -1,5 +1,8 @@
 use super::{
-    super::{journal::tests::of_step, tests::upgrading},
+    super::{
+        journal::{NORMAL_WAIT_MS_MAX, tests::of_step},
+        tests::upgrading,
+    },
     *,
 };
 

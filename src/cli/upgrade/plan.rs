@@ -27,7 +27,7 @@ pub(super) fn by_node(plan: &PlanStatus) -> String {
     };
     let rows: Vec<_> = plan.steps.iter().filter_map(row).collect();
     let steps = table([("NODE", Align::Left), ("ACTION (--details lists every step)", Align::Left)], &rows);
-    order(plan) + &notes(plan, &escape_control(&plan.apart.join(", "))) + &steps + &end(plan)
+    order(plan) + &full_notes(plan) + &steps + &end(plan)
 }
 
 /// Renders the plan with a row for each step.
@@ -37,8 +37,11 @@ pub(super) fn by_step(plan: &PlanStatus) -> String {
         [number.to_string(), node_of(planned), escape_control(&planned.step), escape_control(&planned.does)]
     };
     let rows: Vec<_> = (1..).zip(&plan.steps).map(row).collect();
-    let notes = notes(plan, &escape_control(&plan.apart.join(", ")));
-    order(plan) + &notes + &absences(plan) + &table(headers, &rows) + &end(plan)
+    order(plan) + &full_notes(plan) + &absences(plan) + &table(headers, &rows) + &end(plan)
+}
+
+fn full_notes(plan: &PlanStatus) -> String {
+    notes(plan, &escape_control(&plan.apart.join(", ")))
 }
 
 fn node_of(planned: &PlannedStep) -> String {

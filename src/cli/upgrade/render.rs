@@ -385,7 +385,7 @@ pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
     Some(format!("{done} of {all} steps done{left}"))
 }
 
-fn is_slow(step: &PendingStatus, status: &UpgradeStatus) -> bool {
+pub(super) fn is_slow(step: &PendingStatus, status: &UpgradeStatus) -> bool {
     status.at_ms.saturating_sub(step.asked_at_ms) > NORMAL_WAIT_MS_MAX
 }
 
