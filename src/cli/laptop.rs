@@ -16,7 +16,7 @@ use segue_ops::{
     client,
     deploy::{Cluster, Finding, Fleet, Inventory, upgrade_sentinels},
 };
-use segue_upgrade::transaction::Phase;
+use segue_upgrade::phase_kind::PhaseKind;
 
 use super::{
     AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal,
@@ -218,7 +218,8 @@ impl Target {
         }
         let final_release = async || {
             let status = upgrade::fetch_status(sidecar).await?;
-            let done = status.transaction.filter(|transaction| transaction.phase == Phase::Done.label());
+            let done =
+                status.transaction.filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Done);
             Ok::<_, Failure>(
                 done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),
             )

@@ -7,6 +7,7 @@ use segue_api::{
     Status,
     upgrade::{LinkState, NodeRole, UpgradeNode, UpgradeStatus},
 };
+use segue_upgrade::phase_kind::PhaseKind;
 
 use super::{
     brief::{fit, names},
@@ -56,7 +57,11 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         1 => text += "1 problem: see segue upgrade explain\n",
         count => text += &format!("{count} problems: see segue upgrade explain\n"),
     }
-    if cluster.transaction.as_ref().is_some_and(|transaction| transaction.phase == "upgraded") {
+    if cluster
+        .transaction
+        .as_ref()
+        .is_some_and(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded)
+    {
         text += "next: segue upgrade finalize, or segue upgrade rollback\n";
     }
     let id = escape_control(&own.node.id);

@@ -15,6 +15,7 @@ use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
 use segue_store::{control::Store, driver::StoreStatus};
+use segue_upgrade::phase_kind::PhaseKind;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -140,13 +141,15 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     })?;
     let status: UpgradeStatus = typed(response)?;
     let Some(open) = status.transaction.filter(|transaction| !transaction.over) else { return Ok(()) };
-    let remedy = match &*open.phase {
+    let remedy = match PhaseKind::of(&open.phase) {
         _ if open.paused.is_some() => "it is paused, and segue upgrade explain shows how to continue",
         _ if status.nodes.iter().any(|node| !node.reachable) => {
             "a node doesn't answer, and segue upgrade explain shows how to continue"
         }
-        "upgraded" => "complete it with segue upgrade finalize or rollback",
-        "finalizing" | "rolling-back" => "wait for its end with segue upgrade status --watch",
+        PhaseKind::Upgraded => "complete it with segue upgrade finalize or rollback",
+        PhaseKind::Finalizing | PhaseKind::RollingBack => {
+            "wait for its end with segue upgrade status --watch"
+        }
         _ => "wait until all nodes are upgraded, or run segue upgrade rollback",
     };
     Err(Error::failed(format_args!(

@@ -7,6 +7,7 @@
 //! | [`order`] | groups nodes into batches that are upgraded together |
 //! | [`steps`] | the steps of a node's upgrade, and the actions that request them |
 //! | [`transaction`] | the transaction's data: phase, per-node progress and pending actions |
+//! | [`phase_kind`] | parses the label of a phase |
 //! | [`plan`] | a pure function from a transaction, an event and the time to the next actions |
 //! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
 //! | [`authority`] | the agreed term and the switchover in progress |
@@ -49,6 +50,7 @@ mod observed;
 pub mod options;
 pub mod order;
 pub mod outage;
+pub mod phase_kind;
 pub mod plan;
 pub mod report;
 pub mod request;

@@ -4,6 +4,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 use hyper::Method;
 use segue_api::remarks::Remarks;
 use segue_ops::client::{self, typed};
+use segue_upgrade::phase_kind::PhaseKind;
 
 use super::{ActionArgs, RequestArgs, UpgradeArgs, UpgradeCommand, settle, watch};
 use crate::cli::{
@@ -58,7 +59,8 @@ async fn downtime(args: &RequestArgs) -> Result<Option<String>, Failure> {
 /// started.
 async fn no_return(args: &ActionArgs) -> Result<Option<String>, Failure> {
     let status = watch::fetch(&args.admin.sidecar()?).await?;
-    let upgraded = status.transaction.filter(|transaction| transaction.phase == "upgraded");
+    let upgraded =
+        status.transaction.filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded);
     Ok(upgraded.map(|upgrade| {
         let warning =
             format!("This makes {} final: you can no longer roll back to {}.", upgrade.to, upgrade.from);

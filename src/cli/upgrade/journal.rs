@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::upgrade::{JournalLine, UpgradeStatus};
 use segue_upgrade::{
+    phase_kind::PhaseKind,
     plan::Command,
     steps::{Generation, Step},
 };
@@ -26,7 +27,7 @@ enum Line<'a> {
     Failed(Step, &'a str),
     /// Output from a step, which is logged before the step's result.
     Output,
-    Phase(&'a str),
+    Phase(PhaseKind),
     Paused(&'a str),
     Resumed,
     /// The node was recorded as the master in the agreed state.
@@ -44,7 +45,7 @@ impl<'a> Line<'a> {
             return Self::parse_step(text).unwrap_or(Self::Output);
         }
         if let Some(phase) = text.strip_prefix("the transaction is ") {
-            return Self::Phase(phase);
+            return Self::Phase(PhaseKind::of(phase));
         }
         if let Some(why) = text.strip_prefix("paused: ") {
             return Self::Paused(why);
@@ -232,23 +233,22 @@ impl Narrator {
         }
     }
 
-    fn enter_phase(&mut self, phase: &str) -> Option<(Topic, &'static str)> {
+    fn enter_phase(&mut self, phase: PhaseKind) -> Option<(Topic, &'static str)> {
         let had_passed = std::mem::replace(&mut self.has_passed_preflight, true);
-        let is_over = ["done", "rolled-back", "failed"].contains(&phase);
-        if is_over {
+        if phase.is_over() {
             *self = Self { failures: std::mem::take(&mut self.failures), ..Self::default() };
         }
         Some(match phase {
-            "rolling" if had_passed => (Topic::Progress, "the next nodes are upgraded"),
-            "rolling" => (Topic::Progress, "all nodes have passed the preflight"),
-            "resting" => (Topic::Detail, "the canaries are upgraded"),
-            "upgraded" => (Topic::Detail, "all nodes are upgraded"),
-            "finalizing" => (Topic::Progress, "finalizing: the links switch to the new release"),
-            "rolling-back" => (Topic::Progress, "rolling back"),
-            "done" => (Topic::Detail, "the upgrade is finalized"),
-            "rolled-back" => (Topic::Detail, "the upgrade was rolled back"),
-            "failed" => (Topic::Detail, "the upgrade has failed"),
-            _ => return None,
+            PhaseKind::Rolling if had_passed => (Topic::Progress, "the next nodes are upgraded"),
+            PhaseKind::Rolling => (Topic::Progress, "all nodes have passed the preflight"),
+            PhaseKind::Resting => (Topic::Detail, "the canaries are upgraded"),
+            PhaseKind::Upgraded => (Topic::Detail, "all nodes are upgraded"),
+            PhaseKind::Finalizing => (Topic::Progress, "finalizing: the links switch to the new release"),
+            PhaseKind::RollingBack => (Topic::Progress, "rolling back"),
+            PhaseKind::Done => (Topic::Detail, "the upgrade is finalized"),
+            PhaseKind::RolledBack => (Topic::Detail, "the upgrade was rolled back"),
+            PhaseKind::Failed => (Topic::Detail, "the upgrade has failed"),
+            PhaseKind::Preflight | PhaseKind::Soaking | PhaseKind::Unknown => return None,
         })
     }
 }

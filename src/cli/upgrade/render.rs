@@ -15,8 +15,9 @@ use segue_api::{
 };
 use segue_core::Release;
 use segue_upgrade::{
+    phase_kind::PhaseKind,
     steps::{Generation, Step},
-    transaction::{PauseCause, Phase},
+    transaction::PauseCause,
 };
 
 use super::{
@@ -287,8 +288,8 @@ pub(super) fn arrival(status: &UpgradeStatus, transaction: &TransactionStatus) -
 fn next(transaction: &TransactionStatus) -> Option<String> {
     let next = escape_control(transaction.next.as_ref()?);
     let is_stopped = transaction.paused.is_some() && transaction.pending.is_empty();
-    Some(match &*transaction.phase {
-        "resting" | "soaking" if !is_stopped => format!("now: {next}"),
+    Some(match PhaseKind::of(&transaction.phase) {
+        PhaseKind::Resting | PhaseKind::Soaking if !is_stopped => format!("now: {next}"),
         _ if is_stopped => format!("next, after resume: {next}"),
         _ => format!("next: {next}"),
     })
@@ -296,7 +297,10 @@ fn next(transaction: &TransactionStatus) -> Option<String> {
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
 fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
-    let transaction = status.transaction.as_ref().filter(|transaction| transaction.phase == "upgraded")?;
+    let transaction = status
+        .transaction
+        .as_ref()
+        .filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded)?;
     let from = escape_control(&transaction.from);
     let to = escape_control(&transaction.to);
     let state = if let Some(running) = other_releases(status, &transaction.to) {
@@ -322,7 +326,8 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
 /// Lists the nodes that can't continue, each with a remedy. A node whose problem caused the current pause is skipped, because the
 /// pause is shown separately.
 fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
-    let can_turn_back = ![Phase::Finalizing.label(), "rolling-back"].contains(&&*transaction.phase);
+    let can_turn_back =
+        !matches!(PhaseKind::of(&transaction.phase), PhaseKind::Finalizing | PhaseKind::RollingBack);
     let alternative = if can_turn_back { ", or segue upgrade rollback" } else { "" };
     let mut found = Vec::new();
     for node in &status.nodes {
@@ -421,30 +426,31 @@ pub(super) fn end(status: &UpgradeStatus) -> Option<String> {
     };
     let took = status.journal.iter().find(is_end).map(|line| since(transaction.started_at_ms, line.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
-    let expected = if transaction.phase == "done" { &transaction.to } else { &transaction.from };
+    let phase = PhaseKind::of(&transaction.phase);
+    let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
     let is_failover = |line: &JournalLine| {
         line.transaction == transaction.id && line.text.ends_with(JournalLine::UNPLANNED_FAILOVER)
     };
     let has_failed_over = status.journal.iter().any(is_failover);
-    Some(match (transaction.phase.as_str(), other_releases(status, expected)) {
-        ("done", None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
-        ("done", Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
-        ("rolled-back", running) if has_failed_over => {
+    Some(match (phase, other_releases(status, expected)) {
+        (PhaseKind::Done, None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
+        (PhaseKind::Done, Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
+        (PhaseKind::RolledBack, running) if has_failed_over => {
             let running = running.unwrap_or_else(|| format!("all nodes run {from} as before"));
             format!(
                 "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
             )
         }
-        ("rolled-back", None) if transaction.losses > 0 => {
+        (PhaseKind::RolledBack, None) if transaction.losses > 0 => {
             format!(
                 "Rolled back: all nodes run {from} as before, with the newest writes except for the accepted losses."
             )
         }
-        ("rolled-back", None) => {
+        (PhaseKind::RolledBack, None) => {
             format!("Rolled back: all nodes run {from} as before, with the newest writes.")
         }
-        ("rolled-back", Some(running)) => format!("Rolled back, with the newest writes: {running}."),
-        ("failed", running) => {
+        (PhaseKind::RolledBack, Some(running)) => format!("Rolled back, with the newest writes: {running}."),
+        (PhaseKind::Failed, running) => {
             let running = running.unwrap_or_else(|| format!("all nodes run {from}"));
             format!("Nothing was changed: {running}. Try again with segue upgrade start.")
         }
@@ -476,7 +482,7 @@ fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
 /// Describes what data a rollback would lose, or returns `None` if a rollback isn't possible.
 pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
-    if transaction.phase == Phase::Finalizing.label() {
+    if PhaseKind::of(&transaction.phase) == PhaseKind::Finalizing {
         return None;
     }
     // Losses are counted on links, which a single server doesn't have.
@@ -566,7 +572,8 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
         add(&escape_control(code), problem, &escape_control(&pause.advice));
     }
     // Other failures, such as by the operator's abort, need no remedy.
-    if let Some(last) = status.transaction.as_ref().filter(|last| last.phase == "failed")
+    if let Some(last) =
+        status.transaction.as_ref().filter(|last| PhaseKind::of(&last.phase) == PhaseKind::Failed)
         && let Some(reason) = &last.reason
         && let Some(code) = causes::of_halt(last, reason)
     {

@@ -6,7 +6,7 @@ use segue_api::{
     upgrade::UpgradeStatus,
 };
 use segue_ops::client::{self, Sidecar, typed};
-use segue_upgrade::steps::Step;
+use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
 
 use super::{
     super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
@@ -182,11 +182,11 @@ impl Record {
 }
 
 fn result(phase: &str, reason: Option<&str>) -> String {
-    let state = match phase {
-        "done" => "upgraded and finalized",
-        "upgraded" => "upgraded, not yet finalized",
-        "rolled-back" => "rolled back",
-        other => other,
+    let state = match PhaseKind::of(phase) {
+        PhaseKind::Done => "upgraded and finalized",
+        PhaseKind::Upgraded => "upgraded, not yet finalized",
+        PhaseKind::RolledBack => "rolled back",
+        _ => phase,
     };
     reason.map_or_else(|| state.to_owned(), |reason| format!("{state}: {reason}"))
 }

@@ -4,6 +4,7 @@ use std::{io, time::Duration};
 
 use segue_api::upgrade::{TransactionStatus, UpgradeStatus};
 use segue_ops::client::Sidecar;
+use segue_upgrade::phase_kind::PhaseKind;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
@@ -16,19 +17,19 @@ use super::{
 
 /// The set of phases that count as success for a command run with `--wait`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Goal(&'static [&'static str]);
+pub(super) struct Goal(&'static [PhaseKind]);
 
 impl Goal {
     /// All nodes run the new release. Later phases count too, because an automatic `finalize` may already have started.
-    pub const UPGRADED: Self = Self(&["upgraded", "finalizing", "done"]);
-    pub const ROLLED_BACK: Self = Self(&["rolled-back"]);
-    pub const DONE: Self = Self(&["done"]);
+    pub const UPGRADED: Self = Self(&[PhaseKind::Upgraded, PhaseKind::Finalizing, PhaseKind::Done]);
+    pub const ROLLED_BACK: Self = Self(&[PhaseKind::RolledBack]);
+    pub const DONE: Self = Self(&[PhaseKind::Done]);
 
     /// Returns the goal that an upgrade in `phase` is heading toward.
     pub fn of(phase: &str) -> Self {
-        match phase {
-            "rolling-back" => Self::ROLLED_BACK,
-            "finalizing" => Self::DONE,
+        match PhaseKind::of(phase) {
+            PhaseKind::RollingBack => Self::ROLLED_BACK,
+            PhaseKind::Finalizing => Self::DONE,
             _ => Self::UPGRADED,
         }
     }
@@ -125,14 +126,15 @@ impl Waiting {
         let is_new = |transaction: &&TransactionStatus| self.after.is_none_or(|after| transaction.id > after);
         let transaction = status.transaction.as_ref().filter(is_new)?;
         let TransactionStatus { phase, reason, paused, over, .. } = transaction;
-        if goal.0.contains(&phase.as_str()) {
+        let phase = PhaseKind::of(phase);
+        if goal.0.contains(&phase) {
             return Some(Ok(()));
         }
         if *over {
             let reason = reason.as_ref().map(|reason| format!(": {}", escape_control(reason)));
-            let result = match phase.as_str() {
-                "failed" => "has failed",
-                "rolled-back" => "was rolled back",
+            let result = match phase {
+                PhaseKind::Failed => "has failed",
+                PhaseKind::RolledBack => "was rolled back",
                 _ => "was finalized",
             };
             let message = format!("the upgrade {result}{}", reason.unwrap_or_default());

@@ -8,6 +8,7 @@ use std::{
 
 use segue_api::upgrade::UpgradeStatus;
 use segue_ops::client::{self, Sidecar, typed};
+use segue_upgrade::phase_kind::PhaseKind;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -187,18 +188,17 @@ pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Fail
 
 /// Returns the command's result once the upgrade is over.
 fn outcome(status: &UpgradeStatus, until: Until) -> Option<Result<(), Failure>> {
-    let transaction = match &status.transaction {
-        None => return Some(Ok(())),
-        Some(latest)
-            if until == Until::Decision && latest.phase == "upgraded" && latest.until_ms.is_none() =>
-        {
-            return Some(Ok(()));
-        }
-        Some(transaction) if !transaction.over => return None,
-        Some(transaction) => transaction,
-    };
-    Some(match (&*transaction.phase, &transaction.reason) {
-        ("failed", Some(reason)) => Err(Failure::failed(reason)),
+    let Some(transaction) = &status.transaction else { return Some(Ok(())) };
+    let phase = PhaseKind::of(&transaction.phase);
+    let awaits_operator = phase == PhaseKind::Upgraded && transaction.until_ms.is_none();
+    if until == Until::Decision && awaits_operator {
+        return Some(Ok(()));
+    }
+    if !transaction.over {
+        return None;
+    }
+    Some(match (phase, &transaction.reason) {
+        (PhaseKind::Failed, Some(reason)) => Err(Failure::failed(reason)),
         _ => Ok(()),
     })
 }
