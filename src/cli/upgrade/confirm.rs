@@ -73,11 +73,16 @@ pub fn remarks_text(remarks: &Remarks) -> String {
     if remarks.restarts_master {
         let length = remarks
             .downtime_ms
-            .map(|ms| format!(" for about {}", seconds(ms.div_ceil(1000))))
+            .map(|ms| {
+                format!(
+                    "; that takes about {}, plus the time to install the release",
+                    seconds(ms.div_ceil(1000))
+                )
+            })
             .unwrap_or_default();
         paragraphs.push(format!(
-            "expected downtime: no replica takes over, so clients are not served{length} while the master restarts, and again in a \
-             rollback"
+            "expected downtime: no replica takes over, so clients are not served while the master restarts, and again in a \
+             rollback{length}"
         ));
     }
     paragraphs.extend(remarks.notes.iter().map(|note| escape_control(note)));

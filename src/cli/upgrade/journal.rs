@@ -115,7 +115,10 @@ struct Running {
 pub(super) struct Narrator {
     /// The current step of each node.
     running: BTreeMap<String, Running>,
+    /// When each restarting node went out of service.
     stopped_at_ms: BTreeMap<String, u64>,
+    /// When each restarted node was back in sync.
+    caught_up_at_ms: BTreeMap<String, u64>,
     /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
     /// The node and reason of each failure since the last operator command, kept for deduplication because retries usually fail
@@ -206,12 +209,18 @@ impl Narrator {
             Step::Notify => {
                 // Sidecars before 0.4 don't report the release.
                 let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
-                let away_ms = self.stopped_at_ms.remove(&node).map(|stopped| at_ms.saturating_sub(stopped));
+                let back_at_ms = self.caught_up_at_ms.remove(&node).unwrap_or(at_ms);
+                let away_ms =
+                    self.stopped_at_ms.remove(&node).map(|stopped| back_at_ms.saturating_sub(stopped));
                 let away = away_ms.map(|ms| format!(" after {}", seconds(ms.div_ceil(1000))));
                 emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
             }
             Step::Stop => {
-                self.stopped_at_ms.entry(node).or_insert(at_ms);
+                self.stopped_at_ms.entry(node).or_insert(began_at_ms.unwrap_or(at_ms));
+                self.emit_output(step, output, emit);
+            }
+            Step::CatchUp => {
+                self.caught_up_at_ms.insert(node, at_ms);
                 self.emit_output(step, output, emit);
             }
             _ => self.emit_output(step, output, emit),
@@ -304,6 +313,8 @@ pub(super) mod tests {
             (600, "start begins"),
             (700, "start waits: the store does not answer: os error 111"),
             (900, "start is done"),
+            (900, "catch-up begins"),
+            (2900, "catch-up is done"),
             (3000, "notify begins"),
             (3400, "runs redis-8.0.6"),
             (3400, "notify is done"),

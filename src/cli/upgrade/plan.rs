@@ -14,7 +14,11 @@ pub(super) fn by_node(plan: &PlanStatus) -> String {
         let action = if planned.step == Step::Install.label() {
             match planned.node.as_ref().and_then(|node| plan.absences_ms.get(node)) {
                 Some(ms) => {
-                    format!("{}, and restart: away for about {}", planned.does, seconds(ms.div_ceil(1000)))
+                    format!(
+                        "{}, and restart (about {} to save and load)",
+                        planned.does,
+                        seconds(ms.div_ceil(1000))
+                    )
                 }
                 None => format!("{}, and restart", planned.does),
             }
