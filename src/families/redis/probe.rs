@@ -321,8 +321,11 @@ async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreE
 
 /// Returns whether a `bind` value lists any address other than loopback.
 fn is_open(bind: &str) -> bool {
-    let addresses = bind.split_whitespace().map(|address| address.trim_start_matches('-'));
-    addresses.into_iter().any(|address| !(address.starts_with("127.") || address == "::1"))
+    let is_loopback = |address: &str| {
+        address.eq_ignore_ascii_case("localhost")
+            || address.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+    };
+    bind.split_whitespace().any(|address| !is_loopback(address.trim_start_matches('-')))
 }
 
 fn binds_before_protecting(server: &Info) -> bool {
@@ -402,6 +405,16 @@ fn is_answer(error: &StoreError) -> bool {
 mod tests {
     use super::*;
     use crate::connection::tests::play;
+
+    #[test]
+    fn every_spelling_of_loopback_keeps_a_server_closed() {
+        for bind in ["", "127.0.0.1 -::1", "127.0.0.2", "localhost", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1"] {
+            assert!(!is_open(bind), "{bind}");
+        }
+        for bind in ["*", "0.0.0.0", "127.0.0.1 10.0.0.1", "127.example.org", "-::*"] {
+            assert!(is_open(bind), "{bind}");
+        }
+    }
 
     #[tokio::test]
     async fn only_a_demand_for_a_password_shows_that_a_store_does_not_trust_its_host() {
