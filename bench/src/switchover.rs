@@ -15,8 +15,9 @@ use clap::Parser;
 use segue_lab::{
     build,
     child::wait_for,
-    client, port,
-    server::{Options, SYNC_TIME_MAX, Server},
+    client,
+    cluster::Group,
+    server::{SYNC_TIME_MAX, Server},
     sidecar::{Config, Sidecar},
     stores::Store,
     test_ca::TestCa,
@@ -86,16 +87,11 @@ fn median(values: &mut [f64]) -> f64 {
 impl Site {
     fn start(segue: &Path, uses_tls: bool, connections: usize) -> Result<Self> {
         let (authority, store) = (TestCa::new("bench")?, Store::want("redis-8.0")?);
-        let (certificate, [link, tls_ports @ ..]) = (authority.issue("node")?, port::free_ports::<3>()?);
+        let certificate = authority.issue("node")?;
         let clients_max = (connections + OTHER_FILES).to_string();
-        let start = |tls_port: u16| {
-            let options = Options::new()
-                .arguments(&["--maxclients", &clients_max, "--repl-diskless-sync-delay", "0"])
-                .arguments(&["--tls-port", &tls_port.to_string()])
-                .arguments(&certificate.store_arguments().each_ref().map(String::as_str));
-            Server::start(&store, options)
-        };
-        let servers = [start(tls_ports[0])?, start(tls_ports[1])?];
+        let builder = Group::of([("n1", store.clone()), ("n2", store)]).with_tls(&certificate);
+        let builder = builder.arguments(&["--maxclients", &clients_max, "--repl-diskless-sync-delay", "0"]);
+        let Group { servers, links: [link, _], tls_ports, .. } = builder.start()?;
         servers[1].replicate_from(servers[0].port())?;
         let ports = if uses_tls { tls_ports } else { servers.each_ref().map(Server::port) };
         let [own, peer] = ports.map(|port| format!("127.0.0.1:{port}"));

@@ -4,9 +4,10 @@ use anyhow::{Context, Result, ensure};
 pub use segue_lab::server::SYNC_TIME_MAX;
 use segue_lab::{
     child::wait_for,
+    cluster::Group,
     compare::{self, Comparison},
     port,
-    server::{Options, Server},
+    server::Server,
     sidecar::{Config, Sidecar},
     stores::Store,
     tail,
@@ -62,13 +63,12 @@ impl Plan<'_> {
 
     /// Starts master, sidecar and replica. The replica does not follow the master yet.
     pub fn start(&self) -> Result<Cluster> {
-        let master =
-            Server::start(&Store::want(self.master)?, Options::new().arguments(self.master_arguments))?;
-        let replica =
-            Server::start(&Store::want(self.replica)?, Options::new().arguments(self.replica_arguments))?;
-        let link_port = port::free()?;
-        let config = Config::node("n1", master.address()).set("release", self.release).lines(self.node);
-        let config = config.peer("n2", replica.address()).set("release", "auto").link(link_port, "store");
+        let members = [("n1", Store::want(self.master)?), ("n2", Store::want(self.replica)?)];
+        let builder = Group::of(members).arguments_of(0, self.master_arguments);
+        let group = builder.arguments_of(1, self.replica_arguments).start()?;
+        let config = group.config_with(0, &format!("release = \"{}\"\n{}", self.release, self.node));
+        let Group { servers: [master, replica], links: [link_port, _], .. } = group;
+        let config = config.set("release", "auto").link(link_port, "store");
         let config = config.lines("[translation]").set("mode", self.mode).set("loss", self.loss);
         let config = config.set("second_connection", self.second_connection);
         let sidecar = config.lines("[limits]\npairing_timeout_ms = 30000").lines(self.limits).start()?;

@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    command, compare, data, port,
+    cluster::Group,
+    command, compare, data,
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
 };
 
-use crate::cluster::{NO_PINGS, WAIT_MS, await_acknowledged_by, beside, syncs};
+use crate::cluster::{NO_PINGS, WAIT_MS, await_acknowledged_by, syncs};
 
 struct Site {
     /// The first master; `sibling` is another replica of the same release.
@@ -23,14 +24,11 @@ struct Site {
 impl Site {
     /// Starts the servers. The sibling and the newer server follow the old one, the newer server through its sidecar.
     fn start(release: &str) -> Result<Self> {
-        let start = |release| Server::start(&Store::want(release)?, Options::new().arguments(NO_PINGS));
-        let (old, sibling, new) = (start(release)?, start(release)?, start("redis-8.0")?);
-        let to_old = port::free()?;
-        let peer =
-            |id, server: &Server| format!("[[peer]]\nid = \"{id}\"\nstore = \"{}\"\n", server.address());
-        let link = format!("[[link]]\nlisten = \"127.0.0.1:{to_old}\"\nto = \"old\"\n");
-        let more = peer("old", &old) + &peer("sibling", &sibling) + &link;
-        let (sidecar, to_new) = beside(&new, &more)?;
+        let older = Store::want(release)?;
+        let members = [("old", older.clone()), ("sibling", older), ("n1", Store::want("redis-8.0")?)];
+        let group = Group::of(members).arguments(NO_PINGS).start()?;
+        let sidecar = group.linked_config(2).start()?;
+        let Group { servers: [old, sibling, new], links: [to_old, _, to_new], .. } = group;
         data::fill_core(&mut old.client()?, 1)?;
         let site = Self { old, sibling, new, sidecar, to_new };
         site.sibling.replicate_from(site.old.port())?;

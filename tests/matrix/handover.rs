@@ -3,11 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
 use segue_lab::{
-    child::wait_for,
-    command, compare, data, port,
-    server::{Options, Server},
-    sidecar::{Config, Sidecar},
-    stores::Store,
+    child::wait_for, cluster::Group, command, compare, data, server::Server, sidecar::Sidecar, stores::Store,
 };
 
 use crate::cluster::{SYNC_TIME_MAX, WAIT_MS, syncs};
@@ -27,21 +23,10 @@ struct Site {
 impl Site {
     /// Starts both servers, the old one as the master. Each announces the link that leads to it.
     fn start(old: &str) -> Result<Self> {
-        let [to_new, to_old, new_port] = port::free_ports()?;
-        let old = Server::start(
-            &Store::want(old)?,
-            Options::new().arguments(&["--replica-announce-port", &to_old.to_string()]),
-        )?;
-        let announced = to_new.to_string();
-        let new = Server::start(
-            &Store::want("redis-8.0")?,
-            Options {
-                port: Some(new_port),
-                ..Options::new().arguments(&["--replica-announce-port", &announced])
-            },
-        )?;
-        let config = Config::node("new", new.address()).peer("old", old.address());
-        let sidecar = config.link(to_new, "store").set("peer", "old").link(to_old, "old").start()?;
+        let members = [("old", Store::want(old)?), ("new", Store::want("redis-8.0")?)];
+        let group = Group::of(members).announcing_links(true).start()?;
+        let sidecar = group.linked_config(1).start()?;
+        let Group { servers: [old, new], links: [to_old, to_new], .. } = group;
         data::fill_core(&mut old.client()?, 1)?;
         new.replicate_from(to_old)?;
         let site = Self { old, new, sidecar, to_new, to_old };

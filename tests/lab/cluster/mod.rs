@@ -1,6 +1,10 @@
-//! The cluster builder: real servers with a sidecar each, joined in a mesh, on loopback or on hosts of their own.
+//! Builds test clusters from real servers.
+//!
+//! A [`Cluster`] has a sidecar for each server, joined in a mesh, on loopback or in network namespaces. A [`Group`] has no mesh, and
+//! the test decides which sidecars to start.
 
 mod faults;
+mod group;
 mod plan;
 mod site;
 
@@ -31,6 +35,7 @@ use crate::{
     test_ca::TestCa,
 };
 pub use faults::{Clock, Disk, Disks};
+pub use group::{Group, GroupBuilder};
 use plan::Member;
 pub use plan::{Plan, Routing};
 pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};

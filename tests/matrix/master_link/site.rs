@@ -11,9 +11,10 @@ use anyhow::{Context, Result, ensure};
 use redis::{Parser, Value};
 use segue_lab::{
     child::wait_for,
-    command, port,
-    server::{Options, SYNC_TIME_MAX, Server},
-    sidecar::{Config, Sidecar},
+    cluster::Group,
+    command,
+    server::{SYNC_TIME_MAX, Server},
+    sidecar::Sidecar,
     stores::Store,
 };
 
@@ -29,19 +30,13 @@ pub struct Site {
 impl Site {
     /// `link` has more keys for the links.
     pub fn start(release: &str, options: &[&str], link: &str) -> Result<Self> {
-        let options = Options::new().arguments(&["--repl-diskless-sync-delay", "0"]).arguments(options);
-        let start = || Server::start(&Store::want(release)?, options.clone());
-        let (servers, links) = ([start()?, start()?], port::free_ports()?);
-        servers[1].replicate_from(servers[0].port())?;
-        let sidecar = |own: usize| {
-            let config = Config::node(&format!("n{own}"), servers[own].address());
-            config
-                .peer(&format!("n{}", 1 - own), servers[1 - own].address())
-                .link(links[own], "master")
-                .lines(link)
-                .start()
-        };
-        let site = Self { sidecars: vec![sidecar(0)?, sidecar(1)?], servers, links };
+        let members = [("n0", Store::want(release)?), ("n1", Store::want(release)?)];
+        let builder = Group::of(members).arguments(&["--repl-diskless-sync-delay", "0"]);
+        let group = builder.arguments(options).start()?;
+        group.servers[1].replicate_from(group.servers[0].port())?;
+        let sidecar = |own: usize| group.config(own).link(group.links[own], "master").lines(link).start();
+        let sidecars = vec![sidecar(0)?, sidecar(1)?];
+        let site = Self { sidecars, servers: group.servers, links: group.links };
         site.servers[1].await_link_up()?;
         Ok(site)
     }

@@ -23,9 +23,10 @@ use segue::{
 use segue_core::Protocol;
 use segue_lab::{
     child::{Frozen, wait_for},
-    command, data, port,
+    cluster::{Group, GroupBuilder},
+    command, data,
     server::{Options, Server},
-    sidecar::{self, Sidecar},
+    sidecar::Sidecar,
     stores::Store,
     test_ca::Certificate,
 };
@@ -75,15 +76,9 @@ impl Site {
     }
 
     fn start_programs(stores: [Store; 2], announced: bool, options: &[&str]) -> Result<Self> {
-        let dials = port::free_ports::<2>()?;
-        let start = |at: usize| {
-            let dial = dials[at].to_string();
-            let announce = ["--replica-announce-port", dial.as_str()];
-            let arguments: &[&str] = if announced { &announce } else { &[] };
-            Server::start(&stores[at], Options::new().arguments(arguments).arguments(options))
-        };
-        let stores = [start(0)?, start(1)?];
-        let sidecar = sidecar(&stores, dials)?;
+        let group = group_of(stores).arguments(options).announcing_links(announced).start()?;
+        let sidecar = sidecar(&group)?;
+        let Group { servers: stores, links: dials, .. } = group;
         data::fill_core(&mut stores[0].client()?, 1)?;
         stores[1].replicate_from(dials[0])?;
         let seen_at = [stores[0].port(), stores[1].port()];
@@ -101,16 +96,10 @@ impl Site {
     }
 
     fn start_programs_with_tls(stores: [Store; 2], certificate: &Certificate) -> Result<Self> {
-        let tls_ports = port::free_ports::<2>()?;
-        let files = certificate.store_arguments();
-        let start = |at: usize| {
-            let port = tls_ports[at].to_string();
-            let arguments = ["--tls-port", &port, "--tls-replication", "yes"];
-            let files: Vec<&str> = files.iter().map(String::as_str).collect();
-            Server::start(&stores[at], Options::new().arguments(&arguments).arguments(&files))
-        };
-        let stores = [start(0)?, start(1)?];
-        let sidecar = sidecar(&stores, port::free_ports()?)?;
+        let group =
+            group_of(stores).with_tls(certificate).arguments(&["--tls-replication", "yes"]).start()?;
+        let sidecar = sidecar(&group)?;
+        let Group { servers: stores, tls_ports, .. } = group;
         stores[1].replicate_from(tls_ports[0])?;
         let runtime = runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
@@ -166,10 +155,12 @@ impl Site {
     }
 }
 
-fn sidecar(stores: &[Server; 2], dials: [u16; 2]) -> Result<Sidecar> {
-    let config = sidecar::Config::node("first", stores[0].address()).peer("second", stores[1].address());
-    let config = config.link(dials[0], "store").set("peer", "second").link(dials[1], "second");
-    config.lines("[translation]").set("loss", "degrade").start()
+fn group_of([first, second]: [Store; 2]) -> GroupBuilder<2> {
+    Group::of([("first", first), ("second", second)])
+}
+
+fn sidecar(group: &Group<2>) -> Result<Sidecar> {
+    group.linked_config(0).lines("[translation]").set("loss", "degrade").start()
 }
 
 /// Returns the driver of each server.

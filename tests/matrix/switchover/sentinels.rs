@@ -12,6 +12,7 @@ use segue::{
     stores::driver::RoleListener,
 };
 use segue_lab::{
+    port,
     sentinel::{self, Sentinel},
     test_ca::TestCa,
 };
