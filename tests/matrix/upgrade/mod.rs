@@ -65,7 +65,9 @@ fn await_interrupted_switchover(lab: &Lab) -> Result<[usize; 2]> {
         Ok((0..NODES.len()).find(|store| !lab.gates[*store].waits_for_promotion()))
     })?;
     lab.gates.iter().for_each(|gate| gate.cut_promotion(false));
-    let to = to.context("no server is promoted")?;
+    let to = to.with_context(|| {
+        format!("no server is promoted\n{:#}\n{}", lab.status(from).unwrap_or_default(), lab.logs())
+    })?;
     await_condition("the promoted store is master", || is_master(lab, to))?;
     Ok([from, to])
 }
