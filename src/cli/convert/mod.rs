@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use indicatif::BinaryBytes;
 use segue_family_redis::convert::{self, Options, Report};
-use segue_ops::Progress;
+use segue_ops::{Error, Progress};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -34,6 +34,7 @@ async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Fail
         databases,
         renamed,
         input,
+        input_name: "IN".to_owned(),
         output,
     };
     // The handlers are registered before the first temporary file exists, so that it is deleted.
@@ -45,7 +46,7 @@ async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Fail
             _ = terminate.recv() => {}
         }
     };
-    let report = convert::run(&options, interrupted, progress).await?;
+    let report = convert::run(&options, interrupted, progress).await.map_err(Error::from)?;
     Ok(if json { json_report(&report) } else { text_report(args, &report) })
 }
 

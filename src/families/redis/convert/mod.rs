@@ -6,10 +6,12 @@
 //! | `source` | opens the input: a file, or an AOF directory with a manifest |
 //! | `rewrite` | streams the input through the translator to the output |
 //! | `output` | writes the output atomically |
+//! | `failure` | the typed error |
 //! | `inspect` | checks whether a file needs converting |
 //! | [`preview`] | lists what a running server's data would lose in a conversion |
 //! | `loss_summary` | counts losses by kind |
 
+mod failure;
 mod inspect;
 mod loss_summary;
 mod output;
@@ -30,8 +32,8 @@ use segue_redis::{
 use tokio::sync::oneshot;
 
 pub use self::output::copy_permissions;
-pub(crate) use self::rewrite::cause_of;
 pub use self::{
+    failure::{Cause, Failure},
     inspect::{Inspection, Inspector},
     rewrite::Report,
 };
@@ -52,6 +54,8 @@ pub struct Options {
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
     pub input: PathBuf,
+    /// How messages refer to the input.
+    pub input_name: String,
     pub output: PathBuf,
 }
 
@@ -60,10 +64,14 @@ pub struct Options {
 /// # Errors
 /// Fails if a release is unknown, the input or output is inaccessible, the input is corrupt, or `--loss refuse` applies and the
 /// target release can't represent some content. On failure, the output is unchanged unless it is a stream.
-pub async fn run(options: &Options, interrupted: impl Future, progress: &Progress) -> Result<Report, Error> {
+pub async fn run(
+    options: &Options,
+    interrupted: impl Future,
+    progress: &Progress,
+) -> Result<Report, Failure> {
     warn_of_unknown_releases(options, progress);
     let mut work = work(options)?;
-    let source = Source::open(&options.input)?;
+    let source = Source::open(&options.input, &options.input_name)?;
     if source.directory.is_none() {
         work = work.of_single_file();
     }
@@ -75,11 +83,12 @@ pub async fn run(options: &Options, interrupted: impl Future, progress: &Progres
     let (sender, outcome) = oneshot::channel();
     thread::spawn(move || drop(sender.send(job.run())));
     let outcome = tokio::select! {
-        outcome = outcome => outcome.unwrap_or_else(|_| Err(Error::failed("the translator's thread panicked: please report this"))),
-        _ = interrupted => Err(Error::failed("interrupted")),
+        outcome = outcome => outcome.unwrap_or_else(|_| Err(Error::failed("the translator's thread panicked: please report this").into())),
+        _ = interrupted => Err(Error::failed("interrupted").into()),
     };
     progress(Event::ReadFinished);
-    let report = outcome.map_err(|error| output.aborted(&error))?;
+    let report =
+        outcome.map_err(|cause| Failure { cause, output_state: Some(output.state_after_failure()) })?;
     output.commit(progress)?;
     Ok(report)
 }

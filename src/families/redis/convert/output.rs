@@ -121,13 +121,12 @@ impl Output {
         Ok((Self::Folder { temporary, files, model, path }, sinks))
     }
 
-    /// Wraps `cause` in an error that also states whether the output was modified.
-    pub(super) fn aborted(&self, cause: &Error) -> Error {
-        let state = match self {
+    /// Describes what a failed conversion leaves behind.
+    pub(super) const fn state_after_failure(&self) -> &'static str {
+        match self {
             Self::Stream => "OUT is incomplete",
             Self::File { .. } | Self::Folder { .. } => "OUT is unchanged",
-        };
-        Error::Aborted { cause: cause.to_string(), state }
+        }
     }
 
     /// Syncs the finished output to disk and renames it to its final path.

@@ -5,13 +5,13 @@ use std::io::{self, Read};
 use bytes::BytesMut;
 use crc_fast::{CrcAlgorithm, Digest};
 use segue_core::{FaultKind, Loss, Refusal};
-use segue_ops::{Error, Event, Progress};
+use segue_ops::{Event, Progress};
 use segue_redis::{
     aof::{self, Ending},
     rdb,
 };
 
-use super::{loss_summary::LossSummary, output::Sink, source::Part};
+use super::{failure::Cause, loss_summary::LossSummary, output::Sink, source::Part};
 
 /// Read chunk size, small enough that a chunk and its translation fit in the CPU cache.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -63,11 +63,11 @@ pub struct CutOff {
 
 impl Job {
     /// Converts all of the input. Blocks until it is done or has failed.
-    pub(super) fn run(mut self) -> Result<Report, Error> {
+    pub(super) fn run(mut self) -> Result<Report, Cause> {
         let mut report = Report::default();
         for (at, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
             if let Some(cut_off) = &report.cut_off {
-                return Err(Error::failed(format_args!("{cut_off}; only the last file may be incomplete")));
+                return Err(Cause::Input(format!("{cut_off}; only the last file may be incomplete")));
             }
             self.convert(part, at.min(self.sinks.len().saturating_sub(1)), &mut report)?;
         }
@@ -81,7 +81,7 @@ impl Job {
     }
 
     /// Converts one input file, and writes the result to `self.sinks[sink]`.
-    fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Error> {
+    fn convert(&mut self, mut part: Part, sink: usize, report: &mut Report) -> Result<(), Cause> {
         let Some(sink) = self.sinks.get_mut(sink) else { return Ok(()) };
         let mut input = BytesMut::new();
         let mut output = BytesMut::new();
@@ -90,13 +90,13 @@ impl Job {
         let [mut original, mut result] = [(); 2].map(|()| Digest::new(CrcAlgorithm::Crc64Nvme));
         loop {
             let read = read_chunk(&mut part.reader, &mut input);
-            let read = read.map_err(|e| Error::failed(format_args!("cannot read {}: {e}", part.name)))?;
+            let read = read.map_err(|e| Cause::Input(format!("cannot read {}: {e}", part.name)))?;
             if read.is_empty() {
                 break;
             }
             let is_first = read_bytes == 0;
             if is_first && read.starts_with(b"$") {
-                return Err(Error::failed(format_args!("{}: {TRANSFER_MARK}", part.name)));
+                return Err(Cause::Input(format!("{}: {TRANSFER_MARK}", part.name)));
             }
             read_bytes = read_bytes.saturating_add(read.len() as u64);
             (self.progress)(Event::Read(read.len() as u64));
@@ -197,7 +197,7 @@ impl Work {
         }
     }
 
-    fn failure(&self, fault: FaultKind, part: &str) -> Error {
+    fn failure(&self, fault: FaultKind, part: &str) -> Cause {
         let position_bytes = match self {
             Self::Snapshot { rewriter, .. } => rewriter.position(),
             Self::Log { rewriter, .. } => rewriter.position(),
@@ -209,9 +209,9 @@ impl Work {
                     "unknown-command" => COMMAND_REMEDY,
                     _ => CONTENT_REMEDY,
                 };
-                Error::failed(format_args!("refused: {to} cannot represent {loss}; {remedy}"))
+                Cause::Refused { refusal: format!("{to} cannot represent {loss}"), remedy }
             }
-            fault => Error::failed(format_args!("{part} at byte {position_bytes}: {fault}")),
+            fault => Cause::Input(format!("{part} at byte {position_bytes}: {fault}")),
         }
     }
 }
@@ -220,16 +220,6 @@ const MODULE_REMEDY: &str = "if that server has the module too, list it with --m
 const COMMAND_REMEDY: &str = "if it is of a module that both servers have, name that with --modules; if both have renamed a \
                               command, add --renamed COMMAND=NAME; otherwise omit it with --loss degrade";
 const CONTENT_REMEDY: &str = "delete it from the server, or omit it with --loss degrade";
-
-/// Returns the cause of a failed conversion, stripped of advice about `segue convert` flags.
-pub(crate) fn cause_of(error: Error) -> String {
-    let text = match error {
-        Error::Aborted { cause, .. } => cause,
-        other => other.to_string(),
-    };
-    let without = |remedy: &str| text.strip_suffix(remedy)?.strip_suffix("; ");
-    [MODULE_REMEDY, COMMAND_REMEDY, CONTENT_REMEDY].into_iter().find_map(without).unwrap_or(&text).to_owned()
-}
 
 impl std::fmt::Display for CutOff {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

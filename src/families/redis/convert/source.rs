@@ -20,7 +20,7 @@ pub(super) struct Source {
 }
 
 pub(super) struct Part {
-    /// The name used in messages: `IN`, or `IN/<file name>` for a file in an AOF directory.
+    /// The name used in messages. For a file in an AOF directory, it is the directory's name followed by `/<file name>`.
     pub name: String,
     pub reader: Box<dyn Read + Send>,
     pub path: PathBuf,
@@ -37,35 +37,47 @@ pub(super) struct Folder {
 }
 
 impl Source {
-    pub(super) fn open(path: &Path) -> Result<Self, Error> {
+    /// Opens a file, an AOF directory, or stdin for `-`. Messages refer to it as `shown_as`.
+    pub(super) fn open(path: &Path, shown_as: &str) -> Result<Self, Error> {
         if path == Path::new("-") {
-            return Ok(Self::from_reader(path, Box::new(io::stdin()), None));
+            return Ok(Self::from_reader(path, shown_as, Box::new(io::stdin()), None));
         }
         let file = File::open(path).map_err(Error::cannot("read", path))?;
         let metadata = file.metadata().map_err(Error::cannot("read", path))?;
         if metadata.is_dir() {
-            return Self::from_directory(path, metadata, &manifest_path(path)?);
+            return Self::from_directory(path, shown_as, metadata, &manifest_path(path)?);
         }
-        Ok(Self::from_reader(path, Box::new(file), Some(metadata).filter(Metadata::is_file)))
+        Ok(Self::from_reader(path, shown_as, Box::new(file), Some(metadata).filter(Metadata::is_file)))
     }
 
     /// Like [`Self::open`], but if a directory holds several AOFs, opens the one whose `appendfilename` is `name`.
     pub(super) fn open_log(path: &Path, name: &Path) -> Result<Self, Error> {
         let manifest = path.join(format!("{}.manifest", name.display()));
+        let shown_as = &*path.to_string_lossy();
         match fs::metadata(path) {
-            Ok(metadata) if manifest.is_file() => Self::from_directory(path, metadata, &manifest),
-            _ => Self::open(path),
+            Ok(metadata) if manifest.is_file() => Self::from_directory(path, shown_as, metadata, &manifest),
+            _ => Self::open(path, shown_as),
         }
     }
 
-    fn from_reader(path: &Path, reader: Box<dyn Read + Send>, metadata: Option<Metadata>) -> Self {
+    fn from_reader(
+        path: &Path,
+        shown_as: &str,
+        reader: Box<dyn Read + Send>,
+        metadata: Option<Metadata>,
+    ) -> Self {
         let bytes = metadata.as_ref().map(Metadata::len);
-        let part = Part { name: "IN".to_owned(), reader, path: path.to_owned(), metadata };
+        let part = Part { name: shown_as.to_owned(), reader, path: path.to_owned(), metadata };
         Self { parts: vec![part], bytes, directory: None }
     }
 
     /// Opens all files of an AOF directory up front, because a running server may delete them after an AOF rewrite.
-    fn from_directory(path: &Path, metadata: Metadata, manifest_path: &Path) -> Result<Self, Error> {
+    fn from_directory(
+        path: &Path,
+        shown_as: &str,
+        metadata: Metadata,
+        manifest_path: &Path,
+    ) -> Result<Self, Error> {
         let (file, manifest_metadata) = open_file(manifest_path)?;
         let mut text = Vec::new();
         let read = file.take(Manifest::BYTES_MAX as u64 + 1).read_to_end(&mut text);
@@ -79,7 +91,7 @@ impl Source {
             let path = path.join(name);
             let (reader, metadata) = open_file(&path)?;
             bytes = bytes.saturating_add(metadata.len());
-            let name = format!("IN/{}", name.display());
+            let name = format!("{shown_as}/{}", name.display());
             parts.push(Part { name, reader: Box::new(reader), path, metadata: Some(metadata) });
         }
         let manifest_name = manifest_path.file_name().unwrap_or_default().to_owned();

@@ -358,6 +358,7 @@ fn rewrite(
         lacking_types: Vec::new(),
         databases: None,
         renamed: Vec::new(),
+        input_name: input.display().to_string(),
         input,
         output,
     };
@@ -375,7 +376,7 @@ fn rewrite(
     runtime
         .block_on(convert::run(&options, abandoned, &progress))
         .map(drop)
-        .map_err(|error| anyhow!(convert::cause_of(error)))
+        .map_err(|failure| anyhow!("{}", failure.cause))
 }
 
 /// Returns the current size of the newest `temp-` file in `dir`, which is the snapshot or AOF that the server is writing.

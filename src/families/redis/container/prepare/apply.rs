@@ -9,7 +9,7 @@ use std::{
 use indicatif::BinaryBytes;
 use segue_core::LossPolicy;
 use segue_family_redis::{
-    convert::{self, Report},
+    convert::{self, Cause, Report},
     files::{ConfigFiles, fit_nodes},
 };
 use segue_ops::{Error, Event, Progress};
@@ -160,16 +160,13 @@ impl Stager<'_> {
             databases: None,
             renamed: self.target.renamed.clone(),
             input: input.to_owned(),
+            input_name: input.display().to_string(),
             output: output.to_owned(),
         };
-        convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|error| {
-            let cause = match error {
-                Error::Aborted { cause, .. } => cause,
-                error => error.to_string(),
-            };
-            let cause = match cause.strip_prefix("IN") {
-                Some(rest) => format!("{}{rest}", input.display()),
-                None => format!("{}: {cause}", input.display()),
+        convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|failure| {
+            let cause = match failure.cause {
+                Cause::Input(message) => message,
+                other => format!("{}: {other}", input.display()),
             };
             Error::Aborted { cause, state: UNCHANGED }
         })

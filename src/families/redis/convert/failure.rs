@@ -1,0 +1,43 @@
+//! The error of a conversion. `segue convert`, `segue prepare` and the host steps each word it for their own users.
+
+use segue_ops::Error;
+
+#[derive(Debug)]
+pub struct Failure {
+    pub cause: Cause,
+    /// What became of the output, if the conversion had begun.
+    pub output_state: Option<&'static str>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Cause {
+    /// The target release can't represent some content. `remedy` refers to the flags of `segue convert`.
+    #[error("refused: {refusal}")]
+    Refused { refusal: String, remedy: &'static str },
+    /// An input file is unreadable or damaged. The message identifies the file.
+    #[error("{0}")]
+    Input(String),
+    #[error(transparent)]
+    Other(#[from] Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self { cause: Cause::Other(error), output_state: None }
+    }
+}
+
+/// Words the failure for `segue convert`.
+impl From<Failure> for Error {
+    fn from(Failure { cause, output_state }: Failure) -> Self {
+        let error = match cause {
+            Cause::Refused { remedy, .. } => Self::failed(format_args!("{cause}; {remedy}")),
+            Cause::Input(message) => Self::Failed(message),
+            Cause::Other(error) => error,
+        };
+        match output_state {
+            Some(state) => Self::Aborted { cause: error.to_string(), state },
+            None => error,
+        }
+    }
+}
