@@ -15,7 +15,7 @@ pub struct Group<const N: usize> {
     pub servers: [Server; N],
     /// A free port for each server, for a link that leads to it.
     pub links: [u16; N],
-    /// The servers' TLS ports. They are in use only after [`GroupBuilder::with_tls`].
+    /// The servers' TLS ports, or zeros without [`GroupBuilder::with_tls`].
     pub tls_ports: [u16; N],
     ids: [&'static str; N],
 }
@@ -91,7 +91,7 @@ impl<const N: usize> GroupBuilder<N> {
 
     pub fn start(self) -> Result<Group<N>> {
         let links: [u16; N] = port::free_ports()?;
-        let tls_ports: [u16; N] = port::free_ports()?;
+        let tls_ports = if self.has_tls { port::free_ports()? } else { [0; N] };
         let mut servers = Vec::new();
         for (index, ((_, store), mut options)) in self.members.iter().zip(self.options).enumerate() {
             if self.announces_links {
