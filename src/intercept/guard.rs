@@ -8,7 +8,7 @@
 use std::{
     fs::{File, TryLockError},
     io::{self, BufRead, BufReader, Read, Write},
-    os::unix::process::CommandExt,
+    os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, Stdio},
     sync::{
@@ -20,7 +20,7 @@ use std::{
 };
 
 use prometheus::IntCounter;
-use rustix::io::ioctl_fionbio;
+use rustix::{io::ioctl_fionbio, process::Signal};
 use segue_config::{Config, FailMode};
 
 use super::{
@@ -36,6 +36,8 @@ pub use crate::legacy::guard::*;
 const LOCK_FILE: &str = "intercept.lock";
 /// How long to wait for the kernel to release an exited process's file locks.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
+/// How long a sidecar may take to shut down before the exit of its guard is reported. This exceeds the default `drain_ms`.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(15);
 const END_CHECK_PERIOD: Duration = Duration::from_millis(10);
 /// Interval between a sidecar's heartbeats to its guard.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
@@ -101,6 +103,10 @@ pub fn start_guarded(
             }
         }
         let status = guard.wait();
+        // systemd stops a unit by signalling all its processes, so the sidecar is probably about to exit as well.
+        if status.as_ref().is_ok_and(|status| status.signal() == Some(Signal::TERM.as_raw())) {
+            thread::sleep(SHUTDOWN_WAIT);
+        }
         if input.is_some_and(|input| input.strong_count() == 0) {
             return;
         }
