@@ -1,4 +1,5 @@
-//! What `segue deploy` left on the operator's machine and on a host. The host helper's record is tested in its own module.
+//! Tests the files that `segue deploy` left on the operator's machine and on a host. The host helper's record is tested in its own
+//! module.
 
 use std::{fs, path::Path, process::Command};
 

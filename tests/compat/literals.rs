@@ -1,5 +1,5 @@
-//! Literal documents for each variant and each form of what sidecars store and exchange. Today's release must read
-//! them and write the same.
+//! Literal documents for every variant and form that sidecars store or exchange. The current release must round-trip them
+//! unchanged.
 //!
 //! Private types are tested in their own modules.
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::names::*;
 
-/// Panics unless `T` reads each document and writes it again, field for field.
+/// Panics unless each document round-trips through `T` with every field intact.
 fn pinned<T: Serialize + DeserializeOwned + Debug>(documents: &[&str]) {
     let name = std::any::type_name::<T>();
     for document in documents {
@@ -108,7 +108,7 @@ fn entries_and_answers() {
     ]);
 }
 
-/// Sidecars of different releases that know level 2 of the state's format must agree on these entries.
+/// All sidecar releases that support format level 2 must agree on these entries.
 #[test]
 fn entries_of_level_2() {
     pinned::<Entry>(&[
@@ -118,7 +118,7 @@ fn entries_of_level_2() {
     ]);
 }
 
-/// Level 3 adds fields.
+/// Covers the fields added in format level 3.
 #[test]
 fn entries_of_level_3() {
     pinned::<Entry>(&[

@@ -1,4 +1,4 @@
-//! Outlines of commands, JSON documents and metrics: only what scripts rely on.
+//! Reduces commands, JSON documents and metrics to outlines that contain only what scripts rely on.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-/// Returns every command with its options, whether an option takes a value, and which values it lists.
+/// Returns every command and its options, including whether each option takes a value and which values it allows.
 pub fn commands(program: &Path) -> Result<Value> {
     let mut found = BTreeMap::new();
     let mut open = vec![Vec::new()];
@@ -23,7 +23,7 @@ pub fn commands(program: &Path) -> Result<Value> {
     Ok(json!(found))
 }
 
-/// Reads a page of help. Returns the options on it, and the names of the subcommands.
+/// Parses a `--help` page, and returns its options and subcommand names.
 fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
     let (mut options, mut commands) = (BTreeMap::new(), Vec::new());
     let (mut heading, mut last) = ("", String::new());
@@ -65,7 +65,7 @@ fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
     (options, commands)
 }
 
-/// Returns the path of every field in a document with its types, such as `links[].dialer.peer`.
+/// Returns the path of every field in a document, such as `links[].dialer.peer`, along with the field's types.
 pub fn fields(document: &Value) -> Value {
     fn add(value: &Value, path: &str, found: &mut BTreeMap<String, BTreeSet<&'static str>>) {
         let kind = match value {
@@ -91,8 +91,7 @@ pub fn fields(document: &Value) -> Value {
     json!(found)
 }
 
-/// Returns the metrics in Prometheus text with their kinds and labels, and with the labels' values if `with_values`
-/// is true.
+/// Parses Prometheus text into metrics with their types and labels. Includes the label values if `with_values` is true.
 pub fn metrics(text: &str, with_values: bool) -> Result<Value> {
     let mut found = BTreeMap::new();
     for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
@@ -114,8 +113,8 @@ pub fn metrics(text: &str, with_values: bool) -> Result<Value> {
     Ok(json!(found))
 }
 
-/// Returns the differences that can break a script: a field of `then` is missing in `now`, a value has changed, or an
-/// item of a list is missing. Additions do no harm.
+/// Returns the differences between `then` and `now` that could break a script: removed fields, changed values and removed list
+/// items. Additions are ignored.
 pub fn missing(then: &Value, now: &Value) -> Vec<String> {
     fn compare(then: &Value, now: &Value, path: &str, missing: &mut Vec<String>) {
         match (then, now) {

@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use crate::names::*;
 
-/// Folders with samples, named after the format level of the agreed state in them.
+/// The sample directories, named after the format level of the agreed state in them.
 pub const FORMATS: [&str; 5] = ["format-1", "format-5", "format-6", "format-8", "format-9"];
-/// Number of losses that n2 had counted in each of them.
+/// Number of losses that n2 had counted in each of [`FORMATS`].
 const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24];
 
 pub fn folder(format: &str) -> PathBuf {
@@ -31,7 +31,7 @@ pub fn json<T: DeserializeOwned>(format: &str, file: &str) -> T {
         .unwrap_or_else(|error| panic!("tests/compat/{format}/{file} can no longer be read: {error}"))
 }
 
-/// Copies a node's state folder, so that a sidecar can write to it.
+/// Copies a node's state directory, so that a sidecar can write to it.
 pub fn state_dir(format: &str, node: &str) -> TempDir {
     let copy = tempfile::Builder::new().prefix("segue-compat-").tempdir().unwrap();
     copy_folder(&folder(format).join(node), copy.path());
@@ -60,8 +60,8 @@ fn the_recorded_log_leads_to_the_recorded_state() {
     }
 }
 
-/// The recorded release itself has stored this state, after failed steps, a gate that timed out, a rollback without a command
-/// and a master that an operator moved. While one of its sidecars takes part, today's must decide the same.
+/// The recorded release stored this state after failed steps, a gate timeout, an automatic rollback and a manual switchover.
+/// Current sidecars must make the same decisions while a sidecar of that release is in the mesh.
 #[test]
 fn upgrades_that_fail_lead_to_the_state_of_the_earlier_release() {
     let kinds = ["claim", "command", "ended", "register", "seen", "start", "tick"];
@@ -112,7 +112,7 @@ fn the_agreed_state_is_read() {
     }
 }
 
-/// An etcd holds the state as one value, and the latest report of each sidecar.
+/// etcd holds the state as a single value, plus each sidecar's latest report.
 #[test]
 fn the_keys_of_an_etcd_are_read() {
     for format in FORMATS {
@@ -144,7 +144,7 @@ fn loss_counts_and_translation_changes_are_read() {
     }
 }
 
-/// The name of a file is derived from the stream and its follower. Today's release must find the same file.
+/// Each file name is derived from the stream and its replica. The current release must derive the same name.
 #[test]
 fn the_saved_state_of_every_stream_is_found() {
     for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1]) {
@@ -152,7 +152,7 @@ fn the_saved_state_of_every_stream_is_found() {
     }
 }
 
-/// `own_ids` is the number of streams that continue under a replication ID of their own.
+/// Checks that the saved state of every stream is found. `own_ids` is the number of streams with their own replication ID.
 fn assert_streams_are_found(format: &str, own_ids: usize) {
     let state = state_dir(format, "n2");
     let streams = StreamStates::open(state.path()).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of everything that people use in scripts: commands, config keys, HTTP routes, JSON fields and metrics.
+//! Tests everything that scripts rely on: commands, config keys, HTTP routes, JSON fields and metrics.
 
 use std::{
     collections::BTreeMap,
@@ -20,8 +20,7 @@ use crate::{
     sidecars::{self, SEGUE},
 };
 
-/// All requests of the admin API. Their bodies are not valid JSON, so the answers show that the routes exist, and
-/// nothing is changed.
+/// All admin API requests. They are sent with invalid JSON bodies, which confirms that the routes exist without changing anything.
 const REQUESTS: [&str; 18] = [
     "GET /livez",
     "GET /readyz",
@@ -50,7 +49,7 @@ const COMMANDS: [&[&str]; 5] = [
     &["upgrade", "explain", "--json"],
 ];
 
-/// Variables that name the folder to write and the `segue` program to ask.
+/// Environment variables that specify the output directory and the `segue` binary to query.
 const FOLDER: &str = "SEGUE_SAMPLES";
 const PROGRAM: &str = "SEGUE_SAMPLED";
 
@@ -71,7 +70,7 @@ fn take_scripts() {
     write("samples.json", json_of(Command::new(program).args(["sample", "--json"])));
 }
 
-/// Returns the answers of n2's sidecar when it runs on the samples and no other sidecar does.
+/// Returns the responses of n2's sidecar when it runs on the samples with no other sidecars.
 fn alone(program: &Path, format: &str) -> BTreeMap<String, Value> {
     let (ports, state) = (sidecars::ports(), samples::state_dir(format, "n2"));
     let sidecar = sidecars::start(program, "n2", &ports, &state);
@@ -150,8 +149,7 @@ fn verdicts_keep_their_fields() {
     FORMATS.iter().for_each(|format| assert_nothing_missing(format, "verdicts.json", &now));
 }
 
-/// Today's types read the documents and write them again. A field that was renamed or has another type is then
-/// missing.
+/// Round-trips the recorded documents through the current types. Any field that was renamed or changed type shows up as missing.
 #[test]
 fn answers_during_an_upgrade_keep_their_fields() {
     fn again<T: Serialize + DeserializeOwned>(then: &Value) -> Value {

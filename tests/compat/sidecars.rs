@@ -1,4 +1,4 @@
-//! Starts today's sidecars on the recorded state folders.
+//! Starts current sidecars on the recorded state directories.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -35,7 +35,7 @@ pub fn ports() -> [Ports; 3] {
     })
 }
 
-/// Starts the sidecar of a node on this state folder. Its hooks do nothing.
+/// Starts a node's sidecar on this state directory. Its hooks do nothing.
 pub fn start(program: &Path, node: &str, ports: &[Ports; 3], state: &TempDir) -> Sidecar {
     let at = |port: u16| format!("127.0.0.1:{port}");
     let own = &ports[NODES.iter().position(|id| *id == node).unwrap()];
@@ -74,7 +74,7 @@ fn upgrade(sidecar: &Sidecar) -> Value {
     sidecar.upgrade().unwrap()
 }
 
-/// A single sidecar has no majority and can change nothing, but it shows the upgrade as it was.
+/// A lone sidecar has no quorum and can't change anything, but it still shows the recorded upgrade.
 #[test]
 fn a_sidecar_continues_from_the_recorded_state_folder() {
     FORMATS.into_iter().for_each(assert_sidecar_continues);
@@ -102,7 +102,7 @@ fn assert_sidecar_continues(format: &str) {
     assert_eq!((&held["release"], &held["who"]), (&"redis-6.0".into(), &"upgrade transaction 2".into()));
 }
 
-/// The recorded sidecar of n1 was ended by SIGKILL, and that of n2 by SIGTERM. n3 is not started.
+/// In the recording, n1's sidecar was stopped with SIGKILL and n2's with SIGTERM. n3 is not started.
 #[test]
 fn two_sidecars_continue_from_the_recorded_mesh() {
     FORMATS.into_iter().for_each(assert_mesh_continues);

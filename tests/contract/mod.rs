@@ -1,4 +1,4 @@
-//! Checks that every implementation of [`Consensus`] must pass.
+//! Conformance checks that every implementation of [`Consensus`] must pass.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that can't go on fails")]
 
@@ -12,14 +12,13 @@ use tokio::{
     time::{interval, sleep, timeout},
 };
 
-/// Time limit for each step, longer than a slow machine needs.
+/// Timeout for each step, generous enough for a slow machine.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Number of notes that each member proposes at the same time as the others.
+/// Number of notes that each member proposes concurrently with the other members.
 const CONTENDED_NOTES: usize = 40;
 
-/// A state machine that keeps all proposed texts in order. The response is the position of the text. The text
-/// `nothing` is not kept.
+/// A state machine that appends each proposed text to a list and responds with its position. The text `nothing` is discarded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notes(pub Vec<String>);
 
@@ -37,7 +36,7 @@ impl StateMachine for Notes {
 
 pub type Joined = Arc<dyn Consensus<Notes>>;
 
-/// Runs all checks on three members that have just started, with an empty state. All of them are stopped at the end.
+/// Runs all checks on three freshly started members with an empty state, then stops the members.
 pub async fn holds(members: &[Joined]) {
     assert_eq!(members.len(), 3);
     leader(members).await;
@@ -148,8 +147,7 @@ async fn a_stopped_leader_is_replaced(members: &[Joined]) {
     }
 }
 
-/// Transfers the leadership, and tries again after temporary errors. An attempt with such an error may still have
-/// succeeded.
+/// Transfers leadership, retrying after temporary errors. An attempt that fails with such an error may still have succeeded.
 async fn transfer_leadership(first: &Joined) {
     let given = async {
         while let Err(error) = first.transfer_leadership().await {
@@ -164,7 +162,7 @@ fn is_temporary(error: &ProposeError) -> bool {
     matches!(error, ProposeError::NoMajority(_) | ProposeError::TimedOut(_))
 }
 
-/// Waits until exactly one member leads, and returns its index.
+/// Waits until exactly one member is the leader, and returns its index.
 pub async fn leader(members: &[Joined]) -> usize {
     poll("exactly one member leads", || {
         let leading = |at: &usize| members[*at].status().borrow().leads;
@@ -174,7 +172,7 @@ pub async fn leader(members: &[Joined]) -> usize {
     .await
 }
 
-/// Proposes a text until it is agreed on, and returns its position.
+/// Proposes `text` until it is committed, and returns its position.
 pub async fn note(member: &Joined, text: &str) -> usize {
     let noted = || member.state().borrow().0.iter().rposition(|note| note == text);
     let before = noted();

@@ -1,4 +1,4 @@
-//! Changes through the admin API of a real sidecar, by clients with and without the right to make them.
+//! Tests changes made through a real sidecar's admin API, by authorized and unauthorized clients.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use std::{
 
 use segue_lab::{port, sidecar::Sidecar, test_ca::TestCa};
 
-/// Changes the translation. Returns the error message if that is refused.
+/// Runs `segue translate` to change the translation settings. Returns the error message if the change is refused.
 fn change(arguments: &[&str]) -> Result<(), String> {
     let output = Command::new(env!("CARGO_BIN_EXE_segue"))
         .args(["translate", "auto", "--loss", "degrade"])
@@ -22,7 +22,7 @@ fn change(arguments: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 
-/// Returns the lines of `[admin]` for TLS.
+/// Returns the TLS settings for the `[admin]` table.
 fn keys(authority: &TestCa, name: &str) -> String {
     authority.issue(name).unwrap().sidecar_table().replace("[tls]\n", "")
 }
@@ -33,7 +33,7 @@ fn write(folder: &Path, name: &str, text: &str) -> String {
     file.to_str().unwrap().to_owned()
 }
 
-/// Starts a sidecar with these further lines in `[admin]`.
+/// Starts a sidecar with extra lines in its `[admin]` table.
 fn start(listen: u16, admin: &str) -> Sidecar {
     let [store, link, metrics] = port::free_ports().unwrap();
     let config = format!(
@@ -45,7 +45,8 @@ fn start(listen: u16, admin: &str) -> Sidecar {
     Sidecar::start(Path::new(env!("CARGO_BIN_EXE_segue")), &config).unwrap()
 }
 
-/// Runs a change against a listener that gives this response to everything. Returns the `Authorization` headers that it has received.
+/// Requests a change from a fake admin API that answers every request with `response`. Returns the `Authorization` headers that the
+/// fake received.
 fn collected_by_impostor(token_file: &str, response: &'static str) -> Vec<String> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -1,4 +1,4 @@
-//! Tests of the `segue` program: what it prints to which stream, and its exit status.
+//! Tests the output streams and exit status of the `segue` binary.
 
 use std::{
     fs,
@@ -107,7 +107,7 @@ fn run_does_not_start_without_a_valid_config() {
     );
 }
 
-/// The RDB file comes through a pipe that stays open, and SIGTERM arrives in the middle of it.
+/// The RDB file is read from a pipe that stays open, and SIGTERM arrives partway through the conversion.
 #[test]
 fn an_interrupted_conversion_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();

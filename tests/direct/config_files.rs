@@ -24,7 +24,7 @@ fn alerts_and_pages_use_only_metrics_that_exist() {
     }
 }
 
-/// `monitoring::` in tests/matrix runs these tests of the alerts.
+/// The alert tests themselves are run by `monitoring::` in tests/matrix.
 #[test]
 fn every_alert_has_a_runbook_entry_and_a_test() {
     let alerts = read("config/monitoring/prometheus-alerts.yml");
@@ -112,7 +112,7 @@ fn without_code(page: &str) -> String {
     page.split("```").step_by(2).collect()
 }
 
-/// Returns the part of a link that leads to a heading.
+/// Returns the URL fragment that links to a heading.
 fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = text.chars().filter(|c| c.is_alphanumeric() || [' ', '-', '_'].contains(c));

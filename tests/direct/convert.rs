@@ -1,4 +1,4 @@
-//! Damaged snapshots, which `segue convert` refuses in little memory.
+//! Tests that `segue convert` rejects corrupt snapshots without using much memory.
 
 use std::{
     fs,
@@ -12,11 +12,11 @@ use segue_lab::workspace;
 
 const DAMAGES: usize = 300;
 const THREADS: usize = 4;
-/// Largest address space of the program. A damaged length asks for far more.
+/// Address space limit for `segue convert`. Trusting a corrupt length field would allocate far more.
 const MEMORY_KIB_MAX: u32 = 512 << 10;
 const DAMAGED_BYTES_MAX: usize = 16;
 
-/// Cuts a snapshot off, changes a bit, overwrites a few bytes or omits them.
+/// Corrupts a snapshot by truncating it, flipping a bit, or overwriting or removing a few bytes.
 fn damage(snapshot: &mut Vec<u8>, rng: &mut Rng) {
     let begin = rng.usize(..snapshot.len());
     let end = snapshot.len().min(begin + rng.usize(1..=DAMAGED_BYTES_MAX));
@@ -28,7 +28,7 @@ fn damage(snapshot: &mut Vec<u8>, rng: &mut Rng) {
     }
 }
 
-/// Converts a snapshot. Returns the result, and the names of the files that are there afterwards.
+/// Converts a snapshot. Returns the process output and the names of the files left in the directory.
 fn convert(snapshot: &[u8]) -> (Output, Vec<String>) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("in.rdb"), snapshot).unwrap();

@@ -1,5 +1,4 @@
-//! Client traffic through a running sidecar: every byte arrives, connections end as they should, and memory stays
-//! small.
+//! Tests client traffic through a running sidecar: every byte arrives, connections close correctly, and memory use stays low.
 
 use std::{
     io::{ErrorKind, Read, Write},
@@ -20,10 +19,10 @@ use socket2::SockRef;
 
 /// Time limit for each step of these tests.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(30);
-/// Command of a client. No replica begins with it, so the session stops parsing at once.
+/// A client command. No replica handshake starts with it, so the session stops parsing immediately.
 const CLIENT: &[u8] = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n";
 
-/// A sidecar whose server is played by the test.
+/// A sidecar for which the test acts as the server.
 pub struct Lab {
     pub sidecar: Sidecar,
     pub store: TcpListener,
@@ -44,7 +43,7 @@ impl Lab {
         Self { sidecar, store, link_port }
     }
 
-    /// Returns both ends of a new link after its first request has passed.
+    /// Opens a link, sends a first request through it, and returns both ends.
     pub fn link(&self) -> (TcpStream, TcpStream) {
         let (mut client, mut store) = self.silent_link();
         client.write_all(CLIENT).unwrap();
@@ -73,8 +72,7 @@ impl Lab {
         self.sidecar.status().unwrap()["links"][0]["held_bytes"].as_u64().unwrap()
     }
 
-    /// Sends until a write has to wait for half a second while the sidecar buffers data. Returns the number of
-    /// buffered bytes.
+    /// Sends data until a write blocks for half a second while the sidecar is buffering. Returns the number of buffered bytes.
     pub fn send_until_blocked(&self, mut to: &TcpStream, piece: &[u8]) -> u64 {
         to.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
         let mut sent_bytes = 0;

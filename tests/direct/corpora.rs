@@ -1,4 +1,4 @@
-//! Tries the inputs that the fuzz targets begin with, which reach most of each decoder.
+//! Runs the seed corpora of the fuzz targets, which cover most of each decoder.
 
 #[path = "../fuzz/fuzz_targets/outside.rs"]
 mod outside;
@@ -17,7 +17,7 @@ use segue::{
 };
 use segue_lab::workspace;
 
-/// Returns the files with the inputs of a target.
+/// Returns the corpus files of a fuzz target.
 pub fn inputs(target: &str) -> Vec<PathBuf> {
     let folder = workspace().join("tests/fuzz/corpus").join(target);
     let files: Vec<_> = fs::read_dir(&folder).unwrap().map(|file| file.unwrap().path()).collect();

@@ -1,4 +1,4 @@
-//! Sidecars whose state directory is damaged. It is the recorded one of a sidecar that ended during an upgrade.
+//! Tests sidecars with a damaged state directory. The directory was recorded from a sidecar that stopped during an upgrade.
 
 use std::{io::Read, net::TcpStream, path::Path, process::Command, time::Duration};
 
@@ -51,7 +51,7 @@ fn a_sidecar_that_cannot_join_the_mesh_keeps_no_member_waiting() {
     assert!(sidecar.log_text().contains("can't join the mesh"), "{}", sidecar.log_text());
 }
 
-/// Without the release to which an upgrade has pinned the links, old servers could get what they can't read.
+/// If the sidecar lost track of the pinned release, old servers could receive data that they can't read.
 #[test]
 fn a_damaged_file_is_named_with_its_remedy_and_only_that_of_the_pinned_release_stops_the_links() {
     for damage in DAMAGES {

@@ -1,4 +1,4 @@
-//! A sidecar with a protocol that a file describes, between the two releases of `blockd`, which refuse each other.
+//! Tests a sidecar whose protocol is defined by a description file. It links the two mutually incompatible releases of `blockd`.
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path, process::Command, time::Duration};
 
@@ -12,8 +12,8 @@ use segue_lab::{
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Starts a sidecar beside a replica. The description lies beside its config, to which `tables` is added. Returns also the address
-/// for masters.
+/// Starts a replica's sidecar, with `tables` appended to its config and the description file next to the config. Returns the
+/// sidecar and the address that masters connect to.
 fn start_beside(replica: &Replica, tables: &str) -> (Sidecar, SocketAddr) {
     let [link, admin, metrics] = port::free_ports().unwrap();
     let config = format!(
@@ -42,7 +42,7 @@ listen = "127.0.0.1:{metrics}"
     (sidecar, SocketAddr::from(([127, 0, 0, 1], link)))
 }
 
-/// Adds the replica behind a sidecar.
+/// Attaches the replica to `master` through the sidecar at `address`.
 fn add(master: &mut Master, address: SocketAddr, sidecar: &Sidecar) {
     if let Err(error) = master.add(address) {
         panic!("{error:#}\n{}", sidecar.log_text());
@@ -107,7 +107,7 @@ fn losses_are_counted_and_unknown_messages_are_refused() {
     assert_eq!(sidecar.metric("segue_refusals_total{reason=\"undescribed\"}").unwrap(), Some(1.0));
 }
 
-/// The nearest older release stands in for the master's.
+/// An unlisted master release is treated as the nearest older release.
 #[test]
 fn a_store_keeps_its_link_if_the_description_does_not_list_its_release() {
     let replica = Replica::start(Release::V1).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the relay's limits, with a running sidecar and a server that is played by the test.
+//! Tests the relay's limits on a running sidecar, with the test acting as the server.
 
 use std::{
     fs,
@@ -79,7 +79,7 @@ fn a_handshake_that_is_too_slow_is_closed_and_a_silent_link_is_not() {
     }
 }
 
-/// Answers whoever has connected, without end. Returns how many bytes are taken, with those in the buffers of the kernel.
+/// Sends an endless reply. Returns the number of bytes written, including those still in kernel buffers.
 fn answer_without_end(mut to: &TcpStream, most_bytes: usize) -> usize {
     to.set_write_timeout(Some(STEP_TIME_MAX)).unwrap();
     let piece = vec![b'x'; 64 << 10];
@@ -92,11 +92,11 @@ fn answer_without_end(mut to: &TcpStream, most_bytes: usize) -> usize {
     taken_bytes
 }
 
-/// Whoever reaches a link can announce any address. The sidecar asks there only once the master has accepted the dialer, and
-/// reads no more than a server would say.
+/// Anyone who can reach a link can announce an arbitrary address. The sidecar therefore queries that address only after the master
+/// has accepted the dialer, and reads no more than a real server would send.
 #[test]
 fn an_address_that_a_refused_dialer_announces_is_never_asked_and_another_one_says_little() {
-    /// Most that a server in the config may answer. Buffers of the kernel hold a part of it.
+    /// Maximum reply size for a server listed in the config. Part of a reply sits in kernel buffers.
     const ANSWER_BYTES_MAX: usize = 64 << 20;
     let lab = Lab::start("");
     for (answer, is_accepted) in [("-NOAUTH Authentication required.\r\n", false), ("+OK\r\n", true)] {
@@ -158,7 +158,7 @@ fn a_connection_without_a_tls_handshake_counts_as_undecided_and_times_out() {
     }
 }
 
-/// Many refusals in a short time make only a few log lines, but every one is counted.
+/// A burst of refusals produces only a few log lines, but every refusal is counted.
 #[test]
 fn undecided_links_leave_room_for_others_and_many_refusals_are_logged_once() {
     const FLOOD: u32 = 100;
@@ -189,7 +189,7 @@ fn undecided_links_leave_room_for_others_and_many_refusals_are_logged_once() {
     assert_eq!(limit(&lab.sidecar, "links_max").0, Some(0));
 }
 
-/// A line of a gigabyte in a replica's handshake is refused after its first bytes.
+/// A one-gigabyte line in a replica's handshake is rejected after its first bytes.
 #[test]
 fn a_line_of_a_gigabyte_closes_its_link_and_takes_no_memory() {
     const LINE_BYTES: usize = 1 << 30;
@@ -229,7 +229,7 @@ fn a_line_of_a_gigabyte_closes_its_link_and_takes_no_memory() {
     lab.await_no_link();
 }
 
-/// Incomplete commands use up what all links together may buffer.
+/// Incomplete commands exhaust the buffer limit shared by all links.
 #[test]
 fn at_the_total_buffer_limit_new_links_are_refused_and_one_at_a_time_continues() {
     const HITS: &str = "segue_limit_hits_total{limit=\"held_bytes_total_max\"}";
@@ -282,7 +282,7 @@ fn ends_and_passes((client, store): &(TcpStream, TcpStream), begun: &[u8]) -> bo
     ended.and_then(|()| store.read_exact(&mut vec![0; begun.len() + 2])).is_ok()
 }
 
-/// The master announces its snapshot on a second connection, which does not pass through this sidecar.
+/// The master announces that the snapshot will use a second connection, but that connection bypasses this sidecar.
 #[test]
 fn a_link_without_its_snapshot_connection_is_closed() {
     let lab = Lab::start("pairing_timeout_ms = 300");
@@ -307,7 +307,7 @@ fn a_link_without_its_snapshot_connection_is_closed() {
     await_metric(&lab.sidecar, "segue_refusals_total{reason=\"missing-connection\"}", 1.0);
 }
 
-/// While a session parses the traffic, the data that waits for a server that reads nothing must stay limited.
+/// While a session is parsing the traffic, buffering for a server that never reads must stay bounded.
 #[test]
 fn an_undecided_link_to_a_store_that_never_reads_blocks_the_sender() {
     let lab = Lab::start("");
@@ -318,7 +318,7 @@ fn an_undecided_link_to_a_store_that_never_reads_blocks_the_sender() {
     lab.await_no_link();
 }
 
-/// Links take all files that the system leaves them, and those that move bulk data also have pipes.
+/// Links use up every file descriptor available to them, and links that carry bulk data also need pipes.
 #[test]
 fn links_and_pipes_leave_files_for_the_admin_api() {
     const FILES: u64 = 400;
@@ -382,7 +382,7 @@ fn ten_thousand_idle_connections_through_one_sidecar() {
     const WANTED: u64 = 10_000;
     // A debug build needs more than the 4 KiB of a release.
     const LINK_BYTES_MAX: u64 = 5632;
-    /// Files for the other tests of this process, and for the process itself.
+    /// File descriptors reserved for this process and the other tests running in it.
     const OTHER_FILES: u64 = 3_000;
     let files = usage::raise_file_limit(2 * WANTED + OTHER_FILES).unwrap();
     let count = WANTED.min(files.saturating_sub(OTHER_FILES) / 2);

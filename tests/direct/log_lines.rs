@@ -1,8 +1,8 @@
-//! Checks that operators can tell from each log line about a link which one it is.
+//! Checks that every log line about a link identifies that link.
 
 use std::{fs, path::Path};
 
-/// Calls of the relay that concern no single link, by the text that they log.
+/// Messages of the relay's log calls that aren't about a particular link.
 const WITHOUT_LINK: [&str; 17] = [
     "switchovers can't be followed at present",
     "the clients' scripts can't be saved",
@@ -23,7 +23,7 @@ const WITHOUT_LINK: [&str; 17] = [
     "the release that links are pinned to can't be saved",
 ];
 
-/// Returns the fields and the text of each log line in a file: what stands before the first quote, and behind it.
+/// Returns the fields and message of each log call in a source file, split at the first quote.
 fn log_lines(code: &str) -> Vec<(&str, &str)> {
     let mut found = Vec::new();
     for level in ["error", "warn", "info", "debug", "trace"] {

@@ -1,4 +1,4 @@
-//! Tests without real servers: of the relay and the mesh in this process, and of the `segue` program.
+//! Tests that need no real servers. They cover the relay and the mesh in-process, and the `segue` binary.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 

@@ -1,4 +1,4 @@
-//! Checks that the `cargo` commands in the pages name aliases, targets and tests that exist.
+//! Checks that the `cargo` commands in the docs refer only to aliases, targets and tests that exist.
 
 use std::{
     fs,
@@ -8,9 +8,9 @@ use std::{
 use segue_lab::{cargo::cargo, rust_files};
 use serde_json::Value;
 
-/// Commands of cargo itself, and of the extension for fuzzing.
+/// Cargo's built-in subcommands, plus `fuzz` from cargo-fuzz.
 const SUBCOMMANDS: [&str; 5] = ["build", "fmt", "fuzz", "install", "run"];
-/// Options whose value is no test's name.
+/// Options that take a value, which must not be mistaken for a test name.
 const WITH_VALUE: [&str; 6] = ["-p", "--bin", "--test", "--part", "--soak", "--test-threads"];
 
 #[test]
@@ -50,7 +50,7 @@ fn commands_that_name_something_else_are_found() {
     }
 }
 
-/// Returns what follows `cargo` in the code of a page, up to a comment or the next command.
+/// Returns the arguments of each `cargo` command in a page's code, up to a comment or the next command.
 fn commands_in(page: &str) -> Vec<String> {
     let mut code: Vec<&str> = Vec::new();
     for (number, part) in page.split("```").enumerate() {
@@ -73,12 +73,11 @@ fn aliases(root: &Path) -> Vec<String> {
     config["alias"].as_table().unwrap().keys().cloned().collect()
 }
 
-/// A target of cargo.
 struct Target {
     package: String,
     /// Option that selects the target, such as `--bin demo`.
     option: String,
-    /// Directory with its sources.
+    /// The target's source directory.
     folder: PathBuf,
 }
 
@@ -101,7 +100,7 @@ fn targets() -> Vec<Target> {
     targets
 }
 
-/// Returns the targets that the options of a command select, or all of its packages.
+/// Returns the targets selected by a command's options, defaulting to all targets of its packages.
 fn selected<'a>(words: &[&str], targets: &'a [Target]) -> Result<Vec<&'a Target>, String> {
     let packages: Vec<&str> = words.windows(2).filter(|pair| pair[0] == "-p").map(|pair| pair[1]).collect();
     if let Some(unknown) = packages.iter().find(|name| targets.iter().all(|target| target.package != **name))
@@ -124,7 +123,7 @@ fn selected<'a>(words: &[&str], targets: &'a [Target]) -> Result<Vec<&'a Target>
         .collect())
 }
 
-/// Checks the names in a command that runs tests. `cargo verify` also takes the name of an area.
+/// Checks the test names in a command that runs tests. `cargo verify` also accepts an area name.
 fn check_tests(words: &[&str], targets: &[Target], takes_area: bool) -> Result<(), String> {
     let selected = selected(words, targets)?;
     let mut before = "";
@@ -145,7 +144,7 @@ fn is_area(name: &str) -> bool {
     suites["areas"].get(name).is_some()
 }
 
-/// Tells whether each part of a name such as `upgrade::mixed` begins the name of a module or a function.
+/// Returns whether each segment of a path such as `upgrade::mixed` is a prefix of a module or function name.
 fn has_test(targets: &[&Target], name: &str) -> bool {
     let files = targets.iter().flat_map(|target| rust_files(&target.folder).unwrap());
     let sources: String = files.map(|file| fs::read_to_string(file).unwrap()).collect();

@@ -1,4 +1,4 @@
-//! Tests of `segue protocol`: what it prints to which stream, and its exit status.
+//! Tests the output streams and exit status of `segue protocol`.
 
 use std::{
     fs,
@@ -10,18 +10,18 @@ use etherparse::PacketBuilder;
 use serde_json::{Value, json};
 
 const BLOCKD: &str = include_str!("../../translators/described/blockd.ksy");
-/// What the two ends of a link have sent: a hello, a write and its answer, and more.
+/// The bytes sent by each end of a link: a hello, then a write or its reply, then further messages.
 const SENT: [&[u8]; 2] = [
     include_bytes!("../../translators/described/tests/captures/blockd/write-new.dialer.blockd-2.0"),
     include_bytes!("../../translators/described/tests/captures/blockd/write-new.listener.blockd-2.0"),
 ];
-/// Lengths of the first two messages of each end.
+/// Combined length of the first two messages from each end.
 const FIRST_BYTES: [usize; 2] = [74, 45];
 const DIALER: ([u8; 4], u16) = ([10, 0, 0, 1], 40_000);
 const LISTENER: ([u8; 4], u16) = ([10, 0, 0, 2], 7000);
-/// Largest packet that the captures announce.
+/// Maximum packet size declared in the capture headers.
 const PACKET_BYTES_MAX: u32 = 65_535;
-/// The kind of link whose packets begin with their IP header.
+/// The pcap link type for raw IP packets.
 const RAW_IP: u32 = 101;
 /// Version 2.4 of the pcap format.
 const PCAP_VERSION: u32 = 0x0004_0002;
@@ -42,7 +42,7 @@ fn json_lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Returns a packet from each end with its first two messages.
+/// Returns one packet per end, containing that end's first two messages.
 fn packets() -> [Vec<u8>; 2] {
     [(DIALER, LISTENER, 0), (LISTENER, DIALER, 1)].map(|(from, to, end)| {
         let mut packet = Vec::new();
@@ -55,7 +55,7 @@ fn packets() -> [Vec<u8>; 2] {
     })
 }
 
-/// Writes numbers with the lowest byte first.
+/// Encodes numbers in little-endian byte order.
 fn words(numbers: &[u32]) -> Vec<u8> {
     numbers.iter().flat_map(|number| number.to_le_bytes()).collect()
 }
@@ -145,7 +145,7 @@ fn captures_of_both_formats_are_decoded() {
     assert_eq!(messages[3]["value"]["body"]["result"], json!({ "written_at": 1_700_000_000 }));
 }
 
-/// No message of ZooKeeper tells its release.
+/// ZooKeeper messages don't identify the sender's release.
 #[test]
 fn a_release_is_named_as_in_a_config() {
     let folder = tempfile::tempdir().unwrap();

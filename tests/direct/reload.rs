@@ -1,4 +1,4 @@
-//! Tests of a config that is reloaded by SIGHUP or by `PUT /v1/config/reload`.
+//! Tests reloading the config with SIGHUP or `PUT /v1/config/reload`.
 
 use std::{
     fs,
@@ -39,7 +39,7 @@ pub fn store(name: u8) -> u16 {
     port
 }
 
-/// Sends a request, and returns the name of the server that answers, if one does.
+/// Sends a request, and returns the name of the server that replies, if any.
 pub fn ask(stream: &mut TcpStream) -> Option<u8> {
     stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
     stream.write_all(b"PING\r\n").ok()?;
@@ -60,7 +60,7 @@ struct Running {
     admin: u16,
 }
 
-/// Starts a sidecar. Its own server has the name `a`, and that of its only peer `b`.
+/// Starts a sidecar whose local server is named `a` and whose only peer's server is named `b`.
 fn run() -> Running {
     let [link, other, admin, metrics] = port::free_ports().unwrap();
     let at = |port: u16| format!("127.0.0.1:{port}");
@@ -100,7 +100,7 @@ impl Running {
         self.sidecar.metric(&sample).unwrap().unwrap()
     }
 
-    /// Connects like the replica n2. From then on, the sidecar knows that n2 has an older release.
+    /// Connects as the replica n2, so that the sidecar learns that n2 runs an older release.
     fn connect_as_replica(&self) {
         let own = self.config.lines().filter(|line| line.starts_with("store")).nth(1).unwrap();
         let port = own.trim_end_matches('"').rsplit(':').next().unwrap();

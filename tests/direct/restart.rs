@@ -1,4 +1,4 @@
-//! Tests of listening sockets that outlive a sidecar: from the service manager, or handed over to the next sidecar.
+//! Tests listening sockets that outlive a sidecar, because the service manager owns them or they are handed over to a successor.
 
 use std::{
     fs::{self, File},
@@ -28,7 +28,8 @@ fn config([link, admin, metrics]: [u16; 3]) -> String {
     )
 }
 
-/// Passes sockets as systemd does: file descriptors 3, 4 and 5 of the process that `LISTEN_PID` names.
+/// Starts a sidecar with systemd-style socket activation: the sockets become file descriptors 3, 4 and 5 of the `LISTEN_PID`
+/// process.
 fn activate(folder: &Path, sockets: [TcpListener; 3]) -> ChildProcess {
     let [first, second, third] = sockets.map(OwnedFd::from);
     let script = "exec 3<&0 4>&1 5>&2 </dev/null >log 2>&1; LISTEN_FDS=3 LISTEN_PID=$$ exec \"$@\"";
@@ -117,7 +118,7 @@ fn take_over(sidecar: &Sidecar) -> ChildProcess {
     ChildProcess::spawn(&mut command).unwrap()
 }
 
-/// The new config lacks one listener and has another one. All others are never closed.
+/// The new config removes one listener and adds another. The remaining listeners stay open throughout.
 #[test]
 fn a_successor_may_have_another_config() {
     let [link, other, admin, metrics] = port::free_ports().unwrap();

@@ -1,10 +1,10 @@
-//! `config/hooks/run-as-root.sh`, with stand-ins for the commands of systemd.
+//! Tests `config/hooks/run-as-root.sh` against mock systemd commands.
 
 use std::{fs, path::Path, time::Duration};
 
 use segue::process::{self, CommandResult};
 
-/// Stands for `systemctl start UNIT`, which runs the hook and says nothing about its output.
+/// Mock of `systemctl start UNIT`, which runs the hook but doesn't show its output.
 const SYSTEMCTL: &str = r#"#!/bin/sh
 words=${2#segue-hook@}
 words=$(echo "${words%.service}" | tr _ ' ')
@@ -12,7 +12,7 @@ sh "$(dirname "$0")/run-as-root.sh" --in-unit "$words" >/dev/null 2>&1 && exit
 echo "Job for $2 failed because the control process exited with error code." >&2
 exit 1
 "#;
-/// Stands for `systemd-escape -- WORDS`.
+/// Mock of `systemd-escape -- WORDS`.
 const ESCAPE: &str = "#!/bin/sh\necho \"$2\" | tr ' ' _\n";
 const TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -20,7 +20,7 @@ fn write(folder: &Path, name: &str, text: &str) {
     segue_lab::child::write_script(&folder.join(name), text).unwrap();
 }
 
-/// Runs a hook with these lines as the sidecar does.
+/// Runs a hook script consisting of `lines`, the way the sidecar would.
 async fn run(lines: &str) -> CommandResult {
     let folder = tempfile::tempdir().unwrap();
     let (folder, at) = (folder.path(), folder.path().display());
@@ -51,7 +51,7 @@ async fn a_hook_that_fails_without_a_word_is_explained_by_systemd() {
     assert!(why.contains("Job for segue-hook@install_redis-8.0.service failed"), "{why}");
 }
 
-/// The last line of a hook that saves a snapshot tells its place.
+/// A hook that saves a snapshot prints the snapshot's location as its last line.
 #[tokio::test]
 async fn the_output_of_a_hook_that_succeeds_is_passed_on() {
     let done = run("echo saving >&2; echo /var/backups/1.rdb").await;

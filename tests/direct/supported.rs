@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// A part of each row, and its test.
+/// A substring that identifies each row, paired with the name of the row's test.
 const TESTS: [(&str, &str); 16] = [
     ("with Sentinel", "five_commands_upgrade_a_cluster_and_leave_no_trace"),
     ("without Sentinel", "a_client_with_a_fixed_address_hardly_notices_an_upgrade_and_a_rollback"),

@@ -1,4 +1,4 @@
-//! `segue convert` on append-only files: other releases start from the files that a real server has written.
+//! Tests `segue convert` on append-only files: a real server writes the files, and other releases start from them.
 
 use std::{
     fs,
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use crate::link_table::modules;
 
 const REWRITE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Commands of the load that must come after the base, and so be in the incremental files alone.
+/// Minimum number of load commands to write after the base, so that they appear only in the incremental files.
 const COMMANDS_MIN: u64 = 3000;
 
 /// A server that has written an AOF, and still holds the data.
@@ -37,7 +37,7 @@ impl Writer {
         Ok(Self { server, taken: tempfile::tempdir()? })
     }
 
-    /// Copies the AOF as it is now, because the server goes on writing to its own, if only because keys expire.
+    /// Copies the AOF in its current state. The server keeps appending to the original, if only to record expired keys.
     fn take_aof(&self) -> Result<PathBuf> {
         let name = if self.server.folder().join("appendonlydir").exists() {
             "appendonlydir"
@@ -58,7 +58,7 @@ impl Writer {
         data::fill_core(&mut self.server.client()?, 1).map(drop)
     }
 
-    /// Makes the server write a new base from all its data.
+    /// Makes the server rewrite its AOF, which creates a new base file.
     fn rewrite(&self) -> Result<()> {
         redis::cmd("BGREWRITEAOF").exec(&mut self.server.client()?)?;
         let done = wait_for(REWRITE_TIME_MAX, || Ok((!self.server.rewrites_aof()?).then_some(())))?;
@@ -139,8 +139,8 @@ fn assert_equal(original: &Server, other: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Converts an AOF of `original` and checks that the server `to` starts from it with the same data, that its checker
-/// accepts the result, and that a second conversion changes nothing.
+/// Converts an AOF written by `original` to release `to`. Checks that the target server loads the same data from the result, that
+/// its AOF checker accepts the result, and that a second conversion changes nothing.
 fn assert_loads(original: &Server, aof: &Path, from: &str, to: &str, store: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let [once, again, twice] = ["once", "again", "twice"].map(|name| folder.path().join(name));
@@ -182,7 +182,7 @@ fn older_releases_start_from_an_aof_folder_of_8_0() -> Result<()> {
     Ok(())
 }
 
-/// A base of commands, which a server writes with `aof-use-rdb-preamble no`.
+/// With `aof-use-rdb-preamble no`, the base file consists of commands rather than a snapshot.
 #[test]
 fn older_releases_start_from_a_base_without_a_snapshot() -> Result<()> {
     let writer = Writer::start("redis-8.0", &["--aof-use-rdb-preamble", "no"])?;
@@ -228,7 +228,7 @@ fn redis_starts_from_an_aof_folder_of_valkey_and_redict() -> Result<()> {
     Ok(())
 }
 
-/// Servers from 7.0 on move the single file of an older release into a directory by themselves.
+/// Since 7.0, servers automatically move an older release's single-file AOF into a directory.
 #[test]
 fn newer_releases_start_from_an_older_aof_file_without_a_conversion() -> Result<()> {
     let writer = Writer::start("redis-6.2.14", &[])?;
@@ -256,7 +256,7 @@ fn newer_releases_start_from_an_older_aof_file_without_a_conversion() -> Result<
     Ok(())
 }
 
-/// Writes an AOF directory of Redis 7.4, whose base has a field of the module type `scdtype00` and a plain key.
+/// Writes a Redis 7.4 AOF directory whose base contains a field of the module type `scdtype00` and a plain key.
 fn write_module_data(aof: &Path) -> Result<()> {
     let base = [
         &b"REDIS0012\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x01\x02\x01\x02\x05\x00"[..],
@@ -273,7 +273,7 @@ fn write_module_data(aof: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The release alone doesn't tell which modules a server has.
+/// A server's modules can't be inferred from its release.
 #[test]
 fn a_store_without_modules_starts_from_files_of_one_with_modules() -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -301,7 +301,7 @@ fn a_store_without_modules_starts_from_files_of_one_with_modules() -> Result<()>
     Ok(())
 }
 
-/// The base has values and an index, and the increment has commands of modules and a `RESTORE` of each value.
+/// The base contains values and an index. The incremental file contains module commands and a `RESTORE` for each value.
 #[test]
 fn a_store_with_the_same_modules_starts_from_converted_files_with_their_content() -> Result<()> {
     let arguments = modules::arguments()?;
@@ -326,7 +326,7 @@ fn a_store_with_the_same_modules_starts_from_converted_files_with_their_content(
     Ok(())
 }
 
-/// A crash can cut off the end of the last file, here in the middle of a transaction.
+/// A crash can truncate the last file. Here it is cut in the middle of a transaction.
 #[test]
 fn a_truncated_aof_is_converted_up_to_the_last_whole_transaction() -> Result<()> {
     let writer = Writer::start("redis-8.0", &[])?;

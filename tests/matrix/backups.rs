@@ -1,4 +1,4 @@
-//! Backups by `redis-cli --rdb` through a sidecar.
+//! Tests backups taken with `redis-cli --rdb` through a sidecar.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use segue_lab::{
 
 use crate::cluster::{Plan, SYNC_TIME_MAX};
 
-/// Takes a backup by the `redis-cli` of this server, and returns its file.
+/// Takes a backup with the `redis-cli` of release `client`, and returns the path of the file.
 pub fn back_up(client: &str, port: u16, folder: &Path) -> Result<PathBuf> {
     let cli = Store::want(client)?.cli.with_context(|| format!("{client} has no client"))?;
     let backup = folder.join(format!("{client}.rdb"));
@@ -26,7 +26,7 @@ pub fn back_up(client: &str, port: u16, folder: &Path) -> Result<PathBuf> {
     Ok(backup)
 }
 
-/// The client of 5.0 sends only `SYNC`, that of 8.0 also `REPLCONF`.
+/// `redis-cli` 5.0 sends only `SYNC`, while 8.0 also sends `REPLCONF`.
 #[test]
 fn a_backup_through_a_pinned_link_loads_in_the_pinned_release() -> Result<()> {
     let cluster = Plan { mode: "redis-6.0", ..Plan::new("redis-8.0", "redis-6.0") }.link()?;
@@ -47,8 +47,8 @@ fn a_backup_through_a_pinned_link_loads_in_the_pinned_release() -> Result<()> {
     Ok(())
 }
 
-/// Backs up as a tool does that first asks for other things. Its requests come in one piece. The snapshot comes behind
-/// this number of lines with `+OK`.
+/// Takes a backup like a tool that pipelines other requests ahead of its sync request. `accepts` is the number of `+OK` replies
+/// that precede the snapshot.
 fn back_up_by(requests: &[&str], accepts: u32, port: u16, folder: &Path) -> Result<PathBuf> {
     let mut tool = TcpStream::connect(("127.0.0.1", port))?;
     tool.set_read_timeout(Some(SYNC_TIME_MAX))?;
@@ -96,7 +96,7 @@ fn a_backup_after_other_commands_has_the_form_of_the_pinned_release() -> Result<
     Ok(())
 }
 
-/// Tools such as RedisShake announce a port at which no server answers.
+/// Tools such as RedisShake announce a port on which no server is listening.
 #[test]
 fn a_tool_that_copies_the_data_gets_them_as_on_a_direct_link() -> Result<()> {
     for (mode, header, loads) in

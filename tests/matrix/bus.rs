@@ -1,4 +1,4 @@
-//! The cluster bus on explicit links: between Redis and Valkey, and with TLS.
+//! Tests the cluster bus over explicit links, between Redis and Valkey and with TLS.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::test_ca::TestCa;
@@ -43,7 +43,7 @@ fn the_bus_between_redis_and_valkey_omits_extensions_on_explicit_links() -> Resu
     Ok(())
 }
 
-/// The commands that `segue leave` prints let the servers reach each other directly.
+/// The commands printed by `segue leave` make the servers connect to each other directly.
 #[test]
 fn the_nodes_of_a_cluster_leave_their_sidecars() -> Result<()> {
     let mut nodes = nodes::start(["redis-8.0", "redis-8.0"], None)?;

@@ -1,4 +1,4 @@
-//! Servers of one release that are configured differently.
+//! Tests servers that run the same release but are configured differently.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -110,7 +110,7 @@ fn a_replica_that_does_not_list_its_modules_is_named() -> Result<()> {
     Ok(())
 }
 
-/// On a direct link, the replica would end its process.
+/// On a direct link, such a value would make the replica exit.
 #[test]
 fn a_replica_that_hides_its_modules_gets_no_value_of_one_that_it_lacks() -> Result<()> {
     let modules = refusals::modules()?;
@@ -135,7 +135,7 @@ fn a_replica_that_hides_its_modules_gets_no_value_of_one_that_it_lacks() -> Resu
     Ok(())
 }
 
-/// A configured release must not hide what the server's own configuration adds.
+/// Specifying the master's release in the config must not hide capabilities that come from the server's own settings.
 #[test]
 fn a_master_with_a_configured_release_is_asked_for_its_databases() -> Result<()> {
     let cluster = Plan { release: "redis-8.0.6", ..plan("degrade") }.link()?;
@@ -153,7 +153,7 @@ fn a_master_with_a_configured_release_is_asked_for_its_databases() -> Result<()>
     await_price(&cluster, 100)
 }
 
-/// Nothing differs until a client writes to a database that the replica lacks.
+/// The translated stream is identical to the original until a client writes to a database that the replica lacks.
 #[test]
 fn a_replica_of_6_0_follows_by_its_masters_id_until_something_is_left_out() -> Result<()> {
     let plan = Plan { master: "redis-6.0", replica: "redis-6.0", ..plan("degrade") };
@@ -175,8 +175,8 @@ fn a_replica_of_6_0_follows_by_its_masters_id_until_something_is_left_out() -> R
     await_price(&cluster, 100)
 }
 
-/// Only Valkey 9 has several databases in a cluster. A node of an older release can't select them: it would execute
-/// their commands in database 0, and end its process at a snapshot that has them.
+/// Only Valkey 9 supports multiple databases in cluster mode. An older node can't select them: it would run their commands in
+/// database 0, and exit on loading a snapshot that contains them.
 #[test]
 fn an_older_cluster_node_gets_nothing_of_further_databases() -> Result<()> {
     let databases = ["--cluster-databases", "4"];

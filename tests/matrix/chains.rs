@@ -1,4 +1,4 @@
-//! Replicas of a translated replica, and replication after one of them is promoted.
+//! Tests chained replicas behind a translated replica, and replication after a promotion.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -23,8 +23,7 @@ fn follow_until_up(replica: &Server, port: u16) -> Result<()> {
     replica.await_link_up()
 }
 
-/// Writes commands of all kinds, some with an expiry. Translated to 6.0 they change in length, which shifts the
-/// replica's offset.
+/// Writes a mix of commands, some with an expiry. Translation to 6.0 changes their length, which shifts the replica's offset.
 fn write(master: &mut Connection, generator: &mut Generator) -> Result<()> {
     for n in 0..100 {
         for command in generator.step() {
@@ -123,8 +122,8 @@ fn sub_replicas_have_the_offset_of_their_replica_and_do_not_resume_from_the_mast
     assert_equal(master, &newer)
 }
 
-/// Promotes one of two replicas of a dead master and makes the other follow it without a sidecar. Returns the number
-/// of full and partial syncs that the promoted replica gave.
+/// Promotes one of a dead master's two replicas, and points the other at it without a sidecar. Returns the number of full and
+/// partial syncs that the promoted replica served.
 fn syncs_after_promotion(store: &str) -> Result<(u64, u64)> {
     let mut cluster = Plan { master_arguments: NO_PINGS, ..Plan::new("redis-8.0", store) }.link()?;
     let mut client = cluster.master.client()?;

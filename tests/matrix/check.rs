@@ -1,4 +1,4 @@
-//! `segue check` beside a running store.
+//! Tests `segue check` against a running server.
 
 use std::process::Command;
 
@@ -8,7 +8,8 @@ use segue_lab::{
     stores::Store,
 };
 
-/// Returns what `segue check` warns of for a server behind a listener. Nothing listens there: the file is only read.
+/// Returns the warnings from `segue check` for a server behind a link on `listen`. The config is only read, so nothing actually
+/// listens on that address.
 fn warnings(server: &Server, listen: &str) -> Result<String> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("segue.toml");
@@ -43,7 +44,7 @@ fn an_open_listener_before_a_protected_store_is_a_warning() -> Result<()> {
     Ok(())
 }
 
-/// Returns the rights that `segue check --live` misses on a server, for the user of `docs/rights.md`.
+/// Returns the permissions that `segue check --live` reports as missing for the user in `docs/rights.md`.
 fn missing_rights(server: &Server) -> Result<Option<String>> {
     let folder = tempfile::tempdir()?;
     std::fs::write(folder.path().join("password"), segue_lab::DOCUMENTED_PASSWORD)?;

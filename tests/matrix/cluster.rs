@@ -1,4 +1,4 @@
-//! Helpers for tests with a master, a sidecar beside it, and replicas that reach the master through it.
+//! Helpers for tests in which replicas connect to a master through its sidecar.
 
 use anyhow::{Context, Result, ensure};
 pub use segue_lab::server::SYNC_TIME_MAX;
@@ -19,7 +19,7 @@ pub const WAIT_MS: u32 = 60_000;
 /// Text that a replica logs when it rejects a command from its master.
 pub const REJECTED: &str = "sending an error to its master";
 
-/// Arguments that keep a master from sending pings, so that all its replicas have the same offset when it dies.
+/// Arguments that stop a master from sending pings, so that all its replicas have the same offset when it dies.
 pub const NO_PINGS: &[&str] = &["--repl-ping-replica-period", "3600"];
 
 pub struct Cluster {
@@ -29,7 +29,6 @@ pub struct Cluster {
     pub link_port: u16,
 }
 
-/// Settings of a cluster.
 pub struct Plan<'a> {
     pub master: &'a str,
     pub replica: &'a str,
@@ -61,7 +60,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Starts master, sidecar and replica. The replica does not follow the master yet.
+    /// Starts the master, sidecar and replica, but doesn't start replication.
     pub fn start(&self) -> Result<Cluster> {
         let members = [("n1", Store::want(self.master)?), ("n2", Store::want(self.replica)?)];
         let builder = Group::of(members).arguments_of(0, self.master_arguments);
@@ -75,7 +74,7 @@ impl Plan<'_> {
         Ok(Cluster { master, sidecar, replica, link_port })
     }
 
-    /// Starts master, sidecar and replica, and waits until the replica is in sync.
+    /// Starts the master, sidecar and replica, and waits until the replica is in sync.
     pub fn link(&self) -> Result<Cluster> {
         let cluster = self.start()?;
         cluster.replicate()?;
@@ -108,7 +107,7 @@ impl Cluster {
         await_acknowledged_by(1, &self.master).with_context(|| self.logs("the replica lags"))
     }
 
-    /// Waits for equal offsets, then compares all data and looks for rejected commands.
+    /// Waits for the replica to catch up, then checks that all data is equal and that no command was rejected.
     pub fn assert_equal(&self) -> Result<Comparison> {
         self.await_equal_offsets()?;
         let comparison = compare::assert_equal(self.master.port(), self.replica.port(), 0)?;
@@ -123,7 +122,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the link with this ID has ended.
+    /// Waits until the link with this ID has closed.
     pub fn await_end_of(&self, id: &Value) -> Result<()> {
         let has_ended = || -> Result<bool> {
             let status = self.sidecar.status()?;
@@ -147,7 +146,7 @@ impl Cluster {
         Ok(recent.iter().filter(|loss| loss["grade"] == "data").cloned().collect())
     }
 
-    /// Returns the number of full and partial syncs that the master has given.
+    /// Returns the number of full and partial syncs that the master has served.
     pub fn syncs(&self) -> Result<(u64, u64)> {
         syncs(&self.master)
     }
@@ -159,14 +158,14 @@ impl Cluster {
     }
 }
 
-/// Starts a sidecar beside a server, with `more` lines of config. Returns it and the port of its inbound link.
+/// Starts a sidecar for a server, with the extra config lines in `more`. Returns the sidecar and the port of its inbound link.
 pub fn beside(store: &Server, more: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     Ok((Config::node("n1", store.address()).link(link, "store").lines(more).start()?, link))
 }
 
-/// Starts a sidecar beside a master with many replicas, each configured as the peer [`peer`] of its index. Returns it
-/// and the port at which replicas follow the master.
+/// Starts a sidecar for a master with many replicas, each configured as a peer with the ID from [`peer`]. Returns the sidecar and
+/// the port that the replicas connect to.
 pub fn sidecar_of(master: &Server, replicas: &[Server], second_connection: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     let config = Config::node("master", master.address()).link(link, "store").lines("[translation]");
@@ -177,7 +176,7 @@ pub fn sidecar_of(master: &Server, replicas: &[Server], second_connection: &str)
     Ok((config.start()?, link))
 }
 
-/// Returns the ID that the config gives to the replica with this index.
+/// Returns the peer ID of the replica at this index.
 pub fn peer(at: usize) -> String {
     format!("replica-{at}")
 }
@@ -186,7 +185,7 @@ pub fn link_is_up(replica: &Server) -> Result<bool> {
     Ok(replica.info("replication")?.is_link_up())
 }
 
-/// Waits until this number of replicas have acknowledged everything that their master has written.
+/// Waits until the given number of replicas have acknowledged all of the master's writes.
 pub fn await_acknowledged_by(replicas: usize, master: &Server) -> Result<()> {
     wait_for(SYNC_TIME_MAX, || {
         let info = master.info("replication")?;
@@ -203,7 +202,7 @@ pub fn await_acknowledged_by(replicas: usize, master: &Server) -> Result<()> {
     })
 }
 
-/// Returns the number of full and partial syncs that a server has given.
+/// Returns the number of full and partial syncs that a server has served.
 pub fn syncs(server: &Server) -> Result<(u64, u64)> {
     let info = server.info("stats")?;
     Ok((info.number("sync_full")?, info.number("sync_partial_ok")?))

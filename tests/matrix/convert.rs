@@ -1,4 +1,4 @@
-//! `segue convert` on snapshots: older releases start from the converted file of a newer one.
+//! Tests `segue convert` on snapshots: a newer release writes the file, and older releases start from the converted copy.
 
 use std::{
     env, fs,
@@ -76,7 +76,7 @@ fn redis_5_0_starts_from_a_converted_snapshot_of_8_0() -> Result<()> {
     assert_loads("redis-5.0", "redis-5.0")
 }
 
-/// Stores write the length behind an element of 16,378 bytes in three bytes, although two would do.
+/// Servers encode the trailing length of a 16,378-byte element in three bytes, although two would do.
 #[test]
 fn elements_of_16_kib_in_compact_encodings_are_converted() -> Result<()> {
     let compact = ["--hash-max-listpack-value", "20000", "--list-max-listpack-size", "-5"];
@@ -144,7 +144,7 @@ fn converting_a_converted_snapshot_changes_nothing() -> Result<()> {
     Ok(())
 }
 
-/// The files have the forms of Redis before 5.0.
+/// The files use the RDB versions that predate Redis 5.0.
 #[test]
 fn every_old_version_of_a_snapshot_is_converted() -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -167,8 +167,8 @@ fn every_old_version_of_a_snapshot_is_converted() -> Result<()> {
     Ok(())
 }
 
-/// Converts a stored snapshot of a release that can't be fetched, and compares what the targets load from it with
-/// what 8.0 loads from the original.
+/// Converts a recorded snapshot from a release that can't be fetched. Checks that the targets load the same data from the result as
+/// 8.0 loads from the original.
 fn assert_golden_loads(file: &str, targets: &[(&str, &str)]) -> Result<()> {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("translators/redis/tests/golden").join(file);
     let newest = load("redis-8.0", &golden)?;
@@ -201,8 +201,8 @@ fn other_releases_start_from_a_converted_snapshot_of_7_4() -> Result<()> {
     assert_golden_loads("redis-7.4.1.rdb", &targets)
 }
 
-/// Converts a snapshot, and compares what the target loads with the original. Returns false if the conversion is refused
-/// because of content that the target lacks.
+/// Converts a snapshot, and compares what the target loads with the original. Returns false if the conversion is refused because
+/// the target doesn't support some of the content.
 fn is_converted(original: &Server, file: &Path, to: &str) -> Result<bool> {
     let folder = tempfile::tempdir()?;
     let converted = folder.path().join("converted.rdb");

@@ -1,4 +1,5 @@
-//! An older master crashes. Its newer replica is promoted, and the other servers follow it through Segue.
+//! Tests recovery after an older master crashes: its newer replica is promoted, and the other servers replicate from it through
+//! Segue.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -12,7 +13,7 @@ use segue_lab::{
 use crate::cluster::{NO_PINGS, WAIT_MS, await_acknowledged_by, syncs};
 
 struct Site {
-    /// The first master; `sibling` is another replica of the same release.
+    /// The original master. `sibling` is a replica that runs the same release.
     old: Server,
     sibling: Server,
     new: Server,
@@ -22,7 +23,7 @@ struct Site {
 }
 
 impl Site {
-    /// Starts the servers. The sibling and the newer server follow the old one, the newer server through its sidecar.
+    /// Starts the servers. The sibling replicates from the old master directly, and the newer server does so through its sidecar.
     fn start(release: &str) -> Result<Self> {
         let older = Store::want(release)?;
         let members = [("old", older.clone()), ("sibling", older), ("n1", Store::want("redis-8.0")?)];
@@ -67,7 +68,7 @@ impl Site {
     }
 }
 
-/// Writes keys without an expiry, because a master before 7.0 sends each replica the remaining time.
+/// Writes keys without an expiry, because masters before 7.0 replicate expiries as relative TTLs.
 fn write(master: &Server, who: &str, count: u32) -> Result<()> {
     let mut client = master.client()?;
     for n in 0..count {
@@ -77,7 +78,7 @@ fn write(master: &Server, who: &str, count: u32) -> Result<()> {
     Ok(())
 }
 
-/// Writes commands that are rewritten for every release before 8.0, and get longer for some.
+/// Writes commands that need rewriting for every release before 8.0, and that get longer for some releases.
 fn write_newer(master: &Server) -> Result<()> {
     let mut client = master.client()?;
     for n in 0..100 {
@@ -87,8 +88,8 @@ fn write_newer(master: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Checks that replicas resume after a crash if they have everything that the old master sent. The sibling resumes
-/// from the promoted store, and the old master comes back with an earlier state of the same stream.
+/// Checks that replicas get a partial resync after a crash if no writes from the old master were lost. The sibling resumes from the
+/// promoted server, and the old master restarts at an earlier point in the same stream.
 fn assert_replicas_resume_after_a_crash(release: &str) -> Result<()> {
     let mut site = Site::start(release)?;
     write(&site.old, "early", 50)?;
@@ -113,9 +114,8 @@ fn assert_replicas_resume_after_a_crash(release: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks that servers with writes of their own get a full sync. The old master and the sibling take writes after the
-/// newer server was promoted, and those are in no stream that it knows, even though its own offset has come as far
-/// meanwhile.
+/// Checks that diverged servers get a full sync. The old master and the sibling apply more writes after the newer server is
+/// promoted. The newer server never sees those writes, even though its own offset advances just as far.
 fn assert_diverged_stores_get_a_full_sync(release: &str) -> Result<()> {
     let mut site = Site::start(release)?;
     write(&site.old, "early", 50)?;

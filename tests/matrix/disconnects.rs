@@ -1,4 +1,4 @@
-//! Links that are cut at a chosen byte, with one real replica for each kind of position.
+//! Tests links that are cut at a chosen byte, with one real replica for each kind of cut point.
 
 use std::{
     io::{Read, Write},
@@ -20,7 +20,7 @@ use segue_lab::{
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX, WAIT_MS, link_is_up};
 
-/// Finds the length after which to cut the bytes sent to a replica so far, once that position has come.
+/// Given the bytes sent to a replica so far, returns the offset at which to cut, or `None` if it hasn't been reached yet.
 type CutPoint = fn(&[u8]) -> Option<usize>;
 
 /// Returns the position `bytes` after the beginning of `pattern`, once that many bytes were sent.
@@ -35,8 +35,7 @@ fn after_snapshot(sent: &[u8]) -> Option<usize> {
     ends.get(1).map(|(begin, _)| begin + 40)
 }
 
-/// Positions at which links are cut. Only a replica that is cut inside the snapshot, the first one, has nothing to
-/// resume from.
+/// The positions at which links are cut. Only the first, inside the snapshot, leaves the replica with nothing to resume from.
 const CUT_POINTS: &[(&str, CutPoint)] = &[
     ("inside the snapshot", |sent| into(sent, "REDIS0009", 100)),
     ("right after the snapshot", after_snapshot),
@@ -64,7 +63,7 @@ const WRITES: &[&str] = &[
     "INCR counter",
 ];
 
-/// Number of keys before the writes. It is small, because all sent bytes are searched again after every read.
+/// Number of keys created before the writes start. Kept small because all bytes sent so far are searched again after every read.
 const KEYS: u64 = 100;
 
 #[test]
@@ -115,14 +114,14 @@ fn assert_resumed(cluster: &Cluster, replica: &Server, cutter: &Cutter, needs_fu
     Ok(())
 }
 
-/// A proxy that cuts the first connection that reaches the cut point, once.
+/// A proxy that cuts only the first connection to reach the cut point.
 struct Cutter {
     port: u16,
     has_cut: Arc<AtomicBool>,
 }
 
 impl Cutter {
-    /// Starts the proxy. Its threads end with their connections; the accepting thread ends with the process.
+    /// Starts the proxy. Each connection's threads exit when it closes, but the accept thread runs until the process exits.
     fn start(to: u16, cut_point: CutPoint) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
         let port = listener.local_addr()?.port();
@@ -139,7 +138,7 @@ impl Cutter {
     }
 }
 
-/// Copies bytes in both directions until either side ends or breaks, or the cut point is reached.
+/// Copies bytes in both directions until either side closes or fails, or the cut point is reached.
 fn pass(mut dialer: &TcpStream, mut listener: &TcpStream, cut_point: CutPoint, has_cut: &AtomicBool) {
     thread::scope(|scope| {
         scope.spawn(|| {

@@ -21,10 +21,10 @@ const FAMILIES: [Family; 2] = [Family::Redis, Family::Valkey];
 type Number = (u16, u16, u16);
 const OLDEST_SUPPORTED: Number = (5, 0, u16::MAX);
 const FORKED: Number = (7, 2, u16::MAX);
-/// Units of distance, which are documented like options. They belong to a radius or a box.
+/// Distance units. The server documents them as options, but they are part of a radius or box argument.
 const UNITS: [&str; 4] = ["M", "KM", "FT", "MI"];
 
-/// A master that no table has may send new words in any command, so that the rules have to know the old ones of all.
+/// A master of an unknown release may add keywords to any command, so the rules must know the existing keywords of every command.
 #[test]
 fn every_documented_form_is_known_to_the_rules() -> Result<()> {
     let mut missing = Vec::new();
@@ -43,7 +43,7 @@ fn every_documented_form_is_known_to_the_rules() -> Result<()> {
     Ok(())
 }
 
-/// Commands with other keys than their first argument.
+/// Sample commands whose keys aren't simply their first argument.
 const OTHER_KEYS: &[&str] = &[
     "BITOP OR d a b",
     "COPY a b",
@@ -78,7 +78,7 @@ const OTHER_KEYS: &[&str] = &[
     "ZUNIONSTORE d 2 a b",
 ];
 
-/// The servers also tell which keys a command replaces or removes.
+/// Servers also report which keys a command overwrites or deletes.
 #[test]
 fn the_rules_know_the_keys_of_every_command() -> Result<()> {
     let mut wrong = Vec::new();
@@ -146,7 +146,7 @@ struct Documented {
 struct Argument {
     name: String,
     token: Option<String>,
-    /// The release of the argument itself, or else of the argument that contains it.
+    /// The release that introduced the argument, inherited from the enclosing argument if not documented.
     since: Option<Number>,
     has_tokens_inside: bool,
 }
@@ -232,7 +232,7 @@ impl Documented {
         }
     }
 
-    /// Returns true if the tables and the documentation name the same release, as major and minor version.
+    /// Returns true if the rule tables and the documentation agree on the major and minor version.
     fn agrees(&self, since: Since, documented: Number) -> bool {
         if documented <= OLDEST_SUPPORTED {
             return since.has(self.level(OLDEST_SUPPORTED));
@@ -268,8 +268,8 @@ fn documents(store: &str) -> Result<Vec<Documented>> {
     Ok(found)
 }
 
-/// Adds a command and its subcommands to `names` if they can be replicated. In an entry of COMMAND the name comes
-/// first, the flags third and the subcommands tenth.
+/// Adds a command and its subcommands to `names` if they can be replicated. In a `COMMAND` entry, the name is the first field, the
+/// flags the third and the subcommands the tenth.
 fn note_replicated(command: Value, names: &mut BTreeSet<String>) -> Result<()> {
     let mut parts = from_redis_value::<Vec<Value>>(command)?.into_iter();
     let name: String = from_redis_value(parts.next().context("a command without a name")?)?;
@@ -305,8 +305,7 @@ fn collect(
     Ok(())
 }
 
-/// Adds the documented arguments to `arguments`, each followed by those that it contains. Returns true if any has a
-/// keyword.
+/// Appends the documented arguments to `arguments`, each followed by its nested arguments. Returns true if any has a keyword.
 fn flatten(documented: Value, around: Option<Number>, arguments: &mut Vec<Argument>) -> Result<bool> {
     let mut any_token = false;
     for argument in from_redis_value::<Vec<BTreeMap<String, Value>>>(documented)? {

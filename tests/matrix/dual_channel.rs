@@ -1,4 +1,4 @@
-//! Dual-channel syncs on rewritten links: the snapshot comes over one connection, the command stream over another.
+//! Tests dual-channel syncs on rewritten links, where the snapshot and the command stream use separate connections.
 
 use std::{thread, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
     snapshot_gate::SnapshotGate,
 };
 
-/// Pause of the master after each key of a snapshot, so that many commands are written during the sync.
+/// The master's delay after each key of a snapshot, so that many commands are written during the sync.
 const SAVE_DELAY_US: u32 = 2000;
 const BETWEEN: Duration = Duration::from_millis(700);
 pub const MASTER: &[&str] =
@@ -69,7 +69,7 @@ fn assert_dual_channel_syncs(replica: &Server, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Waits until two links of the replica were rewritten. The link of the snapshot may have ended by then.
+/// Waits until two of the replica's links have been rewritten. The snapshot link may already be closed by then.
 fn await_two_rewritten_links(cluster: &Cluster) -> Result<()> {
     let is_rewritten = |line: &&str| line.contains("link decided") && line.contains("rewrite");
     let rewritten = || cluster.sidecar.log_text().lines().filter(is_rewritten).count();
@@ -142,7 +142,7 @@ fn valkey_9_1_syncs_8_0_over_two_connections() -> Result<()> {
     assert_syncs_under_load(Plan::new("valkey-9.1", "valkey-8.0"), false, 52)
 }
 
-/// The replica's offset differs from the start, so it gets a replication ID of its own.
+/// The replica's offset diverges from the master's right away, so the replica gets its own replication ID.
 #[test]
 fn a_redis_replica_with_its_own_replication_id_syncs_over_two_connections() -> Result<()> {
     assert_syncs_under_load(Plan { mode: "redis-6.0", ..Plan::new("redis-8.2", "redis-8.2") }, true, 53)
@@ -153,7 +153,7 @@ fn a_valkey_replica_with_its_own_replication_id_syncs_over_two_connections() -> 
     assert_syncs_under_load(Plan { mode: "redis-6.0", ..Plan::new("valkey-8.1", "valkey-9.1") }, true, 54)
 }
 
-/// Checks that the connections of replicas that sync at the same time are paired correctly.
+/// Checks that connections are paired correctly when several replicas sync at once.
 fn assert_all_sync_at_once(master: &str, replicas: &[&str]) -> Result<()> {
     let master = Server::start(&Store::want(master)?, server::Options::new().arguments(MASTER))?;
     let replicas = replicas
@@ -201,7 +201,7 @@ fn every_older_valkey_syncs_over_two_connections_at_once() -> Result<()> {
     assert_all_sync_at_once("valkey-9.1", &["valkey-8.0", "valkey-8.1", "valkey-9.0"])
 }
 
-/// The loss is found while the command stream already flows on the other connection.
+/// The loss is detected when the command stream is already flowing on the other connection.
 #[test]
 fn a_loss_in_a_redis_snapshot_on_its_own_connection_is_refused() -> Result<()> {
     assert_snapshot_refused(&start(Plan::new("redis-8.10", "redis-8.6"))?, Newer::Arrays)
@@ -212,8 +212,8 @@ fn a_loss_in_a_valkey_snapshot_on_its_own_connection_is_refused() -> Result<()> 
     assert_snapshot_refused(&start(Plan::new("valkey-9.1", "valkey-8.1"))?, Newer::FieldTtls)
 }
 
-/// Checks that after a change from `degrade` to `refuse` a replica is refused only if its snapshot left something
-/// out, and that a replica with complete data resumes.
+/// Checks that, after switching from `degrade` to `refuse`, a replica is refused only if content was dropped from its snapshot. A
+/// replica with complete data must resume.
 fn assert_losses_are_remembered(plan: Plan<'_>, newer: Newer) -> Result<()> {
     let cluster = start(Plan { loss: "degrade", ..plan })?;
     let mut master = cluster.master.client()?;
@@ -286,8 +286,8 @@ fn losses_of_a_valkey_snapshot_are_remembered_when_they_become_refused() -> Resu
     assert_losses_are_remembered(Plan::new("valkey-9.1", "valkey-8.1"), Newer::FieldTtls)
 }
 
-/// Sends the first command that needs a replication ID of the replica's own while the snapshot is under way. The link
-/// must not be cut then, because every new sync could meet the same case.
+/// During the snapshot, sends the first command that requires the replica to have its own replication ID. The link must not be
+/// closed at that point, because the same could happen on every retry.
 fn assert_offsets_may_diverge_during_the_snapshot(master: &str, replica: &str) -> Result<()> {
     let cluster = start(Plan::new(master, replica))?;
     let mut master = cluster.master.client()?;
@@ -367,7 +367,7 @@ fn a_reload_allows_dual_channel_syncs() -> Result<()> {
     Ok(())
 }
 
-/// First only the replica has a sidecar, which translates; then both servers have one, and the master's translates.
+/// At first only the replica has a sidecar, so that sidecar translates. Then both servers have one, and the master's translates.
 #[test]
 fn the_replicas_sidecar_translates_both_connections_or_neither() -> Result<()> {
     let cluster = start(Plan::new("redis-8.6", "redis-8.2"))?;
@@ -388,7 +388,7 @@ fn the_replicas_sidecar_translates_both_connections_or_neither() -> Result<()> {
     Ok(())
 }
 
-/// Redis and Valkey don't know each other's protocol for dual-channel syncs.
+/// Redis and Valkey use incompatible protocols for dual-channel syncs.
 #[test]
 fn valkey_syncs_a_redis_replica_over_one_connection() -> Result<()> {
     let cluster = start(Plan::new("valkey-9.1", "redis-8.2"))?;

@@ -1,4 +1,4 @@
-//! Dual-channel syncs with TLS on both connections, where the replica logs in as a user with a password.
+//! Tests dual-channel syncs with TLS on both connections, where the replica authenticates with a username and password.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -19,7 +19,7 @@ use crate::{
     tls,
 };
 
-/// Long timeouts, so that a machine that stalls for a while causes no second full sync.
+/// Long timeouts, so that a stall on the test machine doesn't cause a second full sync.
 const LONG_TIMEOUTS: &str = "[limits]\npairing_timeout_ms = 60000\ntls_handshake_timeout_ms = 60000";
 
 /// Starts a cluster in which both servers allow dual-channel syncs.
@@ -39,7 +39,7 @@ fn set(server: &Server, key: &str, value: u32) -> Result<()> {
     Ok(command!("CONFIG", "SET", key, value).exec(&mut server.client()?)?)
 }
 
-/// Writes data of the replica's own, so that it needs a full sync.
+/// Promotes the replica and writes to it, so that its next sync has to be a full sync.
 fn require_full_sync(replica: &Server) -> Result<()> {
     let mut client = replica.client()?;
     command!("REPLICAOF", "NO", "ONE").exec(&mut client)?;
@@ -109,7 +109,7 @@ fn assert_translated(cluster: &Cluster, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a refused snapshot, which ends in its middle, does not replace the replica's data.
+/// Checks that a refused snapshot, which is cut off partway, does not replace the replica's data.
 fn assert_loss_refused(cluster: &Cluster, newer: Newer) -> Result<()> {
     data::fill_newer(&mut cluster.master.client()?, newer)?;
     cluster.replicate()?;
@@ -126,7 +126,7 @@ fn assert_loss_refused(cluster: &Cluster, newer: Newer) -> Result<()> {
     Ok(())
 }
 
-/// No newer Redis that can be fetched was built with TLS.
+/// None of the newer Redis builds that can be fetched support TLS.
 #[test]
 fn redis_8_0_6_syncs_8_0_2_over_two_tls_connections_on_request() -> Result<()> {
     assert_stripped_by_default_and_translated_on_request(

@@ -1,4 +1,4 @@
-//! `CLUSTER FAILOVER`, with which an operator makes a replica the master of its slots.
+//! Tests `CLUSTER FAILOVER`, which operators use to promote a replica to master of its shard.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use crate::{
 };
 use anyhow::{Result, ensure};
 
-/// Time between two attempts. A replica gives up after 5 s, and nodes vote again only after some time.
+/// Interval between attempts. A replica gives up after 5 s, and nodes wait a while before voting again.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
 
 /// Repeats the command until the replica is master, because one attempt may take too long on a busy machine.
@@ -28,7 +28,7 @@ fn fail_over(to: &Node, words: &[&str]) -> Result<()> {
     })
 }
 
-/// The replica's offset equals its master's, so that a failover works as it does without Segue.
+/// The replica's offset equals its master's, so failover works just as it does without Segue.
 #[test]
 fn cluster_failover_moves_slots_from_8_0_to_7_0_and_back_without_a_full_sync() -> Result<()> {
     let nodes = nodes::start(["redis-8.0", "redis-7.0"], None)?;

@@ -1,4 +1,4 @@
-//! An unmodified master replicates to an unmodified older replica: first all data, then a stream of writes.
+//! Tests replication from an unmodified master to an unmodified older replica: a full sync, followed by a stream of writes.
 
 use std::{thread, time::Duration};
 
@@ -11,7 +11,7 @@ use segue_lab::{
 use crate::cluster::Plan;
 
 const LOAD_TIME: Duration = Duration::from_secs(5);
-/// Backlog that holds all writes until a replica that lost its link dials again, however long that takes.
+/// Arguments for a backlog large enough to hold all writes, however long a replica takes to reconnect.
 const BACKLOG: &[&str] = &["--repl-backlog-size", "256mb"];
 
 fn assert_feeds(master: &str, replica: &str) -> Result<()> {
@@ -75,7 +75,8 @@ fn redis_7_0_replicates_to_6_2() -> Result<()> {
     assert_7_0_feeds("redis-6.2.14")
 }
 
-/// Writes the data set and a few commands of 7.0, because the load generator uses commands of 8.0.
+/// Checks replication from a 7.0 master. Writes the data set and a few 7.0 commands directly, because the load generator uses 8.0
+/// commands.
 fn assert_7_0_feeds(replica: &str) -> Result<()> {
     let cluster = Plan::new("redis-7.0", replica).start()?;
     let mut client = cluster.master.client()?;
@@ -91,7 +92,7 @@ fn assert_7_0_feeds(replica: &str) -> Result<()> {
     Ok(())
 }
 
-/// A move within a list of one element must not cost the list its expiry when it is translated.
+/// Translating a move within a single-element list must preserve the list's expiry.
 #[test]
 fn a_list_that_moves_its_only_element_keeps_its_expiry() -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-6.0").link()?;

@@ -1,4 +1,4 @@
-//! `FAILOVER TO` from the old server to the new one and back, through the new server's sidecar.
+//! Tests `FAILOVER TO` from the old server to the new one and back, through the new server's sidecar.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -21,7 +21,7 @@ struct Site {
 }
 
 impl Site {
-    /// Starts both servers, the old one as the master. Each announces the link that leads to it.
+    /// Starts both servers, with the old one as master. Each announces the address of its inbound link.
     fn start(old: &str) -> Result<Self> {
         let members = [("old", Store::want(old)?), ("new", Store::want("redis-8.0")?)];
         let group = Group::of(members).announcing_links(true).start()?;
@@ -38,8 +38,7 @@ impl Site {
         replica.await_link_up().with_context(|| format!("{what}\n{}", self.sidecar.log_text()))
     }
 
-    /// Moves the master's role with `FAILOVER` to the server that `port` leads to. The role stays if Segue refuses
-    /// that.
+    /// Runs `FAILOVER` to the server behind `port`. If Segue refuses the failover, the roles stay unchanged.
     fn hand_over(&self, from: &Server, to: &Server, port: u16) -> Result<()> {
         // The master sees the replica as online only after the replica's first acknowledgement.
         let online = |line: &&str| line.contains("state=online");

@@ -1,4 +1,4 @@
-//! Snapshots much larger than the sidecar's memory.
+//! Tests snapshots that are much larger than the sidecar's memory.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -17,7 +17,7 @@ use segue_lab::{
 use crate::cluster::{self, Cluster, Plan, link_is_up};
 
 const RESIDENT_BYTES_MAX: u64 = 64 << 20;
-/// Time limit for the sync: enough for 10 MB/s, to which a busy machine can slow down.
+/// Timeout for the sync, allowing for a busy machine that manages only 10 MB/s.
 const LARGE_TIME_MAX: Duration = Duration::from_secs(1200);
 
 /// Script that writes lists, hashes and sets in encodings that 6.0 does not know, some of them large.
@@ -57,7 +57,7 @@ fn a_2_gib_snapshot_passes_in_bounded_memory() -> Result<()> {
     Ok(())
 }
 
-/// A link that had to hold a whole command gives the memory back.
+/// A link that had to buffer a whole command releases the memory afterwards.
 #[test]
 fn memory_for_a_large_command_is_given_back() -> Result<()> {
     const VALUE_BYTES: u64 = 60 << 20;
@@ -85,7 +85,7 @@ fn held_bytes(sidecar: &Sidecar) -> Result<f64> {
     sidecar.metric("segue_held_bytes")?.context("there is no segue_held_bytes")
 }
 
-/// Returns the most that the sidecar has buffered while `work` ran.
+/// Returns the peak number of bytes that the sidecar buffered while `work` ran.
 fn most_held_bytes(sidecar: &Sidecar, work: impl FnOnce() -> Result<()>) -> Result<f64> {
     const SAMPLE_PERIOD: Duration = Duration::from_millis(10);
     let is_done = AtomicBool::new(false);
@@ -105,17 +105,18 @@ fn most_held_bytes(sidecar: &Sidecar, work: impl FnOnce() -> Result<()>) -> Resu
     })
 }
 
-/// A command that is rewritten for each of many replicas takes memory for each, which counts and is given back.
+/// Rewriting a command for many replicas takes memory for each of them. That memory counts towards the limit and is released
+/// afterwards.
 #[test]
 fn memory_for_a_large_command_of_ten_replicas_is_limited_and_given_back() -> Result<()> {
     const REPLICAS: usize = 10;
     const VALUE_BYTES: usize = 24 << 20;
     const TOTAL_BYTES_MAX: usize = 48 << 20;
-    /// The allocator itself keeps some of the freed memory for later.
+    /// Allowance for freed memory that the allocator keeps for reuse.
     const KEPT_BYTES_MAX: usize = VALUE_BYTES;
-    /// Without a limit, each replica would need the value and its translation at the same time.
+    /// Upper bound on peak memory. Without a limit, each replica would need both the value and its translation at once.
     const PEAK_BYTES_MAX: usize = REPLICAS * VALUE_BYTES;
-    /// The limit, the one command that may exceed it, and the eighth by which buffers grow at once.
+    /// Upper bound on buffered bytes: the limit plus the one command allowed to exceed it, plus an eighth for buffer growth.
     const HELD_BYTES_MAX: usize = (TOTAL_BYTES_MAX + VALUE_BYTES) / 8 * 9 + REPLICAS * (128 << 10);
     const STALL_SECONDS: u32 = 2;
     const HELD_AT_REST_BYTES_MAX: f64 = 1e6;
@@ -169,7 +170,7 @@ const FILL_LIST: &str = "
     local text = string.rep('abcdefghijklmnop', 32)
     for i = 1, 200000 do redis.call('RPUSH', KEYS[1], text .. i) end";
 
-/// The master has all data in memory. The replica keeps its lists compressed, or there would be no room for both.
+/// The master holds all the data in memory, so the replica has to compress its lists for both servers to fit.
 #[test]
 #[ignore = "too long for every change: needs 13 GB of memory"]
 fn a_10_gib_snapshot_passes_in_bounded_memory() -> Result<()> {
@@ -211,7 +212,7 @@ fn await_large(cluster: &Cluster) -> Result<()> {
     up.context("the link does not come up")
 }
 
-/// Checks the amount of data that passed and the sidecar's memory. Returns its peak in bytes.
+/// Checks the amount of data transferred and the sidecar's memory use. Returns the peak memory use in bytes.
 fn assert_bounded_memory(cluster: &Cluster, snapshot_bytes_min: u64) -> Result<u64> {
     let memory = cluster.sidecar.rss_bytes()?;
     let link = cluster.link_status()?;

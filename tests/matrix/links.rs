@@ -1,4 +1,4 @@
-//! Kinds of links: unchanged, outbound, with a password, and of a client.
+//! Tests different kinds of link: unchanged, outbound, password-protected and client links.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -39,8 +39,7 @@ fn a_link_between_equal_releases_passes_unchanged() -> Result<()> {
     Ok(())
 }
 
-/// Starts a sidecar beside the replica, which is `n2` and reaches `n1` at `to` through it. Returns it and the port of
-/// that link.
+/// Starts a sidecar for the replica `n2`, with an outbound link to `n1` at `to`. Returns the sidecar and the link's port.
 pub fn outbound(replica: &Server, to: &str, more: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     Ok((Config::node("n2", replica.address()).peer("n1", to).link(link, "n1").lines(more).start()?, link))
@@ -78,7 +77,7 @@ fn of_two_sidecars_on_a_link_exactly_one_translates() -> Result<()> {
     assert_only_newer_end_translates(&cluster, &older_end).map(drop)
 }
 
-/// Returns the link as the older end reports it.
+/// Checks that only the newer server's sidecar translates. Returns the link's status as reported by the older server's sidecar.
 pub fn assert_only_newer_end_translates(cluster: &Cluster, older_end: &Sidecar) -> Result<serde_json::Value> {
     redis::cmd("SET").arg("k").arg("v").arg("EX").arg(1000).exec(&mut cluster.master.client()?)?;
     cluster.assert_equal()?;
@@ -118,7 +117,7 @@ fn the_sidecar_logs_in_to_a_master_with_a_password_and_never_shows_it() -> Resul
     Ok(())
 }
 
-/// Without the right to `PSYNC`, a replica requests a snapshot by `SYNC`.
+/// A replica that lacks permission for `PSYNC` falls back to `SYNC`.
 #[test]
 fn a_replica_whose_user_lacks_psync_keeps_its_data_until_the_user_has_it() -> Result<()> {
     let login = &["--masteruser", "replicator", "--masterauth", "pw"];
@@ -229,8 +228,7 @@ fn sync_with_dual_channel(master: &str, replica: &str, setting: &str) -> Result<
     Ok((cluster.replica.log_text(), verdict))
 }
 
-/// The sidecar leaves dual-channel syncs alone on an unchanged link, and keeps the replica from offering them on a
-/// rewritten one.
+/// The sidecar allows dual-channel syncs on an unchanged link, but strips the replica's offer of one on a rewritten link.
 #[test]
 fn redis_uses_a_dual_channel_sync_only_on_an_unchanged_link() -> Result<()> {
     let (setting, logged) = ("repl-rdb-channel", "RDB channel");

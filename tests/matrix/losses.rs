@@ -1,4 +1,4 @@
-//! Data that the older release can't represent: refused before the replica's data is touched, or omitted and
+//! Tests data that the older release can't represent. It is either refused before the replica's data is touched, or dropped and
 //! counted.
 
 use std::{
@@ -28,8 +28,8 @@ pub const fn expected(newer: Newer) -> (&'static str, &'static str) {
     }
 }
 
-/// Returns the detail of the newest refusal because of a loss. There may be other refusals, because a server that
-/// answers slowly is refused for that and tries again.
+/// Returns the detail of the latest refusal caused by a loss. Other refusals may occur too, because a server that responds too
+/// slowly is refused and then reconnects.
 fn refusal(cluster: &Cluster) -> Result<String> {
     let detail = wait_for(SYNC_TIME_MAX, || {
         let status = cluster.sidecar.status()?;
@@ -40,8 +40,8 @@ fn refusal(cluster: &Cluster) -> Result<String> {
     detail.with_context(|| format!("nothing was refused\n{}", cluster.sidecar.log_text()))
 }
 
-/// Returns the number of snapshots that the master may have made since then. After each of them the sidecar refuses
-/// the replica at once, for twice as long as before.
+/// Returns the maximum number of snapshots that the master may have taken since `since`. After each snapshot, the sidecar refuses
+/// the replica outright for a backoff period that doubles every time.
 fn snapshots_max(since: Instant) -> u64 {
     let refused_at = |nth: u32| Duration::from_secs(2 * (2_u64.pow(nth) - 1));
     let tries = 1 + (1..16).take_while(|nth| refused_at(*nth) <= since.elapsed()).count();
@@ -52,8 +52,8 @@ fn assert_snapshot_refused_between(newer: Newer, master: &str, replica: &str) ->
     assert_snapshot_refused(&Plan::new(master, replica).start()?, newer)
 }
 
-/// Checks that a snapshot with this data is refused, and that it passes without the data under `degrade`. The replica
-/// must not follow the master yet.
+/// Checks that a snapshot containing `newer` is refused, and that under `degrade` it is delivered with that data dropped.
+/// Replication must not have started yet.
 pub fn assert_snapshot_refused(cluster: &Cluster, newer: Newer) -> Result<()> {
     let mut master = cluster.master.client()?;
     data::fill_core(&mut master, 1)?;
@@ -169,8 +169,8 @@ fn function_libraries_pass_to_a_release_that_knows_them() -> Result<()> {
     Ok(())
 }
 
-/// Valkey also calls the server `server` in its functions. A server without this name would end its process when it loads such a
-/// library from a snapshot.
+/// Valkey functions can also access the API through the name `server`. A release that lacks this name would exit when loading such
+/// a library from a snapshot.
 #[test]
 fn functions_that_use_valkeys_name_for_their_store_run_on_redis() -> Result<()> {
     let cluster = Plan::new("valkey-9.1", "redis-8.0").start()?;
@@ -194,8 +194,8 @@ fn functions_that_use_valkeys_name_for_their_store_run_on_redis() -> Result<()> 
     Ok(())
 }
 
-/// Checks that a loss in the command stream ends the link before it, and the replica keeps its data. Once losses are
-/// allowed it resumes from there, without a full sync.
+/// Checks that the link closes just before a command that would cause a loss, and that the replica keeps its data. Once losses are
+/// allowed, the replica must resume from that point without a full sync.
 fn assert_stream_refused(newer: Newer) -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-6.0").start()?;
     let mut master = cluster.master.client()?;
@@ -242,8 +242,8 @@ fn a_vector_set_in_the_command_stream_is_refused_for_6_0() -> Result<()> {
     assert_stream_refused(Newer::VectorSets)
 }
 
-/// Checks that a replica has no value that differs from the master's, that it lacks exactly these keys, and that the
-/// losses name all of `counted`.
+/// Checks that the replica lacks exactly the keys in `missing`, that all its other values match the master's, and that the reported
+/// losses include everything in `counted`.
 fn assert_keys_are_equal_or_missing(
     master: &str,
     replica: &str,
@@ -340,7 +340,7 @@ fn no_old_value_stays_where_a_key_of_another_type_takes_its_name() -> Result<()>
     Ok(())
 }
 
-/// The key was deleted on the replica, and comes back.
+/// The key was deleted on the replica, and the next full sync restores it.
 #[test]
 fn a_new_link_brings_back_a_key_that_the_replica_can_hold() -> Result<()> {
     let cluster = Plan { loss: "degrade", ..Plan::new("redis-8.0", "redis-6.0") }.link()?;
@@ -358,7 +358,7 @@ fn a_new_link_brings_back_a_key_that_the_replica_can_hold() -> Result<()> {
     cluster.assert_equal().map(drop)
 }
 
-/// The snapshot takes longer than `repl-timeout`, and nearly all of it is omitted.
+/// The snapshot takes longer than `repl-timeout`, and nearly all of its content is dropped.
 #[test]
 fn a_replica_does_not_give_up_while_content_is_left_out() -> Result<()> {
     const KEYS: u32 = 1300;

@@ -1,4 +1,4 @@
-//! The manual: its build with mdBook, and the commands of its tutorial, typed as printed.
+//! Tests that the manual builds with mdBook, and that the tutorial's commands work exactly as printed.
 
 use std::{
     fs::{self, File},
@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Ports of the example: those of the new server, the old server and the link, then others in `config/segue.toml`.
+/// The ports used in the tutorial: the new server, the old server and the link, followed by the others in `config/segue.toml`.
 const PORTS: [&str; 6] = ["6401", "6402", "7401", "7412", "9901", "9464"];
 /// Time for the two servers to save their data, and for the sidecar to drain its link.
 const END_TIME_MAX: Duration = Duration::from_secs(60);
@@ -75,7 +75,7 @@ fn the_book_has_every_page_and_a_search_index() -> Result<()> {
     Ok(())
 }
 
-/// Replaces each of [`PORTS`] by the free one at the same place.
+/// Replaces each port in [`PORTS`] with the port at the same index in `free`.
 fn replace_ports(text: &str, free: &[u16; PORTS.len()]) -> String {
     let is_other = |c: char| !c.is_ascii_digit();
     let replace = |part: &str| {

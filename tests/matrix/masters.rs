@@ -1,16 +1,16 @@
-//! Selects the masters of tests that try every release as a replica.
+//! Selects the masters for tests that try every release as a replica.
 
 use segue_lab::{
     stores::{Family, newest},
     tier,
 };
 
-/// Masters after which Redis began to replicate otherwise. Without a selection, these are tried and the newest ones, which send the
-/// most that others lack.
+/// The last releases before each change in how Redis replicates. By default, the masters are these two plus the newest releases,
+/// which send the most content that other releases don't support.
 const LAST_OF_THEIR_KIND: [&str; 2] = ["redis-6.0", "redis-7.0"];
 
-/// Returns whether a server is to be a master: one of these four, or any in the full tier. `SEGUE_ONLY` overrides that with a
-/// comma-separated list of name prefixes.
+/// Returns a predicate that selects masters by name: the four defaults, or every server in the full tier. `SEGUE_ONLY` overrides
+/// the selection with a comma-separated list of name prefixes.
 pub fn selection() -> impl Fn(&str) -> bool {
     let newest = [Family::Redis, Family::Valkey].map(|family| newest(family).to_string());
     let sample = [LAST_OF_THEIR_KIND.join(","), newest.join(",")].join(",");

@@ -1,4 +1,4 @@
-//! `MIGRATE`, which moves keys between masters.
+//! Tests `MIGRATE`, which moves keys between masters.
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -18,7 +18,7 @@ use crate::cluster::SYNC_TIME_MAX;
 const MIGRATE_MS_MAX: u64 = 60_000;
 const BATCH_KEYS: usize = 200;
 
-/// Two masters, and a sidecar beside the newer one, through which they dial each other.
+/// Two masters that connect to each other through the newer one's sidecar.
 struct Masters {
     newer: Server,
     older: Server,
@@ -34,7 +34,7 @@ fn masters(loss: &str) -> Result<Masters> {
     connect(newer, older, loss)
 }
 
-/// Starts the sidecar beside the newer one of two masters.
+/// Starts a sidecar for the newer of the two masters.
 fn connect(newer: Server, older: Server, loss: &str) -> Result<Masters> {
     let [outbound, inbound] = port::free_ports()?;
     let config = Config::node("n1", newer.address()).peer("n2", older.address()).link(outbound, "n2");
@@ -48,7 +48,7 @@ fn migrate(from: &mut Connection, to: u16, db: u64, keys: &[Vec<u8>]) -> redis::
     migrate.arg("127.0.0.1").arg(to).arg("").arg(db).arg(MIGRATE_MS_MAX).arg("KEYS").arg(keys).exec(from)
 }
 
-/// Removes all expiries, because a key moves with its remaining time and not with the moment of expiry.
+/// Removes all expiries, because `MIGRATE` transfers a relative TTL rather than the absolute expiry time.
 fn remove_expiries(client: &mut Connection) -> Result<()> {
     for db in 0..16 {
         redis::cmd("SELECT").arg(db).exec(client)?;
@@ -60,7 +60,7 @@ fn remove_expiries(client: &mut Connection) -> Result<()> {
     Ok(redis::cmd("SELECT").arg(0).exec(client)?)
 }
 
-/// Moves all keys of all databases in batches, and returns their number.
+/// Migrates all keys in all databases in batches, and returns the number of keys.
 fn migrate_all(from: &Server, to: u16) -> Result<usize> {
     let mut client = from.client()?;
     let mut moved = 0;
@@ -119,7 +119,7 @@ fn migrate_moves_all_types_to_an_older_master_and_back() -> Result<()> {
         .with_context(|| format!("{:#}", sidecar.status().unwrap_or_default()))
 }
 
-/// Returns the options by which a server loads the JSON module of Redis 7.4.
+/// Returns the server options that load the JSON module from Redis 7.4.
 fn json_module() -> Result<Options> {
     let modules = Store::want("redis-7.4")?.modules()?;
     let file = modules.iter().find(|file| file.ends_with("rejson.so")).context("no JSON module")?;
@@ -148,7 +148,7 @@ fn a_modules_value_moves_only_to_a_master_that_has_the_module() -> Result<()> {
     Ok(())
 }
 
-/// Keys that are moved together with the refused ones must arrive.
+/// Other keys in the same batch as the refused keys must still arrive.
 #[test]
 fn keys_that_an_older_master_cannot_hold_stay_on_the_source() -> Result<()> {
     for loss in ["refuse", "degrade"] {

@@ -1,4 +1,4 @@
-//! Alerts and dashboard on a real Prometheus that scrapes three sidecars during an upgrade.
+//! Tests the alerts and dashboard against a real Prometheus that scrapes three sidecars during an upgrade.
 
 use std::{fs, io::Write, net::TcpStream, time::Duration};
 
@@ -11,18 +11,18 @@ use crate::{
     upgrade::lab::{Lab, Plan, SYNC_TIME_MAX},
 };
 
-/// Time in which a query gets data: Prometheus scrapes every second, and a rate needs two scrapes.
+/// Timeout for a query to return data. Prometheus scrapes every second, and a rate needs two scrapes.
 const DATA_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time in which the alert for refused writes fires. Its condition has to hold for 30 s.
+/// Timeout for the refused-writes alert to fire. Its condition has to hold for 30 s.
 const ALERT_TIME_MAX: Duration = Duration::from_secs(120);
-/// Panels that have data only after a fault, with the fault that [`cause_faults`] gives them.
+/// Panels that have data only after a fault, each with the fault that [`cause_faults`] injects for it.
 const AFTER_FAULTS: [(&str, &str); 3] = [
     ("Refused links", "content that a replica can't hold, with loss = \"refuse\""),
     ("Content omitted", "the same content, with loss = \"degrade\""),
     ("Broken links", "damaged bytes, and a server that is down"),
 ];
 
-/// A query of the dashboard with the title of its panel.
+/// A dashboard query and the title of its panel.
 struct Query {
     panel: String,
     text: String,
@@ -122,7 +122,7 @@ fn assert_refused_writes_raise_an_alert(lab: &Lab, master: usize, prometheus: &P
     await_state("inactive")
 }
 
-/// Gives the panels in [`AFTER_FAULTS`] their data.
+/// Injects the faults that produce data for the panels in [`AFTER_FAULTS`].
 fn cause_faults(lab: &Lab, master: usize) -> Result<()> {
     let translate = |words: &[&str]| {
         let changed =

@@ -1,4 +1,4 @@
-//! The handshake of a replica whose master compresses the stream for it, as Redis 8.10 can.
+//! Tests the handshake of a replica that requests a compressed stream, which Redis 8.10 supports.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -16,7 +16,7 @@ use segue_lab::{
 
 use crate::cluster::beside;
 
-/// Starts a sidecar beside the master, whose replica has this release. Returns it and the port of the link.
+/// Starts a sidecar for the master, with a peer of release `replica`. Returns the sidecar and its link port.
 fn before(master: &Server, replica: &str) -> Result<(Sidecar, u16)> {
     let [absent] = port::free_ports()?;
     let peer = format!(

@@ -39,13 +39,12 @@ impl Ports {
     }
 }
 
-/// Starts two nodes. With `keys`, stores, links and the bus use TLS, and only the tests use the plain ports of the
-/// stores.
+/// Starts two nodes. With `keys`, the servers, links and bus use TLS, and only the tests use the servers' plaintext ports.
 pub fn start(releases: [&str; 2], keys: Option<[&Certificate; 2]>) -> Result<[Node; 2]> {
     start_with(releases, [&[]; 2], keys)
 }
 
-/// Does the same with further arguments for each server.
+/// Like [`start`], with extra arguments for each server.
 pub fn start_with(
     releases: [&str; 2],
     arguments: [&[&str]; 2],
@@ -114,7 +113,7 @@ impl Node {
         })
     }
 
-    /// Waits until the node serves clients, because it knows who has each slot.
+    /// Waits until the node knows the owner of every slot, and so serves clients.
     pub fn await_cluster(&self) -> Result<()> {
         // A node that loads a snapshot answers with an error.
         let is_ok = || self.cluster::<String>(&["INFO"]).is_ok_and(|info| info.contains("cluster_state:ok"));
@@ -155,7 +154,7 @@ impl Node {
         keys.into_iter().map(value).collect()
     }
 
-    /// Returns the links of the sidecar's status: those of the bus, or the others.
+    /// Returns either the bus links or the other links from the sidecar's status.
     pub fn links(&self, bus: bool) -> Result<Vec<serde_json::Value>> {
         let status = self.sidecar.status()?;
         let links = status["links"].as_array().context("no links")?;

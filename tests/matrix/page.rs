@@ -1,6 +1,7 @@
-//! The status page in a real browser, beside real servers.
+//! Tests the status page in a real browser, with real servers.
 //!
-//! With `SEGUE_SCREENSHOTS=DIR`, the test also writes a picture of each state there, light and dark, on a phone and a desktop.
+//! With `SEGUE_SCREENSHOTS=DIR`, the test also saves screenshots of each state there, in light and dark mode and at phone and
+//! desktop sizes.
 
 use std::{
     collections::BTreeSet,
@@ -18,12 +19,12 @@ use crate::{
     upgrade::lab::{Lab, Plan},
 };
 
-/// Sizes of screens, with a name.
+/// Named screen sizes.
 const WINDOWS: [(&str, (u32, u32)); 2] = [("desktop", (1280, 900)), ("phone", (360, 800))];
 const ENTER: char = '\u{e007}';
 const SCREENSHOTS: &str = "SEGUE_SCREENSHOTS";
 
-/// Upgrades a cluster by the page alone. The new program is missing on the first node, so the upgrade pauses there.
+/// Upgrades a cluster using only the page. The new binary is missing on the first node, so the upgrade pauses there.
 #[test]
 fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     let plan = Plan {
@@ -99,7 +100,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     Ok(())
 }
 
-/// A link is drawn in the colour of its verdict, and nodes in that of their releases.
+/// Links are coloured by verdict, and nodes by release.
 #[test]
 fn losses_verdicts_and_releases_are_seen_in_a_browser() -> Result<()> {
     let cluster = cluster::Plan { loss: "degrade", ..cluster::Plan::new("redis-8.0", "redis-6.0") }.link()?;
@@ -119,7 +120,7 @@ fn losses_verdicts_and_releases_are_seen_in_a_browser() -> Result<()> {
     browser.await_text("#losses", &["hash-field-ttl", "data", "n2", "1 loss since this sidecar started"])
 }
 
-/// The replica can't hold what its master has. Without a translation, it would get that all the same.
+/// The replica can't hold the master's data, but would be sent it anyway if translation were switched off.
 #[test]
 fn a_refused_link_is_drawn_and_the_translation_is_switched_off_only_by_force() -> Result<()> {
     let cluster = cluster::Plan::new("redis-8.0", "redis-6.0").start()?;
@@ -141,7 +142,8 @@ fn a_refused_link_is_drawn_and_the_translation_is_switched_off_only_by_force() -
     browser.await_text("#audit", &["translation off, loss refuse, for 10m, forced"])
 }
 
-/// Checks that a state of the page fits into every window, and has other colours in the dark. Takes pictures if they are wanted.
+/// Checks that the page, in its current state, fits every screen size and changes colours in dark mode. Takes screenshots if
+/// requested.
 fn assert_readable(browser: &Browser, state: &str) -> Result<()> {
     for (device, size) in WINDOWS {
         let mut backgrounds = BTreeSet::new();
@@ -160,7 +162,7 @@ fn assert_readable(browser: &Browser, state: &str) -> Result<()> {
     browser.set_view(WINDOWS[0].1, false)
 }
 
-/// Goes to a button, and answers the question that it opens, without a mouse.
+/// Activates a button and answers the dialog that it opens, using only the keyboard.
 fn answer_by_keyboard(browser: &Browser, button: &str, answer: &str) -> Result<()> {
     browser.await_text("#upgrade .buttons", &[button])?;
     browser.tab_to(button)?;
@@ -188,7 +190,7 @@ fn change_the_translation_of_a_peer(browser: &Browser) -> Result<()> {
     Ok(())
 }
 
-/// Asks n1 for its stream as a server that nobody knows.
+/// Triggers a refusal by requesting n1's replication stream as an unknown server.
 fn refuse_a_link(lab: &Lab) -> Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", lab.stores[0].link))?;
     let handshake = [

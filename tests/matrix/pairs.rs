@@ -1,8 +1,8 @@
-//! Replication between every ordered pair of the servers that can be fetched, from an empty and from a full master. Without
-//! `SEGUE_TIER=all`, only some servers are masters.
+//! Tests replication between every ordered pair of servers that can be fetched, from both an empty and a populated master. Without
+//! `SEGUE_TIER=all`, only some servers are used as masters.
 //!
-//! There is one master with one sidecar at a time, which all servers follow at once. The replicas keep running from
-//! one master to the next.
+//! One master and its sidecar run at a time, and all servers replicate from it concurrently. The replicas keep running from one
+//! master to the next.
 
 use std::{
     collections::BTreeSet,
@@ -29,7 +29,7 @@ use crate::{
     masters,
 };
 
-/// Time limit until all replicas of one master are in sync on a busy machine.
+/// Timeout for all replicas of one master to sync, even on a busy machine.
 const SYNC_TIME_MAX: Duration = Duration::from_secs(90);
 const LOAD_TIME: Duration = Duration::from_secs(1);
 const LOAD_COMMANDS_PER_S: u32 = 1500;
@@ -83,7 +83,7 @@ struct Lab<'a> {
     sidecar: Sidecar,
     link_port: u16,
     replicas: &'a [Server],
-    /// Losses of the links: index of the replica, kind, grade, database and key.
+    /// The losses reported on the links, as replica index, kind, grade, database and key.
     lost: BTreeSet<(usize, String, String, u64, Option<String>)>,
 }
 
@@ -178,7 +178,7 @@ impl Row {
     }
 }
 
-/// Returns true for differences that the load causes between these two servers without Segue, too.
+/// Returns true if the load causes this difference between the two servers even without Segue.
 fn differs_without_segue(master: &str, replica: &str, difference: &Difference) -> bool {
     let is_old = |releases: &[&str]| releases.iter().any(|release| master.starts_with(release));
     let of = |prefix: &[u8]| difference.key.starts_with(prefix);
@@ -209,7 +209,7 @@ impl<'a> Lab<'a> {
         Ok(Self { master, sidecar, link_port, replicas, lost: BTreeSet::new() })
     }
 
-    /// Makes all replicas follow the master, and checks that each needs exactly one full sync.
+    /// Starts replication on all replicas, and checks that each needs exactly one full sync.
     fn full_sync(&mut self) -> Result<()> {
         let before = self.full_syncs()?;
         for replica in self.replicas {
@@ -261,7 +261,7 @@ impl<'a> Lab<'a> {
         })
     }
 
-    /// Collects the losses again and again, because the sidecar's report keeps only the newest ones.
+    /// Collects the reported losses. Must be called regularly, because the sidecar keeps only the latest ones.
     fn collect_losses(&mut self) -> Result<()> {
         let report = self.sidecar.losses()?;
         for loss in report["recent"].as_array().into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! What a replica computes for itself: results of searches, bookkeeping of streams, and its offset.
+//! Tests values that a replica computes itself: search results, stream bookkeeping and its offset.
 
 use anyhow::{Context, Result, ensure};
 use redis::Value;

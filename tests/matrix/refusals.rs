@@ -1,4 +1,4 @@
-//! Refused replicas that return by themselves once the advice of `segue status` is followed.
+//! Tests that refused replicas recover on their own once the operator follows the advice from `segue status`.
 
 use std::{
     collections::BTreeSet,
@@ -25,13 +25,13 @@ use crate::{
     reload::reload,
 };
 
-/// Time limit for a replica to return. Without a check of the obstacle, its backoff would be up to 60 s.
+/// Timeout for a refused replica to resync. If the sidecar didn't recheck the cause, the backoff could last up to 60 s.
 const RETURN_TIME_MAX: Duration = Duration::from_secs(30);
-/// Time for which an obstacle stays, so that the replica makes several attempts.
+/// How long the cause of a refusal stays in place, so that the replica makes several attempts.
 const OBSTACLE_TIME: Duration = Duration::from_secs(8);
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
-/// Reasons that tests provoke, with the module whose test follows the advice.
+/// Refusal reasons that tests trigger, each with the module whose test follows the advice.
 const PROVOKED: [(&str, &str); 23] = [
     ("loss", "refusals"),
     ("unknown-release", "refusals"),
@@ -57,7 +57,7 @@ const PROVOKED: [(&str, &str); 23] = [
     ("tls-alert", "tls"),
     ("tls-failed", "tls"),
 ];
-/// Reasons that no test with real servers provokes, with the cause.
+/// Refusal reasons that no test with real servers triggers, each with an explanation.
 const NOT_PROVOKED: [(&str, &str); 10] = [
     ("undescribed", "only described protocols have it, and these servers have none"),
     ("missing-connection", "a replica opens both connections to the same address"),
@@ -91,7 +91,7 @@ const PROVOKED_LOSSES: [&str; 17] = [
     "unknown-command",
     "vector-set",
 ];
-/// Kinds for which no replica is refused here, with the cause.
+/// Kinds of loss that no test in this module triggers a refusal for, each with an explanation.
 const NOT_PROVOKED_LOSSES: [(&str, &str); 15] = [
     ("bitmap", "needs Redis 8.12, which can't be fetched"),
     ("eviction-protection", "needs Redis 8.12, which can't be fetched"),
@@ -113,7 +113,7 @@ const NOT_PROVOKED_LOSSES: [(&str, &str); 15] = [
     ("stream-idempotence", "is never refused"),
 ];
 
-/// Returns the labels in the first column of the tables in one section of the page.
+/// Returns the labels in the first column of the tables in one section of the troubleshooting page.
 fn labels(section: &str) -> BTreeSet<&'static str> {
     let sections = TROUBLESHOOTING.split("\n## ").filter(|text| text.starts_with(section));
     let rows = sections.flat_map(str::lines).filter(|line| line.starts_with("| `"));
@@ -121,7 +121,7 @@ fn labels(section: &str) -> BTreeSet<&'static str> {
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 
-/// Checks that the list has each of these labels once.
+/// Checks that `listed` contains each of `labels` exactly once.
 fn assert_lists_all(listed: &[&str], labels: &BTreeSet<&str>) {
     let unique: BTreeSet<_> = listed.iter().copied().collect();
     assert_eq!((unique.len(), &unique), (listed.len(), labels));
@@ -136,7 +136,7 @@ fn every_reason_is_provoked_or_has_a_cause_why_not() {
     assert_lists_all(&losses, &labels("Losses"));
 }
 
-/// Runs commands, given as words separated by blanks.
+/// Runs commands given as space-separated words.
 fn run(connection: &mut Connection, commands: &[&str]) -> Result<()> {
     for words in commands {
         let words: Vec<_> = words.split(' ').collect();
@@ -162,14 +162,14 @@ pub fn await_refusal(sidecar: &Sidecar, reason: &str, detail: &str, advice: &str
     Ok(())
 }
 
-/// Runs a command of `segue` that asks the sidecar, and returns its output.
+/// Runs a `segue` subcommand against the sidecar, and returns its output.
 fn segue(sidecar: &Sidecar, words: &[&str]) -> Result<String> {
     let output = sidecar.command(words).output()?;
     ensure!(output.status.success(), "segue {words:?} failed: {output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Checks that the replica returns in time, follows its master, and has equal data.
+/// Checks that the replica reconnects in time, replicates from its master, and has the same data.
 pub fn assert_returns(cluster: &Cluster, what: &str) -> Result<()> {
     let since = Instant::now();
     let follows = || -> Result<Option<()>> {
@@ -189,9 +189,9 @@ struct Obstacle {
     stores: (&'static str, &'static str),
     content: Newer,
     kind: &'static str,
-    /// The part of the advice that is followed.
+    /// The part of the advice that the test follows.
     advice: &'static str,
-    /// Commands that follow it.
+    /// Commands that carry out the advice.
     remedy: &'static [&'static str],
 }
 
@@ -234,7 +234,7 @@ const OBSTACLES: [Obstacle; 5] = [
     },
 ];
 
-/// Checks that the replica returns when the content is deleted, and that the master makes no snapshots before.
+/// Checks that a refused replica resyncs once the offending content is deleted, and that the master takes no snapshots until then.
 fn assert_returns_after_deletion(obstacle: &Obstacle, in_snapshot: bool) -> Result<()> {
     let Obstacle { stores: (master, replica), content, kind, advice, remedy } = obstacle;
     let cluster = Plan::new(master, replica).start()?;
@@ -274,10 +274,10 @@ fn a_replica_refused_in_the_snapshot_returns_once_the_content_is_deleted() -> Re
     OBSTACLES.iter().try_for_each(|obstacle| assert_returns_after_deletion(obstacle, true))
 }
 
-/// The master is not asked for such a value, so that each attempt costs it a snapshot, and the pauses between them grow.
+/// The sidecar doesn't query the master for a value this large, so every attempt costs the master a snapshot and the backoff grows.
 #[test]
 fn a_replica_returns_within_seconds_after_a_large_value_is_deleted() -> Result<()> {
-    /// The pause after this one takes 32 s.
+    /// Number of attempts to wait for. The backoff after the last one is 32 s.
     const ATTEMPTS: u64 = 5;
     const QUICK_RETURN_MAX: Duration = Duration::from_secs(20);
     let cluster = Plan::new("redis-8.0", "redis-7.0").start()?;
@@ -301,12 +301,12 @@ fn a_replica_returns_within_seconds_after_a_large_value_is_deleted() -> Result<(
     Ok(())
 }
 
-/// Two servers, with commands that have no older form, although the replica can hold their results.
+/// A pair of servers, and commands that have no equivalent in the older release even though the replica could hold their results.
 struct WithoutForm {
     stores: (&'static str, &'static str),
     master_arguments: &'static [&'static str],
     advice: &'static str,
-    /// The kind of each loss, and the command.
+    /// The commands, each preceded by the kind of loss that it causes.
     commands: &'static [(&'static str, &'static str)],
 }
 
@@ -357,7 +357,7 @@ fn a_replica_returns_by_itself_after_a_command_without_an_older_form() -> Result
     Ok(())
 }
 
-/// Replaces the replica by a server with other arguments on the same port, as a restart with a changed config does.
+/// Restarts the replica on the same port with different arguments, as after a config change.
 fn restart_replica(cluster: &mut Cluster, arguments: &[&str]) -> Result<()> {
     cluster.replica.stop()?;
     let options = Options { port: Some(cluster.replica.port()), ..Options::new().arguments(arguments) };
@@ -390,7 +390,7 @@ pub fn modules() -> Result<Vec<String>> {
     Ok(files.iter().flat_map(|file| ["--loadmodule".to_owned(), file.display().to_string()]).collect())
 }
 
-/// The modules alone are no obstacle, although Search then has data in each snapshot.
+/// Merely loading the modules causes no refusal, even though Search then adds data to every snapshot.
 #[test]
 fn a_replica_without_its_masters_modules_returns_once_the_advice_is_followed() -> Result<()> {
     let modules = modules()?;
@@ -510,7 +510,7 @@ fn a_replica_whose_user_lacks_a_right_returns_once_it_has_it() -> Result<()> {
     assert_returns(&cluster, "missing right")
 }
 
-/// The advice for these limits is the same: end the other connections, or raise the limit.
+/// The advice is the same for all these limits: close the other connections, or raise the limit.
 #[test]
 fn a_replica_refused_at_a_limit_returns_once_the_limit_is_raised() -> Result<()> {
     // The beginning of a command, which the sidecar holds until it is complete.

@@ -1,4 +1,4 @@
-//! `segue rehearse`: a server of an older release follows a live one for a while.
+//! Tests `segue rehearse`, in which a server of an older release temporarily replicates from a live server.
 
 use std::{
     collections::BTreeMap,
@@ -39,8 +39,8 @@ struct Node {
     live: Server,
     folder: TempDir,
     config: PathBuf,
-    /// Value of `--reference`. Without it, the command tries the program of the live server, which may need the libraries of its
-    /// own directory.
+    /// Value of `--reference`. Without it, the command tries the live server's binary, which may need libraries from its own
+    /// directory.
     reference: Option<String>,
 }
 
@@ -84,7 +84,7 @@ impl Node {
         Ok(output)
     }
 
-    /// Checks that no file, no process and no replica is left.
+    /// Checks that no files, processes or replicas are left behind.
     fn assert_nothing_left(&self) -> Result<()> {
         let left: Vec<_> = fs::read_dir(self.temporary())?.collect();
         ensure!(left.is_empty(), "files are left: {left:?}");
@@ -118,7 +118,7 @@ fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Returns the settings of a server, which gives them in changing orders.
+/// Returns a server's settings as a sorted map, because `CONFIG GET` lists them in varying order.
 fn settings(live: &Server) -> Result<BTreeMap<String, String>> {
     Ok(command!("CONFIG", "GET", "*").query(&mut live.client()?)?)
 }
@@ -255,7 +255,7 @@ fn a_single_key_that_differs_is_found() -> Result<()> {
     Ok(())
 }
 
-/// Before 7.0, a master sends the time that is left, so that each replica behind it drops a key a little later.
+/// Masters before 7.0 replicate relative TTLs, so a key expires slightly later on each replica down the chain.
 #[test]
 fn keys_that_expire_soon_make_no_difference() -> Result<()> {
     // The program of this server runs without the libraries that were fetched with it, so it is the reference by itself.
@@ -279,7 +279,7 @@ fn keys_that_expire_soon_make_no_difference() -> Result<()> {
     Ok(())
 }
 
-/// Changes a key that the scratch server of a running rehearsal has.
+/// Modifies a key on the scratch server of a running rehearsal.
 fn spoil(node: &Node, key: &str) -> Result<()> {
     let folder = fs::read_dir(node.temporary())?.next().context("no directory")??.path();
     let (password, config) =

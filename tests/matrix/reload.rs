@@ -1,4 +1,4 @@
-//! Reloads of the config while a replica is linked.
+//! Tests config reloads while a replica is connected.
 
 use std::fs;
 
@@ -39,7 +39,7 @@ fn a_reload_keeps_a_link_under_new_limits_and_reconnects_it_under_a_changed_peer
     Ok(())
 }
 
-/// Changes the config file, sends SIGHUP, and waits until this number of reloads are counted.
+/// Edits the config file, sends SIGHUP, and waits until the reload counter reaches `reloads`.
 pub fn reload(cluster: &Cluster, from: &str, to: &str, reloads: f64) -> Result<()> {
     let file = cluster.sidecar.folder().join("segue.toml");
     let text = fs::read_to_string(&file)?;

@@ -1,4 +1,4 @@
-//! Commands that the servers have renamed or disabled.
+//! Tests commands that are renamed or disabled on the servers.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
@@ -30,7 +30,7 @@ fn link<'a>(replica: &'a str, replica_arguments: &'a [&'a str]) -> Result<Cluste
     Ok(cluster)
 }
 
-/// The replica has the same names as its master, or the original ones. The `GT` needs a script on 6.0.
+/// The replica uses either the same command names as its master or the original ones. On 6.0, the `GT` option requires a script.
 #[test]
 fn renamed_commands_reach_the_replica() -> Result<()> {
     for replica in ["redis-6.0", "redis-7.0"] {
@@ -51,7 +51,7 @@ fn renamed_commands_reach_the_replica() -> Result<()> {
     Ok(())
 }
 
-/// No client has used a renamed command that could tell Segue about it.
+/// Segue has to discover the renaming before any client has used a renamed command.
 #[test]
 fn the_first_command_is_right_where_only_the_replica_has_renamed_it() -> Result<()> {
     let replica_arguments = &["--rename-command", "DEL", "zap", "--rename-command", "EVAL", ""];
@@ -63,7 +63,7 @@ fn the_first_command_is_right_where_only_the_replica_has_renamed_it() -> Result<
     Ok(())
 }
 
-/// The replica passes its master's stream on, and with it the scripts that the first sidecar has written for it.
+/// The replica forwards its master's stream, including the scripts that the first sidecar generated for it.
 #[test]
 fn a_second_sidecar_understands_the_scripts_of_the_first_one() -> Result<()> {
     let cluster = link("redis-6.0", RENAMED)?;
@@ -92,7 +92,7 @@ fn a_command_that_the_replica_has_disabled_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// The master itself deletes expired keys by `DEL`, also where no client can.
+/// The master replicates expired keys as `DEL`, even if that command is disabled for clients.
 #[test]
 fn expired_keys_are_deleted_where_both_stores_have_disabled_deletions() -> Result<()> {
     const NO_DELETIONS: &[&str] = &["--rename-command", "DEL", "", "--rename-command", "UNLINK", ""];

@@ -1,4 +1,4 @@
-//! Replacement of a running sidecar under load: no connection is refused, and no replica needs a full sync.
+//! Tests replacing a running sidecar under load. No connection may be refused, and no replica may need a full sync.
 
 use std::{
     fs::File,
@@ -23,7 +23,7 @@ use crate::{
     snapshot_gate::SnapshotGate,
 };
 
-/// Time limit until a sidecar has ended, which it does after its links have ended and their state is on disk.
+/// Timeout for a sidecar to exit. It first closes its links and saves their state to disk.
 const END_TIME_MAX: Duration = Duration::from_secs(120);
 
 #[test]
@@ -82,7 +82,7 @@ fn sigusr2_starts_a_successor_without_a_full_sync_or_a_refused_connection() -> R
     clients.context("no clients")?.assert_none_refused()
 }
 
-/// The snapshot is held back, so that the sidecar is replaced while it is under way.
+/// The snapshot is stalled, so that the sidecar is replaced in the middle of the transfer.
 #[test]
 fn a_sidecar_that_is_replaced_first_finishes_a_snapshot() -> Result<()> {
     let mut plan = Plan::new("redis-8.0", "redis-6.0");
@@ -182,7 +182,7 @@ fn await_end(cluster: &Cluster, mut ended: impl FnMut() -> Result<bool>) -> Resu
         .with_context(|| format!("the replaced sidecar does not end:\n{}", cluster.sidecar.log_text()))
 }
 
-/// Returns how many sidecars have logged an orderly end.
+/// Returns the number of sidecars that have logged a clean shutdown.
 fn ends(sidecar: &Sidecar) -> usize {
     sidecar.log_text().matches("sidecar stopped").count()
 }

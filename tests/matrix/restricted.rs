@@ -1,4 +1,4 @@
-//! Replicas whose state or settings restrict what they apply.
+//! Tests replicas whose state or settings restrict which commands they apply.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use segue_lab::child::wait_for;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};
 
-/// Lets the next snapshot of the replica fail, because a directory has the name of its file.
+/// Makes the replica's next save fail, by creating a directory with the name of its RDB file.
 fn fail_to_save(cluster: &Cluster) -> Result<()> {
     const NAME: &str = "folder";
     fs::create_dir(cluster.replica.folder().join(NAME))?;
@@ -26,7 +26,7 @@ fn fail_to_save(cluster: &Cluster) -> Result<()> {
     Ok(redis::cmd("CONFIG").arg(&["SET", "dbfilename", "dump.rdb"]).exec(&mut replica)?)
 }
 
-/// A replica that can't save refuses the writes of scripts, but applies all other commands of its master.
+/// A replica that can't save rejects writes from scripts, but applies all other commands from its master.
 #[test]
 fn claims_reach_a_replica_that_can_not_save() -> Result<()> {
     for replica in ["redis-6.2.14", "redis-5.0"] {
@@ -50,7 +50,7 @@ fn claims_reach_a_replica_that_can_not_save() -> Result<()> {
     Ok(())
 }
 
-/// The link ends when the replica has refused a script, and the full sync afterwards brings the value.
+/// The link closes when the replica rejects a script, and the subsequent full sync delivers the value.
 #[test]
 fn a_replica_that_can_not_save_misses_no_command_that_becomes_a_script() -> Result<()> {
     for replica in ["redis-6.0", "redis-5.0"] {
@@ -73,7 +73,7 @@ fn a_replica_that_can_not_save_misses_no_command_that_becomes_a_script() -> Resu
     Ok(())
 }
 
-/// With this setting, a script may not write after it has asked for the groups of a stream.
+/// With `lua-replicate-commands no`, a script may not write after querying a stream's consumer groups.
 #[test]
 fn references_to_entries_end_on_a_replica_that_replicates_whole_scripts() -> Result<()> {
     let replica_arguments = &["--lua-replicate-commands", "no"];
@@ -98,7 +98,7 @@ fn references_to_entries_end_on_a_replica_that_replicates_whole_scripts() -> Res
     Ok(())
 }
 
-/// Before 7.0, a server ends the link at a command with more than 1,048,576 arguments.
+/// Servers before 7.0 close the link when a command has more than 1,048,576 arguments.
 #[test]
 fn commands_with_too_many_arguments_reach_an_older_replica() -> Result<()> {
     const MEMBERS: u64 = 1_100_000;

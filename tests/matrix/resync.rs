@@ -1,4 +1,4 @@
-//! Links that break under load: the replica reconnects, and no data differs.
+//! Tests that when a link breaks under load, the replica reconnects and ends up with the same data.
 
 use std::{fs, thread, time::Duration};
 
@@ -43,8 +43,8 @@ pub fn under_load(
     Ok(cluster)
 }
 
-/// Cuts the link at the replica. It tries until there is one, because the replica may not have heard yet of the link
-/// that its master counts already.
+/// Kills the link from the replica's side. Retries until there is a link to kill, because the master may count the link before the
+/// replica has registered it.
 pub fn cut_by_replica(cluster: &Cluster) -> Result<()> {
     let kill = || -> Result<u64> {
         Ok(redis::cmd("CLIENT")
@@ -119,7 +119,8 @@ fn a_restart_of_a_killed_sidecar_causes_no_full_sync() -> Result<()> {
     })
 }
 
-/// The sidecar must not guess an offset when its saved state is gone or damaged. The first half of a file may be enough to resume.
+/// The sidecar must not guess an offset when its saved state is missing or damaged. A file cut in half may still be enough to
+/// resume.
 #[test]
 fn a_sidecar_whose_state_is_lost_or_damaged_syncs_again_and_no_data_differs() -> Result<()> {
     let mut damages = DAMAGES.into_iter();

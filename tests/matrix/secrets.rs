@@ -1,5 +1,5 @@
-//! Passwords, tokens, keys and values appear in no log, status, metric, error or file of the sidecars, even at the level
-//! `trace` and after a refused login, a refused link and a failed hook.
+//! Checks that passwords, tokens, keys and values never appear in a sidecar's logs, status, metrics, errors or files, even at
+//! `trace` level and after a refused login, a refused link and a failed hook.
 
 use std::{
     fs,
@@ -29,10 +29,10 @@ const SCRIPT: &str = "secret-in-a-script";
 const FUNCTION: &str = "secret-in-a-function";
 const SECRETS: [&str; 9] = [SIDECAR, REPLICA, TOKEN, USER, SETTING, OTHER, VALUE, SCRIPT, FUNCTION];
 
-/// Users of the sidecars and of the replicas, which log in to their masters.
+/// Server options that define one user for the sidecars, and one with which replicas authenticate to their masters.
 const STORE_OPTIONS: &str = "--user segue on >secret-of-the-sidecar ~* &* +@all \
     --user replica on >secret-of-the-replicas ~* &* +@all --masteruser replica --masterauth secret-of-the-replicas";
-/// Lines of a hook that repeats the sidecar's password.
+/// A hook script that prints the sidecar's password.
 const TALKATIVE_HOOK: &str = r#"case $4 in redis-8*)
     set -x
     : --password "$(cat password)"
@@ -73,13 +73,13 @@ fn add_secrets(lab: &Lab, files: &Certificate) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command with the config of a node. Returns everything that it prints.
+/// Runs a `segue` command with a node's config, and returns its stdout and stderr.
 fn segue(lab: &Lab, number: usize, words: &[&str]) -> Result<String> {
     let output = lab.nodes[number].sidecar.command(words).output()?;
     Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
-/// Sends what clients send over a link, with values and passwords.
+/// Sends client commands that contain values and passwords over a link.
 fn use_link(lab: &Lab) -> Result<()> {
     let mut client = client::connect(lab.stores[0].link)?;
     command!("AUTH", "segue", SIDECAR).exec(&mut client)?;
@@ -101,7 +101,7 @@ fn use_link(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Shows a rewritten command with a value, beside those of [`use_link`].
+/// Checks that `segue tap` reveals no secrets while it shows a rewritten command and the other traffic from [`use_link`].
 fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
     segue(lab, 0, &["translate", "redis-6.0", "--loss", "degrade"])?;
     lab.await_in_sync()?;
@@ -128,7 +128,7 @@ fn assert_tap_hides_values(lab: &Lab) -> Result<()> {
     segue(lab, 0, &["translate", "auto", "--loss", "refuse"]).map(drop)
 }
 
-/// Has a link refused because of a function, which is then omitted, and a login of a sidecar.
+/// Triggers a link refusal with a function library, lets the library be dropped, and then makes a sidecar's login fail.
 fn cause_refusals(lab: &Lab) -> Result<()> {
     let mut master = client::connect(lab.stores[0].port)?;
     let await_text = |path: fn(&segue_lab::sidecar::Sidecar) -> Result<serde_json::Value>, text: &str| {
@@ -176,7 +176,7 @@ fn fail_hook(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Returns everything that a node shows or stores, with its place.
+/// Returns everything that a node exposes or stores, labelled by source.
 fn shown(lab: &Lab, number: usize) -> Result<Vec<(String, Vec<u8>)>> {
     let sidecar = &lab.nodes[number].sidecar;
     let mut found = vec![
@@ -210,7 +210,7 @@ fn shown(lab: &Lab, number: usize) -> Result<Vec<(String, Vec<u8>)>> {
     Ok(found)
 }
 
-/// Returns all regular files in a directory and below it.
+/// Returns all regular files under a directory, recursively.
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -264,7 +264,7 @@ fn no_secret_is_logged_shown_or_stored() -> Result<()> {
     Ok(())
 }
 
-/// A server that does not know AUTH repeats its arguments, which are the password.
+/// A server that doesn't recognize `AUTH` echoes the arguments in its error, including the password.
 #[test]
 fn a_store_without_a_login_makes_no_password_appear() -> Result<()> {
     for store in ["redis-6.0", "redis-8.0"] {

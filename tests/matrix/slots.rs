@@ -1,11 +1,11 @@
-//! Migration of whole slots: `CLUSTER MIGRATESLOTS` of Valkey 9 and `CLUSTER MIGRATION` of Redis 8.4.
+//! Tests whole-slot migration with `CLUSTER MIGRATESLOTS` in Valkey 9 and `CLUSTER MIGRATION` in Redis 8.4.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, command};
 
 use crate::nodes::{self, Node};
 
-/// Hash tag of the keys, and the slot into which it puts them.
+/// The hash tag of the test keys, and the slot that it maps to.
 const TAG: &str = "{b}";
 const SLOT: &str = "3300";
 const KEYS: usize = 50;
@@ -21,7 +21,7 @@ fn masters(releases: [&str; 2]) -> Result<[Node; 2]> {
     Ok(nodes)
 }
 
-/// Tries to move some slots of the first node, and returns true if they moved. Checks that no key is lost either way.
+/// Tries to migrate some of the first node's slots, and returns true if they moved. Checks that no key is lost either way.
 fn migrate_slots(releases: [&str; 2]) -> Result<bool> {
     let nodes = masters(releases)?;
     let [from, to] = &nodes;
@@ -79,7 +79,7 @@ fn migrate_slots(releases: [&str; 2]) -> Result<bool> {
     Ok(moved)
 }
 
-/// Moves the slot of the keys as `docs/troubleshooting.md` advises for slots that stay.
+/// Migrates the test keys' slot key by key, as `docs/troubleshooting.md` advises when slot migration is refused.
 fn move_keys([from, to]: &[Node; 2]) -> Result<()> {
     let ids: [String; 2] = [from.cluster(&["MYID"])?, to.cluster(&["MYID"])?];
     to.cluster::<()>(&["SETSLOT", SLOT, "IMPORTING", &ids[0]])?;
@@ -131,7 +131,7 @@ fn slots_of_redis_move_to_a_newer_release() -> Result<()> {
     assert_slots_move(["redis-8.6", "redis-8.10"])
 }
 
-/// The slots would move without Segue, and data that 8.6 does not understand would be lost.
+/// Without Segue, the slots would move, and any data that 8.6 doesn't understand would be lost.
 #[test]
 fn slots_of_redis_do_not_move_to_an_older_release() -> Result<()> {
     assert_slots_stay(["redis-8.10", "redis-8.6"])

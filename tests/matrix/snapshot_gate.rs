@@ -1,4 +1,4 @@
-//! A proxy that holds a snapshot back, so that a test can act while it is under way.
+//! A proxy that stalls a snapshot, so that a test can act in the middle of the transfer.
 
 use std::{
     io::{Read, Write},
@@ -15,16 +15,16 @@ use socket2::SockRef;
 
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Bytes after which a connection must be the one that carries the snapshot.
+/// Number of bytes that a connection may transfer before it is assumed to be carrying the snapshot.
 const PASSED_BYTES_MAX: usize = 256 << 10;
 /// Size of the proxy's receive buffer. It is small, so that the rest of the snapshot waits in the sidecar and the
 /// master.
 const RECEIVED_BYTES_MAX: usize = 64 << 10;
-/// Number of large values. Together they are larger than all buffers on the way.
+/// Number of large values to create. Together they exceed all the buffers between master and replica.
 const KEYS: u32 = 400;
 const VALUE_BYTES: u32 = 100_000;
 
-/// A proxy in front of a port that stops a snapshot until it is opened.
+/// A TCP proxy that stalls a snapshot transfer until the gate is opened.
 pub struct SnapshotGate {
     pub port: u16,
     state: Arc<State>,
@@ -43,7 +43,8 @@ struct Position {
 }
 
 impl SnapshotGate {
-    /// Starts the proxy, closed. Its threads end with their connections; the accepting thread ends with the process.
+    /// Starts the proxy with the gate closed. Each connection's threads exit when it closes, but the accept thread runs until the
+    /// process exits.
     pub fn start(to: u16) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
         let port = listener.local_addr()?.port();
@@ -59,13 +60,13 @@ impl SnapshotGate {
         Ok(Self { port, state })
     }
 
-    /// Fills a master, so that its snapshot is too large for all buffers on the way.
+    /// Fills a master with enough data that its snapshot can't fit in the intermediate buffers.
     pub fn fill(master: &mut Connection) -> Result<()> {
         command!("CONFIG", "SET", "rdbcompression", "no").exec(master)?;
         Ok(command!("DEBUG", "POPULATE", KEYS, "held", VALUE_BYTES).exec(master)?)
     }
 
-    /// Waits until a snapshot is held back. It stays under way until [`Self::open`] is called.
+    /// Waits until a snapshot is stalled. It stays stalled until [`Self::open`] is called.
     pub fn await_held(&self) -> Result<()> {
         wait_for(SYNC_TIME_MAX, || Ok(self.state.position().holds.then_some(())))?
             .context("no snapshot reached the proxy")
@@ -95,7 +96,7 @@ impl State {
     }
 }
 
-/// Copies bytes in both directions until either side ends or breaks.
+/// Copies bytes in both directions until either side closes or fails.
 fn pass(mut dialer: &TcpStream, mut listener: &TcpStream, state: &State) {
     let _ = SockRef::from(listener).set_recv_buffer_size(RECEIVED_BYTES_MAX);
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! `segue tap`: messages before and after their translation.
+//! Tests `segue tap`, which shows messages before and after translation.
 
 use std::{
     io::Read,
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, Plan, SYNC_TIME_MAX};
 
-/// Runs `segue tap`, and writes until it has shown all that it wants.
+/// Runs `segue tap`, calling `write` repeatedly until the command exits, and returns its output.
 fn tap(cluster: &Cluster, words: &[&str], write: impl Fn() -> Result<()>) -> Result<String> {
     let config = cluster.sidecar.folder().join("segue.toml");
     let mut tap = Command::new(env!("CARGO_BIN_EXE_segue"))

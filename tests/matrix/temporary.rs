@@ -1,4 +1,4 @@
-//! Changes of the translation that end by themselves.
+//! Tests temporary translation settings, which expire automatically.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, command};
@@ -76,7 +76,7 @@ fn a_temporary_mode_of_all_nodes_ends_on_each_of_them() -> Result<()> {
     Ok(())
 }
 
-/// The link is translated only because of the temporary mode, so nothing depends on that.
+/// Only the temporary mode causes the link to be translated, so it is safe to stop translating when the mode expires.
 #[test]
 fn a_temporary_release_gives_way_to_mode_off_between_equal_releases() -> Result<()> {
     let cluster = Plan { mode: "off", ..Plan::new("redis-8.0", "redis-8.0") }.link()?;

@@ -1,4 +1,4 @@
-//! Links between servers that use TLS, which the sidecar decrypts and encrypts again.
+//! Tests links between servers that use TLS, which the sidecar decrypts and re-encrypts.
 
 use std::{fs, path::Path};
 
@@ -37,7 +37,7 @@ impl TlsStore {
     }
 }
 
-/// Starts the sidecar of `n1`, whose server is at one port. `n2` is at another, and dials the link.
+/// Starts the sidecar of `n1`, whose server is on port `store`. The peer `n2` is on port `peer` and dials the link.
 fn sidecar(store: u16, peer: u16, certificate: &Certificate, more: &str) -> Result<(Sidecar, u16)> {
     let link = port::free()?;
     let config = Config::node("n1", format!("127.0.0.1:{store}")).peer("n2", format!("127.0.0.1:{peer}"));
@@ -45,12 +45,12 @@ fn sidecar(store: u16, peer: u16, certificate: &Certificate, more: &str) -> Resu
     Ok((config.lines(certificate.sidecar_table()).lines(more).start()?, link))
 }
 
-/// Starts both servers and the sidecar between them, all with certificates of one CA. The replica does not follow yet.
+/// Starts both servers and the sidecar between them, all with certificates from one CA. Doesn't start replication.
 fn cluster(authority: &TestCa, master: &str, replica: &str) -> Result<Cluster> {
     cluster_with(authority, (master, &[]), (replica, &[]), "")
 }
 
-/// Starts what [`cluster`] does, with more arguments for each server and more lines of config.
+/// Like [`cluster`], with extra arguments for each server and extra config lines.
 pub fn cluster_with(
     authority: &TestCa,
     (master, of_master): (&str, &[&str]),
@@ -210,7 +210,7 @@ fn use_certificate(store: &Server, certificate: &Certificate) -> Result<()> {
     set(store, &[("tls-cert-file", &certificate), ("tls-key-file", &key)])
 }
 
-/// Makes the replica connect again, unless its link was refused.
+/// Forces the replica to reconnect. Does nothing if its link was refused.
 fn cut(cluster: &Cluster) -> Result<()> {
     let mut replica = cluster.replica.client()?;
     Ok(redis::cmd("CLIENT").arg("KILL").arg("TYPE").arg("MASTER").exec(&mut replica)?)
@@ -292,7 +292,7 @@ fn a_link_with_wrong_tls_settings_is_refused_with_the_reason() -> Result<()> {
     cluster.assert_equal().map(drop)
 }
 
-/// Checks a replica that has no cipher in common with the sidecar, and a master whose certificate names another host.
+/// Checks a replica that has no cipher in common with the sidecar, and a master whose certificate is for a different host.
 fn check_ciphers_and_names(cluster: &Cluster, authority: &TestCa) -> Result<()> {
     set(&cluster.replica, &[("tls-protocols", "TLSv1.2"), ("tls-ciphers", "AES128-SHA")])?;
     cut(cluster)?;

@@ -1,4 +1,4 @@
-//! Changes of the translation settings while links are up.
+//! Tests changing the translation settings while links are up.
 
 use std::{
     io::{Read, Write},
@@ -116,7 +116,7 @@ fn mode_off_needs_force_while_an_older_replica_is_linked_and_auto_translates_aga
     Ok(())
 }
 
-/// The setting changes after a replica has connected, and before it asks for the stream.
+/// The setting changes after a replica has connected, but before it requests the stream.
 #[test]
 fn a_link_that_is_being_opened_uses_changed_settings() -> Result<()> {
     let plan = Plan { loss: "degrade", ..Plan::new("redis-8.0", "redis-6.0") };

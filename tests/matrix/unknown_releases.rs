@@ -1,4 +1,4 @@
-//! Servers of releases that no table has, such as the next one.
+//! Tests servers whose release Segue doesn't know, such as a future one.
 
 use std::{path::Path, process::Command};
 
@@ -18,16 +18,16 @@ use crate::{
     refusals::{assert_returns, await_refusal},
 };
 
-/// Version that a server of Redis 8.10 is made to report.
+/// Version that a patched Redis 8.10 binary reports.
 const NEXT: &str = "8.99.9";
 
-/// Returns a server of Redis 8.10 that reports the version [`NEXT`], in this directory. `changes` is a script of sed that
-/// changes more of the program without moving anything in it.
+/// Creates a copy of Redis 8.10 in `folder` that reports the version [`NEXT`]. `changes` is a sed script with further patches to
+/// the binary, which must not shift any bytes.
 fn next_release(folder: &Path, changes: &str) -> Result<Store> {
     reporting("redis-8.10", NEXT, folder, changes)
 }
 
-/// Returns a server that reports another version, which must be as long as its own.
+/// Returns a server patched to report `version`, which must have the same length as its real version string.
 fn reporting(store: &str, version: &str, folder: &Path, changes: &str) -> Result<Store> {
     let known = Store::want(store)?;
     let own = known.version.to_string();
@@ -43,7 +43,7 @@ fn reporting(store: &str, version: &str, folder: &Path, changes: &str) -> Result
     Ok(Store { server: folder.join("bin/redis-server"), folder: folder.to_owned(), ..known })
 }
 
-/// Links two servers through a sidecar, and checks their data and the release that the newer one is taken for.
+/// Links two servers through a sidecar. Checks that their data is equal, and which known release the newer one is treated as.
 fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
     let [master, replica] = [master, replica].map(|store| Server::start(store, Options::new()));
     let (master, replica) = (master?, replica?);
@@ -65,7 +65,7 @@ fn assert_linked(master: &Store, replica: &Store, end: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the release that a server of an unknown one counts as.
+/// Returns the known release that an unknown release is treated as.
 fn newest_known() -> Result<Option<String>> {
     Ok(Redis.stand_in(&"redis-8.99".parse()?).map(|release| release.to_string()))
 }

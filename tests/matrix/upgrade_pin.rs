@@ -1,6 +1,6 @@
-//! The release to which an upgrade pins all links, and how links change when it is finalized.
+//! Tests pinning all links to a release during an upgrade, and how the links change on finalize.
 //!
-//! The relay runs in this process, because only an upgrade can pin a release, and no request does.
+//! The relay runs in this process, because only an upgrade can pin a release. There is no API request for it.
 
 use std::{path::Path, sync::Arc};
 
@@ -272,7 +272,7 @@ fn a_link_that_cannot_be_pinned_is_translated_as_usual_and_reported() -> Result<
 
 const DEGRADE: &str = "loss = \"degrade\"";
 
-/// Checks that the pin has given way, and that there are as many losses, which only a rollback causes.
+/// Checks that the pin is no longer in force, and that exactly `losses` losses are counted, all of which apply only to a rollback.
 fn assert_gave_way(pair: &LinkedPair, losses: u64) -> Result<()> {
     let pin = pair.shared()?.translation().spoken.context("the status no longer names the pinned release")?;
     ensure!(!pin.in_force && pin.exceeded_by.is_some(), "the pin is still in force: {pin:?}");

@@ -1,4 +1,4 @@
-//! `WAIT` through a sidecar: it counts the replica only when the replica has the write.
+//! Tests that `WAIT` through a sidecar counts a replica only once the replica has the write.
 
 use anyhow::{Context, Result, ensure};
 use redis::{Cmd, ConnectionLike, Value};
@@ -50,7 +50,7 @@ fn assert_wait_is_true(replica: &str, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the last write before a WAIT, in one of the forms that are translated differently.
+/// Returns the last write to send before a `WAIT`, rotating through forms that are translated differently.
 fn newest(n: u64) -> Vec<Cmd> {
     let set = command!("SET", KEY, n);
     match n % 5 {

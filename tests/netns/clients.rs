@@ -1,4 +1,4 @@
-//! Clients of an intercepted server: outside the sidecar where possible, and never stuck behind it.
+//! Tests that clients of an intercepted server bypass the sidecar where possible, and never get stuck behind it.
 
 use std::{
     io::{Read, Write},

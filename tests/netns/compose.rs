@@ -1,4 +1,4 @@
-//! The guide for Compose, on a real Docker engine.
+//! Tests the Compose guide on a real Docker engine.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -10,7 +10,7 @@ const NEW_IMAGE: &str = "valkey/valkey:8.1";
 const OLD_IMAGE: &str = "redis:8.0";
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the lines of the guide's code blocks in a language.
+/// Returns the lines of the guide's code blocks in the given language.
 fn code(language: &str) -> Vec<&'static str> {
     let blocks = GUIDE.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
     blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("   ")).collect()
@@ -27,7 +27,7 @@ fn with_old_image(file: &str) -> String {
 struct Service(Docker);
 
 impl Service {
-    /// Runs the guide's commands with this file, and returns the output of the last one once the server answers or has exited.
+    /// Runs the guide's commands on this Compose file. Returns the last command's output once the server responds or has exited.
     fn up(&self, file: &str) -> Result<String> {
         fs::write(self.0.dir().join("compose.yaml"), file)?;
         let mut output = String::new();

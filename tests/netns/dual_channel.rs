@@ -1,5 +1,5 @@
-//! Dual-channel syncs of servers that know nothing of Segue. The kernel redirects both connections, and the sidecar
-//! pairs them.
+//! Tests dual-channel syncs between servers that are unaware of Segue. The kernel redirects both connections, and the sidecar pairs
+//! them.
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ use serde_json::Value;
 use crate::{lab, tls};
 
 const STORE: &[&str] = &["--repl-diskless-sync", "yes", "--repl-backlog-size", "64mb"];
-/// Long timeouts, so that a machine that stalls for a while causes no second full sync.
+/// Long timeouts, so that a stall on the test machine doesn't cause a second full sync.
 const LONG_TIMEOUTS: &str = "[limits]\npairing_timeout_ms = 60000\ntls_handshake_timeout_ms = 60000";
 const TRANSLATE: &str = "[translation]\nsecond_connection = \"translate\"\n";
 
@@ -107,9 +107,9 @@ impl Plan {
 struct Cluster<'a> {
     master: (&'a Host, Server),
     replica: (&'a Host, Server),
-    /// The sidecars, first the one that translates.
+    /// The sidecars, starting with the one that translates.
     sidecars: Vec<(&'a Host, Sidecar)>,
-    /// The CA, whose files a reload reads again.
+    /// The CA, kept alive because a reload reads its files again.
     _authority: TestCa,
 }
 
@@ -135,7 +135,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Makes a full sync under load. Returns each sidecar's link with the command stream, once it is the only one.
+    /// Runs a full sync under load. Returns each sidecar's command stream link, once no other link remains.
     fn sync(&self, address: &str, port: u16) -> Result<Vec<Value>> {
         let ((master_at, master), (replica_at, replica)) = (&self.master, &self.replica);
         let mut client = replica_at.enter(|| replica.client())?;
@@ -235,7 +235,7 @@ fn a_dual_channel_sync_passes_a_tproxy_at_both_ends() -> Result<()> {
     assert_both_connections_intercepted(&Plan::new("tproxy", SidecarsAt::Both, ["redis-8.10", "redis-8.6"]))
 }
 
-/// No newer Redis that can be fetched was built with TLS.
+/// None of the newer Redis builds that can be fetched support TLS.
 #[test]
 fn a_dual_channel_sync_over_tls_passes_a_redirect_at_both_ends() -> Result<()> {
     let plan = Plan::new("redirect", SidecarsAt::Both, ["redis-8.0.6", "redis-8.0.2"]);

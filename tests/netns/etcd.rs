@@ -1,4 +1,4 @@
-//! A cluster of etcd as the server. Its releases understand each other, so all links pass unchanged.
+//! Tests Segue with etcd as the server. Its releases are compatible with each other, so all links pass through unchanged.
 
 use std::{
     fs::{self, File},
@@ -23,16 +23,16 @@ use crate::lab;
 const MEMBERS: u8 = 3;
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);
-/// Heartbeat interval. With it and the election timeout, no member is declared dead on a machine that stalls for
-/// seconds.
+/// Heartbeat interval. Together with the election timeout, it is long enough that a stall of several seconds gets no member
+/// declared dead.
 const HEARTBEAT_MS: &str = "500";
 const ELECTION_MS: &str = "10000";
-/// Number of writes in a transaction, which has at most 128 operations by etcd's default.
+/// Number of writes per transaction. By default, etcd allows at most 128 operations.
 const TRANSACTION_WRITES: u32 = 100;
 const TRANSACTIONS: u32 = 12;
 const VALUE_BYTES: usize = 200;
 
-/// Member of etcd, with its log and its data. It is killed when this value is dropped.
+/// An etcd member, with its log and data. It is killed on drop.
 struct Member<'a> {
     host: &'a Host,
     programs: &'a Programs,
@@ -179,13 +179,12 @@ fn assert_cluster_passes_unchanged(mode: &str) -> Result<()> {
     passed.with_context(|| format!("{mode}: {passed_bytes} of {written_bytes} bytes passed"))
 }
 
-/// Returns true for errors that a busy machine causes without a broken link.
+/// Returns true for timeout errors, which a busy machine can cause even when no link is broken.
 fn is_late(line: &str) -> bool {
     ["timeout", "timed out", "deadline exceeded"].iter().any(|late| line.contains(late))
 }
 
-/// Returns what is wrong with the links. There must be one from and one to every other member, and all must pass
-/// unchanged.
+/// Describes any problem with the links. There must be one to and one from every other member, all passed through unchanged.
 fn find_missing_link(links: &[Value], hosts: &[Host], own: &Host) -> Option<String> {
     if links.iter().any(|link| link["verdict"] != "same") {
         return Some(format!("a link is not passed through: {links:#?}"));

@@ -1,4 +1,4 @@
-//! Crashes of the sidecar: links continue without it or stay closed, as `on_failure` says.
+//! Tests sidecar crashes. Depending on `on_failure`, links either bypass the sidecar or stay closed.
 
 use std::{io, net::TcpStream, process::Command, thread, time::Duration};
 
@@ -8,7 +8,7 @@ use segue_lab::{child::wait_for, netns::Host};
 use crate::lab;
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(20);
-/// Time in which a guard on a busy host has begun and ended a repair.
+/// Time allowed for a guard on a busy host to start and finish a repair.
 const REPAIR_TIME_MAX: Duration = Duration::from_millis(300);
 
 fn dial(from: &Host, to: &Host) -> Result<io::ErrorKind, anyhow::Error> {
@@ -52,8 +52,8 @@ fn with_on_failure_open_stores_replicate_without_a_killed_sidecar() -> Result<()
     Ok(())
 }
 
-/// A firewall that reloads removes all tables. The rules of a sidecar come back, unless its operator removes them, which may be
-/// just when they are repaired.
+/// A firewall reload removes all tables. The sidecar's rules must be restored, unless the operator has removed them, possibly in
+/// the middle of a repair.
 #[test]
 fn rules_survive_a_firewall_that_reloads() -> Result<()> {
     for mode in ["redirect", "tproxy"] {

@@ -1,4 +1,4 @@
-//! Firewalls that remove all tables while stores and clients connect.
+//! Tests firewall reloads that remove all tables while servers and clients are connecting.
 
 use std::{
     fs,
@@ -21,7 +21,7 @@ use segue_lab::{
 
 use crate::{lab, takeover::replace_by_signal};
 
-/// Pauses between two reloads. The rules are installed again in the longer ones.
+/// Delays between reloads. The longer ones leave time for the rules to be reinstalled.
 const PAUSES_MS: [u64; 5] = [0, 10, 60, 150, 300];
 const ROUNDS: usize = 6;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
@@ -31,8 +31,8 @@ fn flush(host: &Host) -> Result<()> {
     host.output(Command::new("nft").args(["flush", "ruleset"])).map(drop)
 }
 
-/// Connects to a server, and returns whether it sees this very connection and not one of a sidecar. Returns `None` if the
-/// connection ends before the answer, as those of a sidecar that is replaced do.
+/// Connects to a server, and returns whether the connection is direct rather than relayed by a sidecar. Returns `None` if the
+/// connection closes before the reply, as happens when a sidecar is replaced.
 fn is_direct(store: SocketAddr) -> Result<Option<bool>> {
     let mut stream = TcpStream::connect(store).context("a connection was refused")?;
     stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
@@ -50,7 +50,7 @@ fn is_direct(store: SocketAddr) -> Result<Option<bool>> {
     Ok(Some(info.contains(&own)))
 }
 
-/// Connects to a server again and again, as this user, and returns the number of connections. Fails if one is direct.
+/// Repeatedly connects to a server as `user`, and returns the number of connections. Fails if any of them bypasses the sidecar.
 fn connect_until(end: &AtomicBool, user: u32, from: &Host, to: &Host) -> Result<u64> {
     let store = SocketAddr::new(to.ipv4().parse()?, lab::STORE_PORT);
     from.enter(|| {
@@ -65,8 +65,7 @@ fn connect_until(end: &AtomicBool, user: u32, from: &Host, to: &Host) -> Result<
     })
 }
 
-/// A replica of an older release connects anew all the time, and can't read its master's snapshots. The sidecar is replaced
-/// meanwhile.
+/// An older replica, which can't read its master's snapshots, keeps reconnecting while the sidecar is being replaced.
 #[test]
 fn no_connection_passes_the_sidecar_while_a_firewall_reloads() -> Result<()> {
     for mode in ["redirect", "tproxy"] {
@@ -121,7 +120,7 @@ fn no_connection_passes_the_sidecar_while_a_firewall_reloads() -> Result<()> {
     Ok(())
 }
 
-/// The guard of a sidecar has read the config at its start, but the rules may be those of a newer one.
+/// The guard reads the config at startup, but the installed rules may come from a newer config.
 #[test]
 fn the_rules_that_were_installed_last_come_back() -> Result<()> {
     let network = lab::network(2)?;
@@ -157,7 +156,7 @@ fn the_rules_that_were_installed_last_come_back() -> Result<()> {
     Ok(())
 }
 
-/// Writes a program that runs `segue` with an `nft` that has no interactive mode, as some distributions build it.
+/// Writes a wrapper script that runs `segue` with an `nft` that lacks interactive mode, as in some distributions.
 fn segue_without_interactive_nft(folder: &Path) -> Result<PathBuf> {
     let nft = "#!/bin/sh\nif [ \"$1\" = -i ]; then echo no interactive mode >&2; exit 1; fi\n\
                PATH=${PATH#*:} exec nft \"$@\"\n";

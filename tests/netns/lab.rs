@@ -1,4 +1,4 @@
-//! Helpers for tests with servers and sidecars on hosts of their own, which are network namespaces.
+//! Helpers for tests that run servers and sidecars on separate hosts, which are simulated by network namespaces.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -19,7 +19,7 @@ use serde_json::Value;
 
 pub const SYNC_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The tables `[admin]` and `[metrics]` of a sidecar that has a host of its own.
+/// The `[admin]` and `[metrics]` tables for a sidecar that has a host to itself.
 pub const LISTENERS: &str = "[admin]\nlisten = \"127.0.0.1:9901\"\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
@@ -38,7 +38,7 @@ pub fn store_as(host: &Host, release: &str, user: Option<u32>) -> Result<Server>
     store_with(host, release, user, &[])
 }
 
-/// Starts a server as [`store_as`] does, with more arguments.
+/// Like [`store_as`], with extra arguments.
 pub fn store_with(host: &Host, release: &str, user: Option<u32>, arguments: &[&str]) -> Result<Server> {
     let store = Store::want(release)?;
     let mut options = Options::new().arguments(&["--bind", "0.0.0.0", "::", "--protected-mode", "no"]);
@@ -48,7 +48,7 @@ pub fn store_with(host: &Host, release: &str, user: Option<u32>, arguments: &[&s
     host.enter(|| Server::start(&store, options))
 }
 
-/// Returns the config of a sidecar. `intercept` has more lines for that table.
+/// Returns a sidecar config. `intercept` contains extra lines for the `[intercept]` table.
 pub fn config(mode: &str, on_failure: &str, peer: &str, intercept: &str) -> String {
     let config = Config::node("n1", Host::LOOPBACK.address(STORE_PORT)).peer("n2", peer);
     intercepting(config, mode, on_failure).lines(intercept).0 + LISTENERS
@@ -107,7 +107,7 @@ pub fn traces(host: &Host) -> Result<String> {
     Ok(all)
 }
 
-/// Returns rules without the table of a guard, whose name changes with each guard.
+/// Returns `rules` without the guard's table, whose name differs for each guard.
 pub fn without_standby(rules: &str) -> String {
     let mut is_standby = false;
     let is_kept = |line: &&str| {
@@ -119,7 +119,7 @@ pub fn without_standby(rules: &str) -> String {
     rules.lines().filter(is_kept).map(|line| format!("{line}\n")).collect()
 }
 
-/// Waits until the guard has a table of its own which another process than `before` holds, and returns that process.
+/// Waits until there is a guard table owned by a process other than `before`, and returns that process's ID.
 pub fn await_standby(host: &Host, before: Option<u32>) -> Result<u32> {
     let new_owner = || {
         let tables = host.output(Command::new("nft").args(["list", "tables"]))?;
@@ -135,7 +135,7 @@ pub fn fill(host: &Host, master: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Makes a server follow the master's real address, as without Segue.
+/// Makes a server replicate from the master's real address, as it would without Segue.
 pub fn follow(host: &Host, replica: &Server, address: &str) -> Result<()> {
     let mut client = host.enter(|| replica.client())?;
     Ok(redis::cmd("REPLICAOF").arg(address).arg(STORE_PORT).exec(&mut client)?)
@@ -179,13 +179,13 @@ pub fn assert_equal(master: (&Host, &Server), replica: (&Host, &Server)) -> Resu
     Ok(())
 }
 
-/// Returns the links of a sidecar's status.
+/// Returns the links listed in a sidecar's status.
 pub fn links(host: &Host, sidecar: &Sidecar) -> Result<Vec<Value>> {
     let status = host.enter(|| sidecar.status())?;
     Ok(status["links"].as_array().cloned().unwrap_or_default())
 }
 
-/// Returns the only link between servers, once links that are ending are gone.
+/// Returns the only server-to-server link, after waiting for closing links to disappear.
 pub fn replication_link(host: &Host, sidecar: &Sidecar) -> Result<Value> {
     let mut all = Vec::new();
     let only = wait_for(SYNC_TIME_MAX, || {

@@ -1,4 +1,4 @@
-//! Intercepted links between unmodified stores, which know each other's real addresses and nothing of Segue.
+//! Tests intercepted links between unmodified servers, which use each other's real addresses and are unaware of Segue.
 
 use std::{fs, net::TcpStream, path::Path, time::Duration};
 
@@ -9,12 +9,12 @@ use crate::lab;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Checks the link to an upgraded master with a sidecar from an old replica without one.
+/// Checks the link from an old replica without a sidecar to an upgraded master with one.
 fn assert_master_intercepted(mode: &str, ipv6: bool) -> Result<()> {
     assert_master_intercepted_with(mode, ipv6, &[])
 }
 
-/// Does the same on a host where these settings of the kernel are on.
+/// Like [`assert_master_intercepted`], with the given kernel settings enabled on the master's host.
 fn assert_master_intercepted_with(mode: &str, ipv6: bool, settings: &[&str]) -> Result<()> {
     let network = lab::network(2)?;
     let [n1, n2] = &network.hosts[..] else { unreachable!("two hosts were asked for") };
@@ -71,7 +71,7 @@ fn a_tproxy_at_the_master_translates_over_ipv4() -> Result<()> {
     assert_master_intercepted("tproxy", false)
 }
 
-/// As on a host with a VPN of WireGuard.
+/// Uses the kernel settings found on a host with a WireGuard VPN.
 #[test]
 fn a_tproxy_translates_where_marks_count_for_the_validation_of_sources() -> Result<()> {
     let settings = ["src_valid_mark", "rp_filter"];
@@ -83,7 +83,7 @@ fn a_tproxy_at_the_master_translates_over_ipv6() -> Result<()> {
     assert_master_intercepted("tproxy", true)
 }
 
-/// Checks the link of a replica with a sidecar to a master without one.
+/// Checks the link from a replica with a sidecar to a master without one.
 fn assert_replica_intercepted(
     mode: &str,
     ipv6: bool,
@@ -126,7 +126,7 @@ fn the_sidecar_of_an_old_replica_translates_an_upgraded_masters_stream() -> Resu
     assert_replica_intercepted("tproxy", false, ["redis-8.0", "redis-6.0"], "rewrite")
 }
 
-/// The sidecar connects to the address that the server dialled, and asks the master there for its release.
+/// The sidecar connects to the address that the server dialled, and queries that master for its release.
 #[test]
 fn a_replica_reaches_a_master_that_the_config_does_not_name() -> Result<()> {
     let network = lab::network(3)?;
@@ -214,8 +214,8 @@ fn assert_translated_once(client: &mut redis::Connection, ends: [(&Host, &Sideca
     Ok(())
 }
 
-/// Connections from an excluded host pass by the sidecar. Those of clients are intercepted and copied unchanged. The
-/// sidecar's own port accepts no direct connection.
+/// Connections from an excluded host bypass the sidecar. Client connections are intercepted and relayed unchanged. The sidecar's
+/// own port refuses direct connections.
 #[test]
 fn excluded_hosts_bypass_the_sidecar_clients_pass_it_and_direct_connections_are_refused() -> Result<()> {
     for mode in ["redirect", "tproxy"] {

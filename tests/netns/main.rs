@@ -1,6 +1,6 @@
-//! Tests of interception by the kernel, with real servers on hosts of their own, which are network namespaces.
+//! Tests kernel interception with real servers on separate hosts, which are simulated by network namespaces.
 //!
-//! They need root, `ip` and `nft`, and fail without them. Run one test alone with `cargo test --test netns <name>`.
+//! The tests need root, `ip` and `nft`, and fail without them. Run a single test with `cargo test --test netns <name>`.
 
 mod clients;
 mod cluster;

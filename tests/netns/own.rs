@@ -1,5 +1,4 @@
-//! Selection of the intercepted connections: the server's, known by its user or its cgroup, and never the sidecar's
-//! own.
+//! Tests which connections are intercepted: the server's, identified by user or cgroup, but never the sidecar's own.
 
 use std::{
     fs,
@@ -28,7 +27,7 @@ fn counted(host: &Host, rule: &str) -> Result<u64> {
     Ok(packets.with_context(|| line.to_owned())?.parse()?)
 }
 
-/// Rules of another program that marks all packets and connections of the host, and counts those that lost a mark.
+/// Rules of an unrelated program that marks all packets and connections on the host, and counts any that lose their mark.
 const OTHER_MARKS: &str = "table inet other {
     chain marking {
         type route hook output priority -160; policy accept;
@@ -100,7 +99,7 @@ fn the_sidecars_own_connections_are_not_intercepted() -> Result<()> {
     Ok(())
 }
 
-/// A cgroup v2. It is removed when this value is dropped, and its processes must have ended by then.
+/// A v2 cgroup. It is removed on drop, so its processes must have exited by then.
 struct Cgroup {
     name: String,
     folder: PathBuf,
@@ -125,8 +124,8 @@ impl Drop for Cgroup {
     }
 }
 
-/// Installs the rules in a mount namespace where cgroup v2 is at `/sys/fs/cgroup`. nft looks for cgroups there, and a
-/// machine that still has version 1 keeps others in that place.
+/// Installs the rules from a mount namespace with cgroup v2 at `/sys/fs/cgroup`. That is where nft looks for cgroups, but a machine
+/// that still uses cgroup v1 mounts other hierarchies there.
 fn install_with_cgroups(host: &Host, sidecar: &Sidecar) -> Result<String> {
     let script = "mount -t cgroup2 none /sys/fs/cgroup && exec \"$@\"";
     let mut command = Command::new("unshare");
@@ -134,7 +133,7 @@ fn install_with_cgroups(host: &Host, sidecar: &Sidecar) -> Result<String> {
     host.output(command.arg("--config").arg(sidecar.folder().join("segue.toml")))
 }
 
-/// Writes a program that runs `segue`, with its guard, in such a mount namespace.
+/// Writes a wrapper script that runs `segue` and its guard in a mount namespace with cgroup v2 at `/sys/fs/cgroup`.
 fn segue_with_cgroups(folder: &Path) -> Result<PathBuf> {
     let program = folder.join("segue");
     let script = format!(
@@ -145,15 +144,15 @@ fn segue_with_cgroups(folder: &Path) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Stops the guard that has started this process, until the returned value is dropped.
+/// Suspends the guard that spawned `child`, until the returned value is dropped.
 fn freeze_guard(child: u32) -> Result<Frozen> {
     let status = fs::read_to_string(format!("/proc/{child}/status"))?;
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:\t")).context("no parent")?;
     Frozen::new(parent.parse()?)
 }
 
-/// A service manager makes a new cgroup whenever it starts the server, and none exists before that. The guard's own table knows
-/// the new cgroup too.
+/// A service manager creates a new cgroup each time it starts the server, and none exists before the first start. The guard's own
+/// table must pick up the new cgroup too.
 #[test]
 fn a_store_is_known_by_its_cgroup_after_each_start() -> Result<()> {
     let network = lab::network(2)?;

@@ -7,7 +7,7 @@ use segue_lab::{netns::Host, sidecar::Sidecar};
 
 use crate::lab;
 
-/// A peer of each address family that `exclude` does not cover, unlike `n2`.
+/// Config for one more peer in each address family. Unlike `n2`, they aren't covered by `exclude`.
 const MORE_PEERS: &str = r#"
 [[peer]]
 id = "n3"
@@ -92,7 +92,7 @@ fn assert_all_proved(host: &Host, sidecar: &Sidecar, standby_rules: usize) -> Re
     Ok(())
 }
 
-/// Inserts a rule that accepts packets before Segue's rules for IPv6 see them, and checks that `verify` names those.
+/// Inserts a rule that shadows Segue's IPv6 rules, and checks that `verify` reports the shadowed rules.
 fn assert_shadowed_rules_named(host: &Host, sidecar: &Sidecar) -> Result<()> {
     let shadow = ["insert", "rule", "inet", "segue_n1", "outbound", "ip6", "daddr", "fd77::9", "accept"];
     host.output(Command::new("nft").args(shadow))?;

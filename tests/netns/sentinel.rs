@@ -1,4 +1,4 @@
-//! Failovers by three Sentinels that watch a master and a replica of different releases.
+//! Tests failovers by three Sentinels that monitor a master and a replica of different releases.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use segue_lab::{
 
 use crate::lab::{self, STORE_PORT, STORE_USER};
 
-/// Time limit for a failover. A Sentinel that was delayed by a busy machine does nothing for half a minute.
+/// Timeout for a failover. A Sentinel that is stalled by a busy machine takes no action for half a minute.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(150);
-/// Timeout with which no Sentinel declares a server dead because a busy machine delays its answers.
+/// A timeout long enough that slow replies on a busy machine don't make a Sentinel mark a server as down.
 const LONG_DOWN_AFTER_MS: u32 = 60_000;
-/// Timeout after which a killed store is declared dead soon.
+/// A timeout short enough that a killed server is quickly marked as down.
 const SHORT_DOWN_AFTER_MS: u32 = 2000;
 const SENTINELS: u16 = 3;
 const FIRST_PORT: u16 = 26_379;
 
-/// The newer server, which has the sidecar, is master first. Then the older one is, and then the newer one again.
+/// The master role moves from the newer server, which has the sidecar, to the older one and back.
 #[test]
 fn sentinels_replace_a_crashed_master_of_either_release() -> Result<()> {
     let network = lab::network(3)?;
@@ -64,7 +64,7 @@ fn sentinels_replace_a_crashed_master_of_either_release() -> Result<()> {
     assert_replaced_after_crash((n2, &mut older), (n1, &mut newer), (n3, &sentinels)).with_context(logs)
 }
 
-/// Kills the master, and checks that the replica is promoted and the old master follows it after a restart.
+/// Kills the master, and checks that the replica is promoted and that the old master replicates from it after a restart.
 fn assert_replaced_after_crash(
     (old_host, old): (&Host, &mut Server),
     (new_host, new): (&Host, &mut Server),

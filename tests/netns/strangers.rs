@@ -1,5 +1,5 @@
-//! Strangers: clients of other hosts whom a server refuses by its protected mode, behind links that listen for other hosts, and those
-//! whom the admin API would obey.
+//! Tests access by strangers: remote clients that reach a protected-mode server through an externally listening link, or that reach
+//! the admin API.
 
 use std::{
     fs::{self, Permissions},
@@ -25,7 +25,7 @@ const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 /// Group of the users who may use the admin API's socket.
 const OPERATORS: u32 = 64_322;
 
-/// Starts a server that listens only on its own host, has no password, and is in protected mode.
+/// Starts a server that listens only on loopback, has no password, and is in protected mode.
 fn protected_store(host: &Host, release: &str) -> Result<Server> {
     start_store(host, release, &["--bind", "127.0.0.1", "--protected-mode", "yes"])
 }
@@ -46,7 +46,7 @@ fn config(own: &Host, peer: &Host) -> String {
     config.lines(link(OUTBOUND, &id)).0 + lab::LISTENERS
 }
 
-/// Asks for a key from another host. Returns the answer, or the error.
+/// Reads a key from a remote host. Returns the value or the error.
 fn ask(from: &Host, to: &Host, port: u16) -> Result<Result<Option<String>, String>> {
     from.enter(|| {
         let client = redis::Client::open(format!("redis://{}:{port}/", to.ipv4()))?;
@@ -56,7 +56,7 @@ fn ask(from: &Host, to: &Host, port: u16) -> Result<Result<Option<String>, Strin
     })
 }
 
-/// Adds a host to a sidecar's config, which is the advice for a host that it refuses.
+/// Adds a host to a sidecar's config as a peer, as the sidecar advises when it refuses that host.
 fn name_as_peer(sidecar: &Sidecar, host: &Host) -> Result<()> {
     let file = sidecar.folder().join("segue.toml");
     let store = format!("{}:{}", host.ipv4(), lab::STORE_PORT);
@@ -105,7 +105,7 @@ fn links_open_no_store_to_strangers_that_its_protected_mode_keeps_out() -> Resul
     Ok(())
 }
 
-/// A server that does not tell its settings is tried as another host would.
+/// If the server's settings can't be read, the sidecar probes it the way a remote client would.
 #[test]
 fn a_store_without_config_is_as_open_to_strangers_as_it_is_itself() -> Result<()> {
     const RENAMED: [&str; 3] = ["--rename-command", "CONFIG", "hidden"];
@@ -127,7 +127,7 @@ fn a_store_without_config_is_as_open_to_strangers_as_it_is_itself() -> Result<()
     Ok(())
 }
 
-/// This node's server says nothing about the one that a link leads to.
+/// An open local server doesn't imply that the link's target server is open too.
 #[test]
 fn a_link_to_a_protected_peer_is_closed_although_the_own_store_is_open() -> Result<()> {
     let network = lab::network(3)?;

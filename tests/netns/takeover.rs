@@ -1,4 +1,4 @@
-//! Replacement of an intercepting sidecar by its successor.
+//! Tests the takeover of an intercepting sidecar by its successor.
 
 use std::{net::SocketAddr, process::Command, time::Duration};
 

@@ -17,10 +17,10 @@ use segue_lab::{
 
 use crate::lab;
 
-/// Port of the servers for TLS. Only the tests use the plain port.
+/// The servers' TLS port. Only the tests use the plaintext port.
 pub const TLS_PORT: u16 = 6380;
 
-/// Creates a CA whose files the servers can read, because they run as a user of their own.
+/// Creates a CA with world-readable files, because the servers run as a separate user.
 pub fn authority() -> Result<TestCa> {
     let authority = TestCa::new("the lab")?;
     fs::set_permissions(authority.folder(), fs::Permissions::from_mode(0o755))?;
@@ -41,7 +41,7 @@ pub fn store(host: &Host, release: &str, certificate: &Certificate, arguments: &
     host.enter(|| Server::start(&store, options))
 }
 
-/// Checks a link to the master's real address that the sidecar at one of the two hosts translates.
+/// Checks a link to the master's real address, translated by a sidecar on either the master's or the replica's host.
 fn assert_intercepted(mode: &str, at_master: bool) -> Result<()> {
     let network = lab::network(2)?;
     let [n1, n2] = &network.hosts[..] else { unreachable!("two hosts were asked for") };

@@ -1,4 +1,4 @@
-//! Changes of the agreed state, and the conditions that each change must meet.
+//! Transitions of the agreed state, and the invariants that each must satisfy.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -77,8 +77,8 @@ impl World {
         Self::check_shards(before, after)
     }
 
-    /// Checks that one role moves at a time in a cluster, while no node is down for its upgrade, and that no node is to
-    /// be stopped while another one of its shard is known to be down.
+    /// Checks two invariants of sharded clusters. A switchover never starts during another switchover or while a node is down for
+    /// its upgrade. A node is never stopped while another node in its shard is known to be down.
     fn check_shards(before: &Transaction, after: &Transaction) -> Result<(), String> {
         let Transaction { topology, .. } = after;
         let is_new = |action: &&Action| !before.unfinished().any(|known| known.id == action.id);

@@ -1,8 +1,8 @@
-//! The guarantees, checked after every event.
+//! Segue's guarantees, checked after every event.
 //!
-//! Segue must never let a second server accept writes, and never lose an acknowledged one. Every loss that the same faults cause
-//! without Segue goes through [`World::forgive`]: a crash without persistence, a manager's failover, and a server that its config
-//! file starts in the wrong role.
+//! Segue must never let a second server accept writes, and never lose an acknowledged write. Losses that the same faults would
+//! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover, or a
+//! config file that starts a server in the wrong role.
 
 use segue_upgrade::{roles::TIMERS, transaction::Phase};
 
@@ -17,10 +17,10 @@ use crate::{
 const RESTORE_TIME_MAX: Ms = 5000;
 /// Time after which a stray master that everybody accepts counts as the real one.
 const ACCEPTED_AFTER: Ms = 15_000;
-/// Longest time from the opening of a session to the promotion that it prepares.
+/// Maximum time between opening a session and sending the promotion that it was opened for.
 const FENCED_FOR: Ms = 5000;
 
-/// Things that the seeds should reach.
+/// Situations that the seeds are expected to cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Seen {
     Done,
@@ -29,9 +29,9 @@ pub enum Seen {
     Paused,
     TakenBack,
     LateClaim,
-    /// A master was stopped in its role.
+    /// A server was stopped while it was still master.
     Restarted,
-    /// A rollback was refused because only the new release reads the master's data.
+    /// A rollback was refused because only the new release can read the master's data.
     NoReturn,
     Failover,
     ShardFailover,
@@ -43,17 +43,17 @@ pub enum Seen {
     FinishedByAnother,
     Elected,
     ElectedAfterEnd,
-    /// A command that was sent within the lease met a failover that had begun since.
+    /// A command sent within the lease raced with a failover that started after it was sent.
     RaceWithManager,
-    /// A master has failed between the last check and the stop of a replica.
+    /// A master failed between the last check and the stop of a replica.
     StoppedWithoutMaster,
-    /// A server that had crashed was stopped for good while no other one was master.
+    /// A crashed server was stopped permanently while no other server was master.
     StoppedCrashedWithoutMaster,
     /// A server was promoted while another one could still have received an earlier promotion.
     PromotedUnfenced,
     /// A server was elected although another one had all of its data and more.
     ElectedBehind,
-    /// The upgrade has noticed that somebody else changed a release.
+    /// The upgrade detected a release change made outside Segue.
     ChangedOutside,
     Dropped,
     Joined,
@@ -88,7 +88,7 @@ impl Seen {
     ];
 }
 
-/// A write and all those before it on the same server. Two servers' data can diverge.
+/// A server's data, represented as its latest write, which implies all preceding writes. Two servers' data can diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Data {
     write: usize,
@@ -104,7 +104,7 @@ pub struct Ledger {
     before: Vec<Data>,
     histories: u32,
     shards: Vec<Shard>,
-    /// The master of a switchover that is not committed, and the time since when the sidecars could have restored it.
+    /// The old master in an uncommitted switchover, and the time since which the sidecars have been able to restore it.
     switching: Option<(usize, Ms)>,
     /// The node whose sidecar paused writes last.
     mover: usize,
@@ -152,7 +152,7 @@ impl Ledger {
         one
     }
 
-    /// Returns the number of acknowledged writes that these data lack.
+    /// Returns the number of acknowledged writes that are missing from `data`.
     fn missing(&self, shard: usize, data: Data) -> u64 {
         let kept = self.shards[shard].kept;
         kept.offset - self.common(kept, data).offset
@@ -176,13 +176,14 @@ impl World {
         }
     }
 
-    /// Accepts the loss of the writes in a server's shard that these data lack.
+    /// Excuses the loss of any writes in a server's shard that are missing from `data`.
     pub fn forgive(&mut self, at: usize, data: Data) {
         let shard = self.servers[at].shard;
         self.ledger.shards[shard].kept = self.ledger.common(self.ledger.shards[shard].kept, data);
     }
 
-    /// Accepts what a crash without persistence loses: the master's writes that a replica lacks, or anything while no master serves.
+    /// Excuses the losses from a crash without persistence: the master's writes that a replica lacks, or any write if no master is
+    /// serving.
     pub fn lose_by_crash(&mut self, at: usize) {
         let master = self.ledger.master(self.servers[at].shard);
         // A server that is being upgraded is no copy, because its files are set aside.
@@ -201,7 +202,7 @@ impl World {
         }
     }
 
-    /// Makes a server the real master by somebody else's decision.
+    /// Records a server as the real master, following a decision made outside Segue.
     pub fn accept(&mut self, at: usize) {
         note!(self, "{} counts as the master", self.names[at]);
         let shard = self.servers[at].shard;
@@ -213,7 +214,8 @@ impl World {
         self.forgive(at, self.servers[at].data);
     }
 
-    /// Returns whether Sentinel began a failover so shortly before a command, or after it, that no lease could have prevented it.
+    /// Returns whether Sentinel started a failover after a command was sent, or so shortly before that no lease could have
+    /// prevented the race.
     pub fn has_raced(&mut self, sent_at: Ms) -> bool {
         let began_at = self.sentinels.as_ref().and_then(|sentinels| sentinels.began_at);
         let has_raced = began_at.is_some_and(|at| sent_at <= at + TIMERS.lease.as_millis() as Ms);
@@ -254,7 +256,7 @@ impl World {
         }
     }
 
-    /// Notes that a command has let a server accept writes.
+    /// Records that a command from Segue has made a server writable.
     pub fn opened_by_segue(&mut self, at: usize, sender: usize, sent_at: Ms) {
         let (shard, before) = (self.servers[at].shard, self.ledger.master(self.servers[at].shard));
         if self.sentinels.as_ref().is_some_and(|sentinels| sentinels.has_promoted(before))
@@ -385,7 +387,7 @@ impl World {
         self.servers.iter().enumerate().all(is_well)
     }
 
-    /// Notes the result. [`Self::check_claim`] has compared it with the servers.
+    /// Records the upgrade's outcome, which [`Self::check_claim`] has already verified against the servers.
     pub fn note_end(&mut self) {
         self.seen.insert(match self.transaction().unwrap().phase {
             Phase::Done => Seen::Done,

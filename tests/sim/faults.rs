@@ -1,4 +1,4 @@
-//! Faults, and the moments at which they strike. Each fault of a run is armed when the one before it has struck.
+//! Faults and their triggers. Each fault in a run is armed once the previous one has fired.
 
 use std::collections::VecDeque;
 
@@ -12,10 +12,10 @@ use crate::{
     world::{Ms, World, note},
 };
 
-/// Time after which hooks no longer fail and the operator no longer interferes, so that the upgrade must end.
+/// Time after which hooks stop failing and the operator stops interfering, so that the upgrade must finish.
 pub const TROUBLE_ENDS_AT: Ms = 40_000;
 
-/// An operation of a sidecar. A fault strikes after a read, or while a command or proposal is under way.
+/// A sidecar operation. A fault fires after a read, or while a command or proposal is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Read,
@@ -48,10 +48,10 @@ impl Operation {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Trigger {
-    /// Time since the previous fault.
+    /// Fires this long after the previous fault.
     After(Ms),
     At(Operation),
-    /// The operation with this number, counted from the previous fault or else from the first pause of writes.
+    /// Fires at the nth operation, counted from the previous fault or else from the first write pause.
     Nth(u32),
     /// The last node runs the new release.
     Soak,
@@ -63,7 +63,7 @@ pub enum Trigger {
 pub enum Victim {
     /// The node that performs the operation.
     Actor,
-    /// The node whose server it concerns.
+    /// The node whose server the operation targets.
     Target,
     Master,
     Leader,
@@ -82,13 +82,13 @@ pub enum Kind {
     Isolate,
     DropOutgoing,
     DropIncoming,
-    /// Separates the victim from one other node.
+    /// Partitions the victim from one other node.
     CutPair,
     CutMesh,
-    /// Holds the command or proposal back in its socket.
+    /// Delays the command or proposal in its socket.
     Delay,
     ClockJump,
-    /// An operator moves the role by hand.
+    /// An operator performs a manual switchover.
     ManualMove,
     Outside(Change),
     /// No effect, except that it arms the next fault.
@@ -156,7 +156,7 @@ impl Fault {
 pub struct Faults {
     left: VecDeque<Fault>,
     armed_at: Ms,
-    /// Number of operations since the next fault was armed, once they count.
+    /// Number of operations since the next fault was armed, or `None` if counting hasn't started.
     operations: Option<u32>,
     pub healed_at: Ms,
     pub delayed_until: Ms,
@@ -183,7 +183,7 @@ impl Faults {
 }
 
 impl World {
-    /// Notes an operation, and returns the time by which a fault delays it.
+    /// Records an operation, and returns any delay that a fault adds to it.
     pub fn operate(&mut self, operation: Operation, actor: usize, target: usize) -> Ms {
         let faults = &mut self.faults;
         faults.operations =
@@ -270,7 +270,8 @@ impl World {
         0
     }
 
-    /// Moves the role as a careful operator does: only in a healthy cluster that nobody else manages, and in the config files too.
+    /// Performs a manual switchover as a careful operator would: only in a healthy cluster with no other manager, and updating the
+    /// config files too.
     fn move_by_hand(&mut self, to: usize) {
         let is_idle = self.transaction().is_some_and(|transaction| {
             !transaction.is_changing(&self.names[to]) && !transaction.is_moving_master()

@@ -1,5 +1,6 @@
-//! Upgrades and rollbacks of up to 1,000 nodes, without faults and under steady writes. The planner, the agreed state and the
-//! leader's rounds are the real ones. Only counts are asserted; processor times are printed. `docs/performance.md` has the figures.
+//! Simulates upgrades and rollbacks of up to 1,000 nodes, without faults and under steady writes. The planner, the agreed state and
+//! the leader's rounds use production code. Only counts are asserted, while CPU times are just printed. See `docs/performance.md`
+//! for the figures.
 
 use std::{
     collections::BTreeMap,
@@ -25,10 +26,11 @@ use serde::Serialize;
 const BATCH: usize = 8;
 const STEP_MS: u64 = 250;
 const ROUND_MS: u64 = 1000;
-/// Number of rounds after which the state is measured again.
+/// Number of rounds between measurements of the state.
 const SAMPLE_ROUNDS: u64 = 32;
 const START_MS: u64 = 1_800_000_000_000;
-/// Factor by which a count for each node may exceed that of the next smaller cluster. Numbers get more digits, for example.
+/// Maximum factor by which a per-node count may exceed that of the next smaller cluster. Some growth is expected, for example
+/// because numbers get more digits.
 const GROWTH_MAX: f64 = 1.15;
 // The limits in docs/mesh.md, and that of the commands for an answer.
 const ENTRY_BYTES_MAX: u64 = 256 << 10;
@@ -57,7 +59,7 @@ fn shards_with_a_thousand_nodes() {
     compare(true, &[10, 64, 300, 1000]);
 }
 
-/// Prints the costs of clusters of these sizes, and checks that they grow no faster than the nodes.
+/// Prints the costs for clusters of the given sizes, and checks that they grow at most linearly with the node count.
 fn compare(has_shards: bool, sizes: &[u32]) {
     let (upgrades, rollbacks): (Vec<_>, Vec<_>) =
         sizes.iter().map(|nodes| measure(*nodes, has_shards)).unzip();
@@ -77,7 +79,7 @@ fn compare(has_shards: bool, sizes: &[u32]) {
     }
 }
 
-/// Returns the costs of an upgrade until it is finalized, and those of a rollback after the last node.
+/// Returns the costs of a finalized upgrade, and of a rollback that starts after the last node is upgraded.
 fn measure(nodes: u32, has_shards: bool) -> (Cost, Cost) {
     let mut cluster = Cluster::start(nodes, has_shards);
     cluster.run_until("upgraded", Generation::New);
@@ -110,7 +112,7 @@ const HEADER: &str = "\
 |--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
 
 impl Cost {
-    /// Returns the counts that must be linear.
+    /// Returns the counts that must grow at most linearly with the node count.
     fn counts(&self) -> [(&'static str, u64); 7] {
         [
             ("simulated time", self.time_ms),
@@ -159,7 +161,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts an upgrade. A shard has three nodes, or four for the remainder.
+    /// Starts an upgrade. Each shard has three nodes, or four where the count doesn't divide evenly.
     fn start(count: u32, has_shards: bool) -> Self {
         let masters = if has_shards { count / 3 } else { 1 };
         let node = |number: u32| {
@@ -214,7 +216,7 @@ impl Cluster {
         cluster
     }
 
-    /// Carries out steps until the upgrade is in this phase. All nodes must be on this generation then.
+    /// Runs steps until the upgrade reaches `phase`, at which point all nodes must be on `generation`.
     fn run_until(&mut self, phase: &str, generation: Generation) {
         let (mut observer, began) = (Observer::default(), Instant::now());
         let steps = self.check_status();
@@ -354,7 +356,7 @@ impl Cluster {
         self.cost.state_bytes = self.cost.state_bytes.max(size);
     }
 
-    /// Checks the status, and returns the number of all steps that it names.
+    /// Checks the status, and returns the total number of steps that it reports.
     fn check_status(&mut self) -> u64 {
         let began = processor_time();
         let status = status::status(&"store-0001".into(), &self.state, &ConsensusStatus::default(), self.now);

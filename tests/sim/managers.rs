@@ -1,4 +1,4 @@
-//! Managers that replace a master without Segue: Sentinel, and the nodes of a cluster with shards.
+//! Failover managers that act independently of Segue: Sentinel, and the nodes of a sharded cluster.
 
 use std::time::{Duration, Instant};
 
@@ -16,24 +16,24 @@ use crate::{
     world::{Handle, Ms, TICK, World, note},
 };
 
-/// Sentinels run on the hosts of this many nodes.
+/// Number of nodes whose hosts run a Sentinel.
 const HOSTS: usize = 3;
 const HELLO_PERIOD: Ms = 2000;
 const HELLO_AGE_MAX: Ms = 7000;
-/// Time beyond `down-after-milliseconds` for which Sentinel tolerates a master that reports to be a replica.
+/// Time beyond `down-after-milliseconds` for which Sentinel tolerates a master that reports itself as a replica.
 const WRONG_ROLE_TIME_MAX: Ms = 20_000;
 /// Time after which Sentinel corrects a replica's role.
 const CORRECTED_AFTER: Ms = 8000;
 const NODE_TIMEOUT: Ms = 3000;
 
-/// The majority of the Sentinels. It reaches every server that is not isolated.
+/// Models a majority of the Sentinels, which can reach every server that isn't isolated.
 pub struct Sentinels {
     down_after: Ms,
     pub master: usize,
     epoch: u64,
     is_own_choice: bool,
     answered_at: Ms,
-    /// Time at which they last began to replace a master, and that at which a running one promotes a replica.
+    /// When the Sentinels last started a failover. The next field is when a failover in progress will promote a replica.
     pub began_at: Option<Ms>,
     promotes_at: Option<Ms>,
     /// The last hello that each sidecar received: master, epoch and time.
@@ -55,7 +55,7 @@ impl Sentinels {
         }
     }
 
-    /// Lets a sidecar that restarts forget where the Sentinels are.
+    /// Makes a restarting sidecar forget the Sentinels' addresses.
     pub fn forget(&mut self, node: usize) {
         self.hellos[node] = None;
     }
@@ -122,7 +122,7 @@ impl World {
         }
     }
 
-    /// Returns whether a manager gets answers from a server. A pause blocks Sentinel's connection too.
+    /// Returns whether a server responds to a manager. A pause blocks Sentinel's connection too.
     fn responds(&self, at: usize) -> bool {
         self.servers[at].answers(self.now)
             && self.servers[at].paused_until <= self.now

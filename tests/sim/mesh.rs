@@ -23,7 +23,7 @@ pub struct Mesh {
     pub state: Arc<State>,
     pub leader: Option<usize>,
     members: Vec<Member>,
-    /// Nodes whose gate timed out. Only the operator lets them continue.
+    /// Nodes whose gate timed out. They continue only when the operator intervenes.
     pub timed_out_gates: Vec<PeerName>,
 }
 
@@ -31,7 +31,7 @@ struct Member {
     name: PeerName,
     state: watch::Sender<Arc<State>>,
     status: watch::Sender<Arc<ConsensusStatus>>,
-    /// The leader that `status` has.
+    /// The leader currently published in `status`.
     leader: Option<usize>,
     report: Option<(Bytes, Ms)>,
     cut_until: Ms,
@@ -100,7 +100,7 @@ impl World {
         self.update_members();
     }
 
-    /// A frozen sidecar keeps its old state and its belief to lead.
+    /// Updates each member's view of the mesh. A frozen sidecar keeps its stale state, and may still believe that it is the leader.
     fn update_members(&mut self) {
         for node in 0..self.names.len() {
             let leader = self.mesh.leader.filter(|_| self.is_in_mesh(node));

@@ -1,4 +1,4 @@
-//! Somebody who changes hosts without Segue, and the remedies that the operator applies afterwards.
+//! Changes made to hosts outside Segue, and the remedies that the operator applies afterwards.
 
 use fastrand::Rng;
 use segue_upgrade::{
@@ -15,14 +15,14 @@ use crate::{
     world::{Ms, World, note},
 };
 
-/// Time in which the agreed state must reflect a server's new release.
+/// Deadline for the agreed state to reflect a server's new release.
 const NOTICED_WITHIN: Ms = 8000;
 /// Time without a master after which the operator promotes a replica.
 const PROMOTES_AFTER: Ms = 40_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Installs a release, and usually restarts the server as a package's script does.
+    /// Installs a release, and usually restarts the server as a package script would.
     Install(Generation),
     /// Restarts a running server, and starts a stopped one.
     Restart,
@@ -35,7 +35,7 @@ pub enum Change {
 #[derive(Clone, Copy, Debug)]
 pub struct Loss {
     pub node: usize,
-    /// Time from which on the operator drops it without being asked to.
+    /// Time after which the operator drops the node without being prompted.
     noticed_at: Ms,
     is_dropped: bool,
 }
@@ -101,7 +101,7 @@ impl World {
         self.loss.is_some_and(|loss| loss.node == at && loss.is_dropped)
     }
 
-    /// Stops a server if it runs, and starts whatever is installed after a while.
+    /// Stops a server if it is running, and starts the installed release after `down_for`.
     fn start_outside(&mut self, at: usize, down_for: Ms) {
         if self.servers[at].files > Some(self.servers[at].installed) {
             return;
@@ -148,7 +148,7 @@ impl World {
         self.destroy_sidecar(at, Ms::MAX);
     }
 
-    /// Follows the remedies for a lost host. `is_asked` is true if the upgrade has paused, or has refused a command.
+    /// Applies the remedies for a lost host. `is_asked` is true if the upgrade has paused or refused a command.
     pub fn repair(&mut self, at: Timestamp, is_asked: bool) {
         let Some(Loss { node, noticed_at, is_dropped }) = self.loss else { return };
         let is_unmanaged = self.sentinels.is_none() && self.setup.shape.shards == 1;
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// Checks a new phase against the servers. Its claim may miss only a change that is too recent to be known.
+    /// Checks that the servers run the release that a new phase implies. Only changes too recent to have been detected are excused.
     pub fn check_claim(&mut self, phase: &Phase) {
         for at in (0..self.servers.len()).filter(|at| !self.is_gone(*at)) {
             let server = &self.servers[at];
@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    /// Returns whether the status shows the release that each server runs. Commands derive their claims from that.
+    /// Returns whether the status shows the release that each server actually runs. Commands base their reports on that status.
     pub fn is_registered(&self) -> bool {
         (0..self.servers.len()).filter(|at| !self.is_gone(*at)).all(|at| {
             let release = self.mesh.state.nodes.get(&self.names[at]).and_then(|node| node.release.as_deref());

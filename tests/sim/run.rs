@@ -1,4 +1,4 @@
-//! Runs one upgrade: schedules the agents' tasks, and plays the operator.
+//! Runs one upgrade, scheduling the agents' tasks and acting as the operator.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,10 +29,10 @@ use crate::{
     world::{Handle, Ms, TICK, World, note},
 };
 
-/// Time after the last fault within which the upgrade must end and the cluster be healthy.
+/// Time allowed after the last fault for the upgrade to finish and the cluster to become healthy.
 const END_TIME_MAX: Ms = 200_000;
 
-/// Runs one setup after another, and keeps what is expensive to create.
+/// Runs setups one after another, reusing resources that are expensive to create.
 pub struct Runner {
     state_dirs: TempDir,
     configs: BTreeMap<(Shape, usize), Arc<Config>>,
@@ -180,7 +180,7 @@ impl Runner {
     }
 }
 
-/// Does what the operator does at the leader's sidecar. Returns true once the run is over.
+/// Performs the operator's actions on the leader's sidecar. Returns true once the run is over.
 fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
     let (state, at, who) = (leader.state(), leader.now(), "operator".to_owned());
     if state.transaction.is_none() {

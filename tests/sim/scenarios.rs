@@ -34,7 +34,7 @@ fn run(setup: &Setup, expected: Seen) -> Vec<Outcome> {
     (0..INTERLEAVINGS).map(run).collect()
 }
 
-/// Checks that writes resume within `seconds`, and that the status reports about that outage.
+/// Checks that writes resume within `seconds`, and that the pause in the status roughly matches the actual outage.
 fn assert_outage(outcomes: Vec<Outcome>, seconds: u64) {
     for outcome in outcomes {
         let is_honest = outcome.reported_pause.abs_diff(outcome.longest_outage) <= 2000;

@@ -32,7 +32,7 @@ pub enum Command {
     Promote,
     Release,
     Follow(usize),
-    /// The same from the switchover itself, which keeps its postponement.
+    /// Like [`Self::Follow`], but sent by the switchover itself, so the postponement stays in effect.
     FollowPostponed(usize),
     Announce,
     /// Lets a replica of a shard swap roles with its master.
@@ -43,12 +43,12 @@ pub enum Command {
 pub struct Server {
     pub shard: usize,
     pub installed: Generation,
-    /// The release of the last process that was started, and the time at which it differed from the one before.
+    /// The release of the most recently started process. `changed_at` is the time at which the release last changed.
     pub runs: Generation,
     pub changed_at: Ms,
-    /// True once somebody else has changed or restarted it.
+    /// True once the server has been changed or restarted outside Segue.
     pub is_tampered: bool,
-    /// True if it replaces a node that was dropped.
+    /// True if this server replaces a node that was dropped.
     pub has_joined: bool,
     /// The release that wrote the data files, if there are any.
     pub files: Option<Generation>,
@@ -57,12 +57,12 @@ pub struct Server {
     pub is_crashed: bool,
     pub frozen_until: Ms,
     pub paused_until: Ms,
-    /// True while it would accept writes as a replica.
+    /// True while the server would accept writes as a replica.
     pub is_writable_replica: bool,
-    /// The time at which the guard of a postponement acts, unless it has been dismissed.
+    /// When the postponement's guard will act, unless it is dismissed first.
     pub guard_at: Option<Ms>,
     pub run: u32,
-    /// Number of the only session whose commands are executed, and of its next command.
+    /// ID of the only session whose commands are executed, and the sequence number of its next command.
     pub session: (u64, u32),
     pub fenced_at: Ms,
     pub role: Role,
@@ -70,12 +70,12 @@ pub struct Server {
     pub configured: Role,
     pub is_linked: bool,
     pub history: u32,
-    /// The offset at which this process went over to its history without a full sync.
+    /// The offset at which this process switched to its current replication history without a full sync.
     pub branch_offset: Option<u64>,
     pub data: Data,
-    /// The data in the last snapshot, and their history.
+    /// The data in the last snapshot, and its replication history.
     pub saved: (Data, u32),
-    /// True for a master that a config file or a manager's failover has left beside the real one. Its writes don't count.
+    /// True for a second master left over from a config file or a manager's failover. Its writes are ignored.
     pub is_stray: bool,
     pub role_since: Ms,
 }
@@ -245,7 +245,7 @@ impl World {
         self.servers[at].end_postponement();
     }
 
-    /// Lets a replica that is linked with its master take the role over without a loss.
+    /// Swaps the roles of a connected replica and its master, without losing any writes.
     pub fn swap_with_master(&mut self, at: usize) {
         let Role::ReplicaOf(master) = self.servers[at].role else { return };
         if self.servers[at].is_linked && self.servers[master].is_writable(self.now) {
@@ -331,7 +331,7 @@ impl World {
         });
     }
 
-    /// Starts a server in the role that its config file has. A node of a cluster learns its role from the others.
+    /// Starts a server in the role specified by its config file. A cluster node learns its role from the other nodes.
     pub fn start(&mut self, at: usize) {
         let was_serving =
             self.servers[at].role == Role::Master && self.ledger.is_master(at) && !self.servers[at].is_stray;

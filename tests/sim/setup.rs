@@ -28,9 +28,9 @@ pub struct Setup {
     pub seed: u64,
     pub shape: Shape,
     pub format: u32,
-    /// Sentinel's `down-after-milliseconds`, if it watches the servers.
+    /// Sentinel's `down-after-milliseconds`, if Sentinel monitors the servers.
     pub down_after: Option<Ms>,
-    /// Longest time from the start of a Sentinel's failover to its promotion.
+    /// Maximum time from the start of a Sentinel failover to the promotion.
     pub failover_time_max: Ms,
     /// True if a crash loses no write.
     pub is_durable: bool,
@@ -39,9 +39,9 @@ pub struct Setup {
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
     pub rolls_back: bool,
-    /// True if hooks fail, steps have little time, and the operator interferes. Only then may the upgrade need a `resume`.
+    /// True if hooks fail, step timeouts are short, and the operator interferes. Only then may the upgrade need a `resume`.
     pub is_troubled: bool,
-    /// True if somebody changes hosts without Segue, which may also need a `resume`.
+    /// True if hosts are changed outside Segue, which may also require a `resume`.
     pub has_outsider: bool,
     /// The servers that run the new release from the start.
     pub upgraded: Vec<usize>,
@@ -50,7 +50,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Returns a master with two replicas, upgraded by the default strategy.
+    /// Returns a setup with a master, two replicas and the default strategy.
     pub fn with(faults: Vec<Fault>) -> Self {
         Self {
             seed: 0,

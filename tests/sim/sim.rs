@@ -1,5 +1,5 @@
-//! Runs the production agent on every node of a simulated cluster. Only its surroundings are models: clocks, the network, the
-//! mesh, the servers and their managers. A seed determines the setup, the faults and every interleaving.
+//! Runs the production agent on every node of a simulated cluster. Only its environment is modelled: clocks, the network, the mesh,
+//! the servers and their managers. A seed determines the setup, the faults and every interleaving.
 //!
 //! `SEGUE_SEED=42 cargo test --workspace --test sim every_seed -- --nocapture` replays one seed and prints what happens.
 

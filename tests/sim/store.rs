@@ -25,9 +25,9 @@ use crate::{
 };
 
 const ANSWER_TIME_MAX: Ms = 2000;
-/// Time after the longest pause at which the guard of a postponement acts.
+/// Delay between the end of the maximum pause and the postponement's guard taking action.
 const GUARD_DELAY: Ms = 2000;
-/// Time after which TCP repeats a segment.
+/// TCP retransmission timeout.
 const RETRANSMIT_TIME: Ms = 200;
 
 fn not_yet<T>(why: &str) -> Result<T, DriverError> {
@@ -123,7 +123,7 @@ struct Socket<'a> {
 }
 
 impl Socket<'_> {
-    /// Returns the server's status before and after the command.
+    /// Sends a command, and returns the server's status from before and after it.
     async fn send(&mut self, command: Command) -> Result<[StoreStatus; 2], DriverError> {
         let (answer, answered) = oneshot::channel();
         let (sender, server, place) = (self.handle.node, self.server, self.next);

@@ -29,7 +29,7 @@ use crate::{
 /// Simulated time in milliseconds.
 pub type Ms = u64;
 
-/// Period in which clients write, replicas catch up and managers check the servers.
+/// Interval at which clients write, replicas catch up and managers check the servers.
 pub const TICK: Ms = 500;
 const EPOCH: Ms = 1_800_000_000_000;
 
@@ -64,10 +64,10 @@ pub struct Sidecar {
     /// Number of times that the process was killed.
     pub kills: u32,
     pub down_until: Ms,
-    /// True if its state directory is empty at its next start.
+    /// True if the sidecar will next start with an empty state directory.
     pub has_lost_state: bool,
     pub frozen_until: Ms,
-    /// Time by which the monotonic clock is behind, because the host was suspended.
+    /// How far the monotonic clock lags because the host was suspended.
     pub suspended: Ms,
     pub clock_ahead_ms: i64,
 }
@@ -131,7 +131,7 @@ impl World {
         self.after(TICK, Self::tick);
     }
 
-    /// Drops the events, which refer to the world.
+    /// Drops all pending events, since they hold references to the world.
     pub fn clear(&mut self) {
         self.events.clear();
     }
@@ -165,7 +165,7 @@ impl World {
     }
 }
 
-/// Logs an event of the world when a seed is replayed.
+/// Logs a simulation event when a seed is replayed.
 macro_rules! note {
     ($world:expr, $($text:tt)*) => {
         tracing::info!("[{:6}] {}", $world.now, format_args!($($text)*))
@@ -191,7 +191,7 @@ impl Handle {
         <dyn Clock>::timeout(self, Duration::from_millis(time_max), task).await
     }
 
-    /// Waits by the monotonic clock.
+    /// Sleeps for `time` on the sidecar's monotonic clock.
     pub async fn wait(&self, time: Ms) {
         let (mut timer, mut until) = (Timer { handle: self, key: None }, None);
         poll_fn(|context| {
@@ -210,7 +210,7 @@ impl Handle {
     }
 }
 
-/// Removes a wake-up that is no longer awaited.
+/// Cancels a scheduled wake-up on drop.
 struct Timer<'a> {
     handle: &'a Handle,
     key: Option<(Ms, u64)>,

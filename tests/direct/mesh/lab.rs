@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::{runtime::Handle, time::timeout};
 
-/// Time limit for each step, longer than a slow machine needs.
+/// Timeout for each step, generous enough for a slow machine.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// A state machine that keeps the latest proposed texts in order. The response is the number of earlier ones.
+/// A state machine that keeps the most recently proposed texts in order. It responds with the number of texts proposed earlier.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notes {
     count: usize,
@@ -46,7 +46,7 @@ impl StateMachine for Notes {
 
 pub type Member = Arc<dyn Consensus<Notes>>;
 
-/// Members of a mesh, which keep their addresses and directories over restarts.
+/// The members of a mesh. They keep their addresses and directories across restarts.
 pub struct Lab {
     folder: TempDir,
     members: Vec<MeshMember>,
@@ -89,7 +89,7 @@ impl Lab {
         self.metrics.push(raft::Metrics::new().unwrap());
     }
 
-    /// Lets members that start from now on reach another address in place of this member's.
+    /// Changes this member's address to `to` in the config of any member started later.
     pub fn redirect(&mut self, at: usize, to: SocketAddr) {
         self.members[at].address = to.into();
     }
@@ -105,7 +105,7 @@ impl Lab {
         self.keys[at] = Some(Keys::read(settings).unwrap());
     }
 
-    /// Lets the member start without TLS from now on.
+    /// Disables TLS for future starts of this member.
     pub fn remove_keys(&mut self, at: usize) {
         self.keys[at] = None;
     }
@@ -118,7 +118,7 @@ impl Lab {
         self.folder.path().join(&*self.members[at].id).join("mesh")
     }
 
-    /// Returns the options that the member's config would give.
+    /// Returns the options that the member would read from its config.
     pub fn settings(&mut self, at: usize) -> raft::RaftOptions {
         let address = self.address(at);
         let listener = self.listeners[at].take().unwrap_or_else(|| TcpListener::bind(address).unwrap());
@@ -166,7 +166,7 @@ pub async fn stop(members: &[Member]) {
     }
 }
 
-/// Waits until a member leads, and returns its index.
+/// Waits until a leader is elected, and returns its index.
 pub async fn leader(members: &[Member]) -> usize {
     let mut polls = tokio::time::interval(Duration::from_millis(20));
     let found = async {
@@ -194,7 +194,7 @@ pub async fn wait_for_notes(member: &Member, expected: &[String]) {
     assert!(waited.is_ok_and(|waited| waited.is_ok()), "{:?} are not {expected:?}", member.state().borrow());
 }
 
-/// Proposes a text until there is an answer. A text whose first answer was lost may be in the state twice.
+/// Proposes `text`, retrying until a response arrives. If a response is lost, the text may end up in the state twice.
 pub async fn propose(member: &Member, text: &str) -> usize {
     let proposed = async {
         loop {
@@ -208,8 +208,7 @@ pub async fn propose(member: &Member, text: &str) -> usize {
     timeout(STEP_TIME_MAX, proposed).await.unwrap_or_else(|_| panic!("{text} was not agreed on in time"))
 }
 
-/// Transfers the leadership until all members see another leader. It is tried again if there was no leader, or if the
-/// old one was elected again.
+/// Transfers leadership and waits until all members see a new leader. Retries if there was no leader or the old one was re-elected.
 pub async fn transfer_leadership(members: &[Member], from: usize) {
     let name = format!("n{}", from + 1);
     let is_done =

@@ -90,7 +90,7 @@ async fn a_stopped_leader_is_replaced_and_no_agreed_entry_is_lost() {
     assert_eq!(members[first].propose("e".to_owned()).await, Err(ProposeError::Stopped));
 }
 
-/// An entry was agreed on by two of three members. One of them is down, and the disk of the other was replaced.
+/// An entry was committed by two of the three members. One of the two is now down, and the other has had its disk replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_a_new_disk_does_not_undo_what_was_agreed() {
     let mut lab = Lab::new(3);

@@ -1,4 +1,4 @@
-//! Requests between members that the fuzz target `mesh` begins with.
+//! Tests the member-to-member requests in the seed corpus of the `mesh` fuzz target.
 
 #[path = "../../fuzz/fuzz_targets/requests.rs"]
 mod requests;
@@ -18,7 +18,7 @@ use tokio::{runtime::Handle, task::block_in_place};
 use super::lab::{Lab, STEP_TIME_MAX};
 use crate::corpora;
 
-/// Recorded requests, each with a part of its answer. The first one lets the member join a mesh.
+/// The recorded requests, each with a substring of the expected response. The first request makes the member join a mesh.
 const RECORDED: [(&str, &str); 7] = [
     ("append", "\"Success\""),
     ("vote", "\"vote_granted\""),

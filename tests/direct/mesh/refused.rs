@@ -140,7 +140,7 @@ async fn a_damaged_log_is_named_with_its_remedy() {
     }
 }
 
-/// One wrong address in a config leads to a node of the same name in another cluster.
+/// A wrong address in one config points to a node with the same name in another cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mesh_is_not_changed_by_members_of_another_one() {
     let (mut lab, mut other) = (Lab::new(2), Lab::new(2));
@@ -177,7 +177,7 @@ async fn a_mesh_is_not_changed_by_members_of_another_one() {
     stop(&others).await;
 }
 
-/// One wrong address keeps a new cluster from forming its mesh, and leads to a node of the same name in one that has formed.
+/// A wrong address prevents a new cluster from forming its mesh, and points to a node with the same name in an established cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mesh_is_not_changed_by_sidecars_without_one() {
     let (mut lab, mut other) = (Lab::new(2), Lab::new(2));
@@ -242,7 +242,7 @@ async fn two_new_clusters_do_not_form_one_mesh() {
     stop(&others).await;
 }
 
-/// Sends a request in the name of n2, and returns the answer.
+/// Sends a request as n2, and returns the response.
 async fn ask(address: std::net::SocketAddr, line: &str, header: &str, body: &str) -> String {
     let length = body.len();
     let request = format!(

@@ -1,4 +1,4 @@
-//! Requests to the admin API of a sidecar that is the only member of its mesh, so that commands take effect.
+//! Fuzzes the admin API. The sidecar is the only member of its mesh, so commands take effect.
 #![no_main]
 
 mod sidecar;
@@ -6,7 +6,7 @@ mod sidecar;
 use libfuzzer_sys::fuzz_target;
 use sidecar::{FuzzedSidecar, Port};
 
-/// Pages of the admin API, each with the method that it accepts for changes.
+/// The admin API's routes, each with the HTTP method that it accepts for changes.
 const PAGES: [(&str, &str); 15] = [
     ("PUT", "/v1/translation"),
     ("PUT", "/v1/translation/all"),

@@ -1,4 +1,4 @@
-//! Answers of servers, of the operator's own commands and of etcd, and the files in which streams are saved.
+//! Fuzzes the parsers for server replies, output of operator-supplied commands, etcd responses and saved stream files.
 #![no_main]
 
 mod outside;

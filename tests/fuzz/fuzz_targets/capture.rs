@@ -1,4 +1,4 @@
-//! Captures of packets, as `segue protocol decode` reads them. It prints what it finds: begin this with `-close_fd_mask=1`.
+//! Fuzzes the packet capture reader of `segue protocol decode`. The reader prints what it finds, so run with `-close_fd_mask=1`.
 #![no_main]
 
 use std::{fs, sync::LazyLock};

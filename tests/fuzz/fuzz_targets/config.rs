@@ -1,4 +1,4 @@
-//! Config files.
+//! Fuzzes the config file parser.
 #![no_main]
 
 use std::path::Path;

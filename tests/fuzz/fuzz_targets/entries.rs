@@ -1,4 +1,4 @@
-//! Entries that other members propose, one on each line, applied to the agreed state.
+//! Fuzzes the agreed state by applying entries, one per line, as if other members had proposed them.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Requests of another member to a sidecar.
+//! Fuzzes the requests that a sidecar receives from another mesh member.
 #![no_main]
 
 mod requests;

@@ -1,4 +1,4 @@
-//! Inputs of the fuzz target `answers`.
+//! Input handling for the `answers` fuzz target.
 
 use segue::{consensus::etcd, relay::stream_state, stores};
 
@@ -6,7 +6,7 @@ const SUPERVISORD_CONFIG: u8 = 253;
 const FROM_ETCD: u8 = 254;
 const SAVED_STREAM: u8 = 255;
 
-/// Reads an input, whose first byte selects where it comes from: a server if it is even, a command if it is odd.
+/// Parses an input. Its first byte selects the source: even for a server, odd for a command.
 pub fn read(data: &[u8]) {
     let Some((&from, answer)) = data.split_first() else { return };
     let text = || String::from_utf8_lossy(answer);

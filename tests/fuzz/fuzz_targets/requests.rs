@@ -1,12 +1,14 @@
-//! Inputs of the fuzz target `mesh`.
+//! Input handling for the `mesh` fuzz target.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const PATHS: [&str; 7] = ["/append", "/vote", "/snapshot", "/hello", "/propose", "/elect", "/word/10"];
 const HELLO: &str = r#"{"mesh":null,"members":[],"voters":[]}"#;
 
-/// Sends an input, whose first byte selects the path, in the name of n2, and returns the answer. `post` sends a request with
-/// this path, these headers and this body. `mesh` is the mesh that n2 belongs to: the one that the member has joined last.
+/// Sends an input as a request from n2, and returns the response. The input's first byte selects the path.
+///
+/// `post` sends a request, given its path, headers and body. `mesh` is the ID of n2's mesh, which is the one that the member under
+/// test joined most recently.
 pub fn call(input: &[u8], mesh: &AtomicU64, post: impl Fn(&str, &str, &[u8]) -> Vec<u8>) -> Vec<u8> {
     let Some((&path, body)) = input.split_first() else { return Vec::new() };
     let path = PATHS[usize::from(path) % PATHS.len()];
@@ -25,7 +27,7 @@ pub fn call(input: &[u8], mesh: &AtomicU64, post: impl Fn(&str, &str, &[u8]) -> 
     send(path, body)
 }
 
-/// Returns the mesh that a member names in its greeting, or 0.
+/// Returns the mesh ID in a member's greeting, or 0 if there is none.
 fn joined_mesh(greeting: &[u8]) -> u64 {
     let greeting = String::from_utf8_lossy(greeting);
     let mesh = greeting.split("\"mesh\":").nth(1).and_then(|rest| rest.split(',').next());

@@ -1,4 +1,4 @@
-//! A sidecar that runs inside the fuzzer, with real ports on loopback. A panic in any of its tasks ends the fuzzer.
+//! A sidecar that runs inside the fuzzer, with real ports on loopback. A panic in any of its tasks aborts the fuzzer.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use segue::{
 };
 
 const START_TIME_MAX: Duration = Duration::from_secs(20);
-/// Longer than any answer takes that needs no other member.
+/// Response timeout, ample for any request that involves no other member.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
@@ -28,7 +28,7 @@ pub enum Port {
 }
 
 pub struct FuzzedSidecar {
-    /// More tables of the config.
+    /// Extra tables for the config.
     tables: &'static str,
     ports: OnceLock<[u16; 2]>,
 }
@@ -38,8 +38,8 @@ impl FuzzedSidecar {
         Self { tables, ports: OnceLock::new() }
     }
 
-    /// Sends a request with this body, and returns the answer. The connection stays open for it: the sidecar drops a request
-    /// whose client has closed its end.
+    /// Sends a request and returns the response. The connection stays open meanwhile, because the sidecar drops a request if the
+    /// client closes its end.
     pub fn request(&self, port: Port, method: &str, path: &str, headers: &str, body: &[u8]) -> Vec<u8> {
         let length = body.len();
         let head = format!(
@@ -52,7 +52,7 @@ impl FuzzedSidecar {
         read_answer(connection)
     }
 
-    /// Sends bytes that may be no whole request, and then the end of the connection.
+    /// Sends raw bytes, which need not form a complete request, then shuts down the write half of the connection.
     pub fn send(&self, port: Port, bytes: &[u8]) {
         let mut connection = self.connect(port);
         let _sent = connection.write_all(bytes).and_then(|()| connection.shutdown(Shutdown::Write));

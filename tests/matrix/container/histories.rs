@@ -1,4 +1,5 @@
-//! Seeded histories of a volume. The last start of each runs twice: with Segue, and without it as the control.
+//! Tests seeded random sequences of container starts on one volume. The last start of each sequence runs twice: with Segue, and
+//! without it as a control.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +26,7 @@ use super::prepare::contents;
 
 const RELEASES: [&str; 7] =
     ["redis-6.0", "redis-6.2", "redis-7.0", "redis-7.4", "redis-8.0", "valkey-8.1", "valkey-9.1"];
-/// A history mostly waits for its servers.
+/// Number of histories to run concurrently. Each spends most of its time waiting for servers.
 const THREADS: usize = 4;
 const OTHER_USER: u32 = 64400;
 const ENTRYPOINT: &str =
@@ -33,7 +34,7 @@ const ENTRYPOINT: &str =
 
 type Keys = BTreeSet<String>;
 
-/// The way in which the server gets its options.
+/// How the server receives its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
     Direct,
@@ -41,7 +42,7 @@ enum Form {
     OptionsOnly,
     Shell,
     Environment,
-    /// In the volume. For root, it is a mount point.
+    /// A config file on the volume. When the test runs as root, the file is a mount point.
     ConfigFile,
     // Segue doesn't see the final command of these.
     AbsolutePath,
@@ -64,16 +65,16 @@ struct Start {
     appends: bool,
     has_own_names: bool,
     writes: bool,
-    /// Adds a hash field with a TTL, if the release has those.
+    /// Whether to add a hash field with a TTL, if the release supports that.
     expires_field: bool,
     rewrites_log: bool,
     is_killed: bool,
-    /// Time after which a first attempt to start is killed.
+    /// If set, a first start attempt is killed after this delay.
     interrupted_after: Option<Duration>,
 }
 
 impl Start {
-    /// Most starts keep the previous one's settings, as most deployments do.
+    /// Generates a random start. Like real deployments, it usually keeps the settings of the previous start.
     fn random(rng: &mut Rng, previous: Option<&Self>) -> Self {
         use Form::*;
         let forms = [
@@ -126,7 +127,7 @@ struct Site<'a> {
 }
 
 struct Outcome {
-    /// `None` if no server came up.
+    /// The keys that the server had, or `None` if no server came up.
     served: Option<Keys>,
     log: String,
 }
@@ -136,7 +137,7 @@ impl Site<'_> {
         self.dir.path().join(name)
     }
 
-    /// Returns the shell command of a container. It is complete without Segue, which would go in front.
+    /// Returns a container's shell command. It works on its own, or with Segue prepended.
     fn container_command(&self, start: &Start, volume: &Path, port: u16) -> Result<String> {
         let (image, options) = (self.path(start.release), start.options(port));
         let server = image.join("redis-server");
@@ -198,7 +199,7 @@ impl Site<'_> {
         ChildProcess::spawn(&mut command)
     }
 
-    /// Starts a container, lets it work, and stops it so that its data is on the volume.
+    /// Starts a container, runs its workload, and stops it so that its data is saved to the volume.
     fn run(&self, start: &Start, volume: &Path, number: usize) -> Result<Outcome> {
         if let Some(delay) = start.interrupted_after.filter(|_| start.has_segue && start.form == Form::Direct)
         {
@@ -267,16 +268,17 @@ fn data_files(volume: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// The acceptable ends of a history.
+/// The acceptable outcomes of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
-    /// The server has the previous one's data.
+    /// The server has the same data as its predecessor.
     Served,
     /// No server starts, and the volume is unchanged.
     Refused,
-    /// The settings select an older file. Nothing in the files proves that, unless the older one is empty.
+    /// The settings make the server load an older file. That can't be detected from the files, unless the older one is empty.
     OlderFile,
-    /// The server starts empty, as it does without Segue. Segue can't see its settings, or has warned.
+    /// The server starts empty, just as it would without Segue. Either Segue can't see the server's settings, or it logged a
+    /// warning.
     Empty,
 }
 
@@ -322,7 +324,8 @@ fn check_history(seed: u64, segue: &Path) -> Result<End> {
     })
 }
 
-/// Returns whether some start had other files than the last one. Without Segue, a change of the AOF's layout is such a case too.
+/// Returns whether any earlier start used different data files from the last start. For a start without Segue, a change in AOF
+/// layout also counts.
 fn has_changed_settings(starts: &[Start], last: &Start) -> bool {
     starts.iter().any(|start| {
         (start.appends, start.has_own_names) != (last.appends, last.has_own_names)
@@ -330,7 +333,7 @@ fn has_changed_settings(starts: &[Start], last: &Start) -> bool {
     })
 }
 
-/// Deletes the links to a binary, which would vanish with their container.
+/// Removes the symlinks to the `segue` binary, which would normally disappear with their container.
 fn remove_stand_ins(segue: &Path) -> Result<()> {
     for dir in fs::read_dir("/dev/shm")?.flatten().map(|entry| entry.path()) {
         if fs::read_link(dir.join("redis-server")).is_ok_and(|target| target == segue) {

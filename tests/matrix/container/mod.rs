@@ -1,4 +1,4 @@
-//! The commands for containers, with real servers but without Kubernetes.
+//! Tests the container subcommands with real servers, but without Kubernetes.
 
 mod histories;
 mod prepare;
@@ -19,7 +19,7 @@ fn start(release: &str) -> Result<Server> {
     Server::start(&Store::want(release)?, Options::new().arguments(&["--repl-diskless-sync-delay", "0"]))
 }
 
-/// Runs a command for a server, and returns whether it succeeded, with its output.
+/// Runs a `segue` subcommand against a server. Returns whether it succeeded, and its output.
 fn segue(command: &str, server: &Server, more: &[&str]) -> Result<(bool, String)> {
     let output = Command::new(env!("CARGO_BIN_EXE_segue"))
         .args([command, "--store", &server.address()])

@@ -1,4 +1,4 @@
-//! `segue prepare` on the files of real servers.
+//! Tests `segue prepare` on files written by real servers.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 pub const APPENDS: [&str; 4] = ["--appendonly", "yes", "--save", ""];
 
-/// A volume, on which containers run one after the other.
+/// A volume shared by containers that run one after another.
 pub struct Volume(pub TempDir);
 
 impl Volume {
@@ -35,13 +35,13 @@ impl Volume {
         command
     }
 
-    /// Prepares as an init container does, and returns whether that succeeded, with the messages.
+    /// Runs `segue prepare` as an init container would. Returns whether it succeeded, and its stderr.
     fn prepare(&self, release: &str, flags: &[&str]) -> Result<(bool, String)> {
         let output = self.segue().arg("--program").arg(Store::want(release)?.server).args(flags).output()?;
         Ok((output.status.success(), String::from_utf8(output.stderr)?))
     }
 
-    /// Runs a server, behind Segue or not, until `work` is done.
+    /// Runs a server, with or without Segue, until `work` returns.
     fn run<T>(
         &self,
         release: &str,
@@ -78,7 +78,7 @@ impl Volume {
     }
 }
 
-/// Returns a file, or all files below a directory.
+/// Returns the contents of a file, or of every file under a directory.
 pub fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().flat_map(|entry| contents(&entry.path())).collect(),

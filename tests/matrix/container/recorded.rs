@@ -1,4 +1,4 @@
-//! Volumes that an earlier release of `segue prepare` has converted from Redis 8.0 to 7.0. Each has a set of two members.
+//! Tests volumes that an earlier release of `segue prepare` converted from Redis 8.0 to 7.0. Each holds a set with two members.
 
 use std::{
     env, fs,
@@ -22,7 +22,8 @@ fn samples(format: &str) -> PathBuf {
     workspace().join("tests/compat").join(format).join("volumes")
 }
 
-/// Copies a directory's content. Git keeps no times, so Segue's own files are written last, as they were originally.
+/// Copies a directory's contents. Git doesn't preserve timestamps, so Segue's own files are written last to restore the original
+/// order.
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     let mut names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<Result<Vec<_>>>()?;

@@ -1,4 +1,4 @@
-//! The sidecar of a pod in front mode, with a second loopback address as the pod's.
+//! Tests a pod's sidecar in front mode, using a second loopback address as the pod IP.
 
 use std::{
     fs::{self, File},
@@ -33,7 +33,7 @@ fn start_sidecar(dir: &TempDir, server: &Server, metrics_port: u16) -> Result<Ch
 }
 
 impl Pod {
-    /// Starts an open server, whose container has a password file nevertheless.
+    /// Starts a server that requires no password, although its container has a password file.
     fn start(arguments: &[&str]) -> Result<Self> {
         let options = Options::new()
             .arguments(&["--bind", "127.0.0.1", POD_IP, "--repl-diskless-sync-delay", "0"])

@@ -1,4 +1,4 @@
-//! An etcd on loopback, with one member or three, and sidecars that reach their consensus through it.
+//! A one- or three-member etcd cluster on loopback, and sidecars that use it for consensus.
 
 use std::{
     fs::{self, File},
@@ -32,9 +32,9 @@ pub struct Server {
     members: Vec<Member>,
     tls: Option<Certificate>,
     login: Option<&'static str>,
-    /// Further arguments for the members that start from now on.
+    /// Extra arguments for any member started later.
     pub arguments: Vec<String>,
-    /// Lease of the sidecars' keys. It is longer than any sidecar stalls on a slow machine.
+    /// Lease duration for the sidecars' keys, longer than any stall on a slow machine.
     pub lease: Duration,
     /// Number of sidecars in the configs.
     pub sidecars: usize,
@@ -78,7 +78,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts a killed member again with the data that it had.
+    /// Restarts a killed member with its existing data.
     pub fn start_again(&mut self, at: usize) -> Result<()> {
         self.spawn(at)?;
         self.await_healthy()
@@ -94,8 +94,8 @@ impl Server {
         self.ctl(&["snapshot", "save", &self.folder.path().join("backup").to_string_lossy()]).map(drop)
     }
 
-    /// Replaces the only member by one with the data of the backup. It serves `writes` writes on another port before the sidecars
-    /// can reach it.
+    /// Restores the only member from the backup. It then handles `writes` writes on a different port before the sidecars can reach
+    /// it.
     pub fn restore(&mut self, writes: usize) -> Result<()> {
         let Member { name, client_port, peer_port, .. } = &self.members[0];
         let (client_port, peer) = (*client_port, format!("http://127.0.0.1:{peer_port}"));
@@ -197,14 +197,14 @@ impl Server {
         Ok(output_text)
     }
 
-    /// Stores a state as the sidecars of a large cluster do when they begin a log.
+    /// Stores `state` the way the sidecars of a large cluster do when they start a log.
     pub fn begin_log(&self, state: &str) -> Result<()> {
         self.ctl(&["put", "/segue/lab/snapshot", r#"{"id":0,"position":0}"#])?;
         self.ctl(&["put", "/segue/lab/snapshot/0000000000000000000/0000", state])?;
         self.ctl(&["put", "/segue/lab/state", r#""kept as a snapshot and a log""#]).map(drop)
     }
 
-    /// Turns on authentication: `segue` with `the password` may use the keys below `/segue/`.
+    /// Enables authentication. The user `segue`, with password `the password`, may access the keys under `/segue/`.
     pub fn require_login(&mut self) -> Result<()> {
         for arguments in [
             &["user", "add", "root:the root"][..],

@@ -1,4 +1,5 @@
-//! The ways of a large cluster: the state as a log, reports on demand, and pauses in the race for a whole state.
+//! Tests large-cluster mode: storing the state as a log, fetching reports on demand, and backing off when writes of the whole state
+//! conflict.
 
 use std::sync::Arc;
 
@@ -141,7 +142,7 @@ async fn fetch(one: &Joined, node: Option<&str>, count: usize) {
     tokio::time::timeout(contract::PATIENCE, fetched).await.expect("the reports are not fetched");
 }
 
-/// Numbers in the order of their first proposal. A log is allowed once there is a 0.
+/// A state machine that lists numbers in the order they were first proposed. It allows a log once it contains 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Registry(Vec<usize>);
 

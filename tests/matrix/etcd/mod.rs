@@ -1,4 +1,4 @@
-//! Sidecars that reach their consensus through a real etcd.
+//! Tests sidecars that use a real etcd for consensus.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that can't go on fails")]
 
@@ -30,11 +30,10 @@ use tokio::{
     time::timeout,
 };
 
-/// Lease for tests that wait until it expires, and need no leader until then.
+/// Lease duration for tests that wait for the lease to expire and don't need a leader before then.
 const SHORT_LEASE: Duration = Duration::from_secs(3);
 
-/// Proposes until an entry is refused with an error that `is_it` accepts. On a slow machine other errors may come
-/// before.
+/// Keeps proposing an entry until it fails with an error that matches `is_it`. On a slow machine, other errors may occur first.
 async fn await_refusal(one: &Joined, is_it: impl Fn(&ProposeError) -> bool) -> ProposeError {
     let mut last = None;
     let refusal = async {
@@ -257,7 +256,7 @@ async fn changes_reach_every_sidecar_across_compactions() -> Result<()> {
     Ok(())
 }
 
-/// Checks that all sidecars adopt a restored state, whose revision has grown by `writes` before they see it.
+/// Checks that all sidecars adopt a state restored from backup, after etcd's revision has advanced by `writes`.
 async fn assert_restored(has_log: bool, writes: usize) -> Result<()> {
     let mut server = Server::start(1, None)?;
     server.lease = PATIENCE;
@@ -481,7 +480,7 @@ async fn a_state_that_is_too_large_or_unreadable_is_refused_and_left_unchanged()
     Ok(())
 }
 
-/// A state that another writer changes while an entry is applied to it, each time to another value.
+/// A state that a competing writer overwrites, with a new value each time, while an entry is being applied.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Contended(u64);
 

@@ -1,6 +1,7 @@
-//! Messages and bytes of whole upgrades, over the real mesh and over a real etcd. The members run in this process, and their
-//! stores are simulated: every step succeeds at once. The largest size of each needs `--release`, because one machine can't keep up
-//! with so many unoptimized members.
+//! Measures the messages and bytes that a whole upgrade takes, over the real mesh and over a real etcd.
+//!
+//! The members run in this process, with simulated servers on which every step succeeds immediately. The largest size for each
+//! backend needs `--release`, because one machine can't keep up with that many unoptimized members.
 
 use std::{
     collections::BTreeSet,
@@ -36,20 +37,21 @@ use super::{
     lab::{Server, names},
 };
 
-/// Size of the quick test, and of the largest cluster on an etcd in which every member applies the entries.
+/// Cluster size for the quick test. It is also the largest etcd-backed cluster in which every member applies the entries.
 const QUICK: usize = etcd::SMALL_MEMBERS_MAX + 1;
-/// Number of members that apply the entries in a larger one. The others receive and count them, because one machine can't do the
-/// work of a thousand.
+/// Number of members that apply entries in clusters larger than [`QUICK`]. The rest only receive and count them, because one
+/// machine can't do the work of a thousand.
 const APPLYING: usize = 1;
-/// Time in which each sidecar sends one report while no upgrade runs.
+/// Interval at which each sidecar sends a report while no upgrade is running.
 const REST: Duration = Duration::from_secs(10);
 const AT: Timestamp = Timestamp(1_800_000_000_000);
 const REPORT: &str = r#"{"sidecar":"0.3.0+format.7","store":{"address":"10.0.0.1:6379","number":null,"silent":null,"release":"redis-6.0.16","master":false,"linked":true,"loading":false,"offset":123456789,"history":"5f1c5f1c5f1c5f1c5f1c5f1c5f1c5f1c5f1c5f1c","behind_bytes":0},"transaction":0,"losses":0,"follows":"n1"}"#;
 
-/// Lock that lets one measurement run at a time.
+/// Serializes the measurements.
 static MEASURING: Mutex<()> = Mutex::const_new(());
 
-/// The state and the entries of a member that does not apply them: its own entry, or nothing for all that it receives.
+/// The state and entry type for members that don't apply entries. It holds an entry that the member proposes, and is `None` for
+/// everything that the member receives.
 #[derive(Clone, Debug, Default, Serialize)]
 struct Unread(Option<Box<Entry>>);
 
@@ -73,7 +75,7 @@ enum Member {
 }
 
 impl Member {
-    /// Proposes an entry until it is agreed on.
+    /// Proposes an entry until it is committed.
     async fn propose(&self, entry: Entry) {
         let deadline = Instant::now() + 2 * PATIENCE;
         loop {
@@ -138,7 +140,7 @@ struct Traffic {
     entries: u64,
     messages: u64,
     bytes: u64,
-    /// Bytes of the first member, which leads if there is an etcd.
+    /// Bytes counted by the first member, which is the leader when etcd is used.
     first_bytes: u64,
 }
 
@@ -175,14 +177,14 @@ impl Cluster {
             .await;
     }
 
-    /// Lets all members register at once. Each of them has then received all earlier entries.
+    /// Registers all members concurrently. On return, each has received all earlier entries.
     async fn register(&self, release: &'static str) {
         let members = self.members.iter().cloned().zip(names(self.members.len()));
         let registering = members.map(|(member, node)| async move { member.register(node, release).await });
         registering.collect::<JoinSet<_>>().join_all().await;
     }
 
-    /// Upgrades and finalizes a tenth of the nodes at a time. Returns the state at the end, once all have the same.
+    /// Upgrades and finalizes the nodes, a tenth at a time. Returns the final state once all members have it.
     async fn upgrade(&self) -> Result<Arc<State>> {
         let names = names(self.members.len());
         let view = |(number, name): (u32, &PeerName)| {
@@ -232,7 +234,7 @@ impl Cluster {
         Ok(state)
     }
 
-    /// Prints the traffic at rest and that of an upgrade, and returns the latter.
+    /// Prints the traffic while idle and during an upgrade, and returns the latter.
     async fn measure(self, backend: &str, rest: Duration) -> Result<Traffic> {
         let count = self.members.len();
         self.register("redis-6.0").await;

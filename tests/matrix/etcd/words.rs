@@ -1,4 +1,4 @@
-//! Status reports that a sidecar writes to etcd while no upgrade runs.
+//! Tests the status reports that a sidecar writes to etcd while no upgrade is running.
 
 use std::time::{Duration, Instant};
 
@@ -15,15 +15,15 @@ use serde_json::Value;
 
 use super::{contract::PATIENCE, lab::Server};
 
-/// Time for which writes move the server's offset.
+/// Duration of the write load that advances the server's offset.
 const LOAD_TIME: Duration = Duration::from_secs(9);
 const TRIES: usize = 6;
-/// Period of reports without news, as in `src/agent/report.rs`.
+/// Report interval when nothing has changed, as in `src/agent/report.rs`.
 const REST_PERIOD: Duration = Duration::from_secs(10);
 
 const KEY: &str = "/segue/rest/nodes/n1";
 
-/// Reports must be few, because etcd keeps every one until it is compacted.
+/// Reports must be infrequent, because etcd retains every revision until it is compacted.
 #[test]
 fn without_an_upgrade_a_sidecar_reports_news_at_once_and_writes_little_else() -> Result<()> {
     let etcd = Server::start(1, None)?;
@@ -47,7 +47,7 @@ fn without_an_upgrade_a_sidecar_reports_news_at_once_and_writes_little_else() ->
     await_report(&etcd, "that the server is gone", |store| store["silent"].is_string())
 }
 
-/// Returns the number of reports written during a load, and how many there may be.
+/// Runs a write load. Returns the number of reports written meanwhile, and the maximum allowed.
 fn reports_under_load(etcd: &Server, master: &StoreServer) -> Result<(u64, u64)> {
     let (before, begun) = (times_written(etcd)?, Instant::now());
     let mut client = master.client()?;

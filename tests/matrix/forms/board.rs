@@ -16,16 +16,16 @@ pub struct Cell {
     pub declared: BTreeSet<String>,
     /// Forms that differ without Segue as well.
     pub upstream: BTreeSet<String>,
-    /// Forms that differ without any report.
+    /// Forms that differ without a loss being reported.
     pub differing: Vec<String>,
-    /// Lines of the replica's log about rejected commands.
+    /// Lines in the replica's log about rejected commands.
     pub rejected: Vec<String>,
 }
 
 pub struct Board {
     replicas: Vec<String>,
     rows: Vec<(String, usize, Vec<Cell>)>,
-    /// Errors of the masters for forms that they don't support.
+    /// The errors that masters returned for forms they don't support.
     refused: BTreeMap<&'static str, Vec<String>>,
 }
 
@@ -43,7 +43,7 @@ impl Board {
         self.rows.push((master.to_owned(), forms, cells));
     }
 
-    /// Fails if a form differs without a declared loss, or if no master accepts a form, because that is misspelt.
+    /// Fails if a form differs without a declared loss, or if no master accepts a form, which means that the form is misspelled.
     pub fn verdict(&self, forms: &[Form], stores: usize) -> Result<()> {
         let mut wrong = Vec::new();
         for (master, _, cells) in &self.rows {
@@ -70,8 +70,8 @@ impl Board {
     }
 }
 
-/// Prints the number of equal forms, then `-` and the number of declared losses, `~` those that are the same without
-/// Segue, and `!` undeclared differences.
+/// Prints the table. Each cell shows the number of equal forms, followed by the counts of declared losses (`-`), differences that
+/// also occur without Segue (`~`) and undeclared differences (`!`).
 impl fmt::Display for Board {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const MASTER_WIDTH: usize = 14;

@@ -1,4 +1,4 @@
-//! Links of every replica to one master, through one sidecar beside it.
+//! Links every replica to one master through the master's sidecar.
 
 use std::{
     cell::RefCell,
@@ -24,20 +24,20 @@ pub type Differing = BTreeMap<String, Found>;
 #[derive(Clone, Debug)]
 pub struct Found {
     pub what: String,
-    /// True if both keys expire, and the replica's later by no more than a write may take to reach it.
+    /// True if both keys have an expiry, and the replica's is later by no more than the maximum replication delay.
     pub is_later: bool,
 }
 
-/// Longest time that a write takes to reach a replica on a slow machine.
+/// Maximum time for a write to reach a replica on a slow machine.
 const DELIVERY_MS_MAX: i64 = 20_000;
-/// Form that stands for differences between function libraries, which have no key.
+/// The form that differences in function libraries are attributed to, since libraries have no key.
 const FUNCTIONS: &str = "function_kept";
 
 pub struct Links<'a> {
     pub replicas: &'a [Server],
     master: &'a Server,
     sidecar: Sidecar,
-    /// A replica that follows the master without Segue.
+    /// A replica that is connected directly to the master, without Segue.
     direct: Option<&'a Server>,
     /// Number of full and partial syncs once all links were up.
     syncs_at_start: (u64, u64),
@@ -55,7 +55,7 @@ struct Losses {
 }
 
 impl<'a> Links<'a> {
-    /// Makes every replica follow the empty master through the sidecar, and `direct` without it.
+    /// Starts replication from the empty master: through the sidecar for `replicas`, and without it for `direct`.
     pub fn start(master: &'a Server, replicas: &'a [Server], direct: Option<&'a Server>) -> Result<Self> {
         let (sidecar, link_port) = sidecar_of(master, replicas, "strip")?;
         let logged_before_bytes = replicas.iter().map(|replica| replica.log_text().len()).collect();
@@ -105,8 +105,8 @@ impl<'a> Links<'a> {
         Ok(offsets.collect())
     }
 
-    /// Waits until every replica has received everything. The master asks them, so this takes no second as their own
-    /// acknowledgements do.
+    /// Waits until every replica has received all writes. Uses `WAIT`, which avoids waiting up to a second for the replicas'
+    /// periodic acknowledgements.
     pub fn await_received(&self) -> Result<()> {
         let count = self.replicas.iter().chain(self.direct).count();
         let mut client = self.master.client()?;
@@ -163,7 +163,7 @@ impl<'a> Links<'a> {
         })
     }
 
-    /// Returns the forms that differ without Segue, or none if no replica follows the master directly.
+    /// Returns the forms that differ even without Segue. The result is empty if there is no direct replica.
     pub fn differing_without_segue(&self) -> Result<Differing> {
         self.direct.map_or_else(|| Ok(Differing::new()), |direct| compare(self.master, direct))
     }
@@ -197,7 +197,7 @@ impl<'a> Links<'a> {
         Ok(())
     }
 
-    /// Returns the number of full and partial syncs that the master has given.
+    /// Returns the number of full and partial syncs that the master has served.
     fn syncs(&self) -> Result<(u64, u64)> {
         let info = self.master.info("stats")?;
         Ok((info.number("sync_full")?, info.number("sync_partial_ok")?))

@@ -18,32 +18,32 @@ use links::{Differing, Links};
 
 use crate::masters;
 
-/// Release of the replica that follows old masters without Segue, to show which differences are their own. A master
-/// before 7.0 replicates some forms otherwise than it executes them, which no rule can repair: 6.2 and before claim
-/// entries that are deleted, which a replica from 7.0 on removes from the pending list. The replica of the master's
-/// own release shows such differences too.
+/// Release of the control replica, which replicates from old masters without Segue to reveal the differences that they cause.
+///
+/// Masters before 7.0 replicate some forms differently from how they execute them, and no rule can fix that. For example, 6.2 and
+/// earlier claim deleted entries, which a replica on 7.0 or later removes from the pending list. The replica that runs the master's
+/// own release reveals such differences too.
 const WITNESS: &str = "redis-7.0";
 
-/// Number of forms whose losses are collected together. The sidecar keeps the newest 256, and each replica may lack some.
+/// Number of forms to run before collecting losses. The sidecar keeps only the latest 256, and each replica may contribute some.
 const FORMS_AT_ONCE: usize = 4;
 
-/// Returns true for masters before 7.0, which send most expiries as the remaining time. It begins to run when the
-/// replica gets it.
+/// Returns true for masters before 7.0, which replicate most expiries as a relative TTL that starts when the replica receives it.
 fn sends_remaining_time(master: &Server) -> bool {
     let store = master.store();
     store.family == Family::Redis && store.version < Version::new(7, 0, 0)
 }
 
-/// Returns true if the witness has the same differences as this replica, which is of 7.0 or later and gets the
-/// master's stream unchanged.
+/// Returns true if this replica should show the same differences as the control replica, because it runs 7.0 or later and receives
+/// the master's stream unchanged.
 fn is_like_witness(master: &Server, replica: &Server) -> bool {
     let (Some(from), Some(to)) = (release(master.store()), release(replica.store())) else { return false };
     let is_old = replica.store().family == Family::Redis && replica.store().version < Version::new(7, 0, 0);
     !is_old && verdict(&from, &to) == Verdict::Same
 }
 
-/// Prints a table with `--nocapture`. `SEGUE_ONLY=redis-8.10,valkey` selects masters by the beginnings of
-/// their names, and `SEGUE_TIER=all` every one.
+/// Run with `--nocapture` to see the result table. `SEGUE_ONLY=redis-8.10,valkey` selects masters by name prefix, and
+/// `SEGUE_TIER=all` selects all of them.
 #[test]
 fn every_form_reaches_every_replica() -> Result<()> {
     let progress = Progress::new("stores");
@@ -68,7 +68,7 @@ fn every_form_reaches_every_replica() -> Result<()> {
     board.verdict(&forms, stores.len())
 }
 
-/// Returns true unless Segue refuses a pair with this master. A master with a refused pair is omitted.
+/// Returns true if Segue can link this master to every replica. Other masters are skipped.
 fn is_linked_to_all(master: &Store, replicas: &[Store]) -> bool {
     replicas.iter().all(|replica| match (release(master), release(replica)) {
         (Some(from), Some(to)) => !matches!(verdict(&from, &to), Verdict::Refuse(_)),

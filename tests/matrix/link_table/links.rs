@@ -1,4 +1,4 @@
-//! A master with replicas that follow it directly or through a sidecar.
+//! A master and replicas that connect to it directly or through a sidecar.
 
 use std::{
     fs,
@@ -24,28 +24,28 @@ use super::{
 };
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Distance from a server's port to its bus port, which is fixed before 7.0.
+/// Offset from a server's port to its cluster bus port. It isn't configurable before 7.0.
 const BUS_OFFSET: u16 = 10_000;
-/// Number of keys in the master's snapshot. That other content is translated rightly is tested elsewhere.
+/// Number of keys in the master's snapshot. Translation of other content is tested elsewhere.
 const KEYS: u32 = 200;
 /// Number of rounds of writes that follow the snapshot.
 const ROUNDS: u32 = 20;
-/// Time limit for each step of a link without Segue. A pair that needs longer counts as one that doesn't link natively.
+/// Timeout for each step on a direct link. A pair that takes longer is treated as unable to link natively.
 const NATIVE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Time for a replica after the others have used up the limit.
+/// Minimum wait for each replica, even if earlier replicas have used up the shared timeout.
 const LAST_LOOK_TIME: Duration = Duration::from_secs(1);
 /// Texts that a replica logs when it can't load its master's snapshot.
 const UNREADABLE: [&str; 3] =
     ["Can't handle RDB format", "Wrong signature trying to load", "Failed trying to load the MASTER"];
 
-/// A master and the replicas that are to follow it.
+/// A master and its intended replicas.
 pub struct Links {
     mode: Mode,
     master: Server,
-    /// The names by which the rows call the replicas, and the servers.
+    /// The replicas, each with its name in the table.
     replicas: Vec<(String, Server)>,
     sidecar: Option<Sidecar>,
-    /// Ports at which replicas reach the master: this one for their links, and that of the bus.
+    /// The port that replicas use to replicate from the master. The next field is the corresponding bus port.
     port: u16,
     bus: u16,
 }
@@ -98,8 +98,8 @@ impl Links {
         config.lines("[translation]").set("second_connection", "translate").start()
     }
 
-    /// Makes all replicas follow the master, and returns for each whether it has the master's data: what the snapshot
-    /// brings, and what is written after that.
+    /// Starts replication on all replicas. Returns, for each one, whether it received both the snapshot and the writes that
+    /// followed.
     pub fn follow(&self) -> Result<Vec<(String, Result<()>)>> {
         let mut master = self.connect(&self.master)?;
         self.fill(&mut master)?;
@@ -140,7 +140,7 @@ impl Links {
         Ok(command!("CLUSTER", "REPLICATE", id).exec(&mut replica)?)
     }
 
-    /// Waits until the replica follows the master, or turns out to be unable to.
+    /// Waits until the replica's link is up, or it is clear that the replica can't sync.
     fn await_link(&self, replica: &Server, until: Instant) -> Result<()> {
         let up = wait_for(until.saturating_duration_since(Instant::now()).max(LAST_LOOK_TIME), || {
             let info: String = match self
@@ -236,7 +236,7 @@ impl Links {
         Ok(client.get_connection_with_timeout(Duration::from_secs(30))?)
     }
 
-    /// Returns the lines of the sidecar's log that tell why links ended.
+    /// Returns the lines in the sidecar's log that explain why links were closed.
     pub fn refusals(&self) -> String {
         let log = self.sidecar.as_ref().map(Sidecar::log_text).unwrap_or_default();
         let lines = log.lines().filter(|line| line.contains("refused") || line.contains("fault"));

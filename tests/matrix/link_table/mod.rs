@@ -1,10 +1,10 @@
-//! The table of links that need no sidecar: what replicates over a plain link replicates through Segue, too.
+//! Checks that every pair of servers that can replicate over a direct link can also replicate through Segue.
 //!
-//! A row is a master in one [`Mode`], with a replica of every server. The replicas first follow the master directly, which
-//! shows the pairs that link natively. All of these must then follow it through a sidecar, with equal data.
+//! Each row of the table is a master in one [`Mode`], with a replica of every release. The replicas first connect directly, to find
+//! the pairs that link natively. Each of those pairs must then replicate through a sidecar and end up with equal data.
 //!
-//! By default, `SEGUE_SEED` chooses one master for each mode. `SEGUE_TIER=all` tries every row, and
-//! `SEGUE_ONLY=redis-8.0/login` or `SEGUE_ONLY=redis-8.0/login/valkey-8.1` repeats one.
+//! By default, `SEGUE_SEED` chooses one master for each mode. `SEGUE_TIER=all` runs every row, and `SEGUE_ONLY=redis-8.0/login` or
+//! `SEGUE_ONLY=redis-8.0/login/valkey-8.1` reruns a single one.
 
 use std::thread;
 
@@ -22,13 +22,13 @@ mod links;
 mod mode;
 pub mod modules;
 
-/// Seed of the rows that are tried by default.
+/// Default seed for selecting rows.
 const SEED: u64 = 1;
-/// Number of replicas that the chosen master of a cluster gets by default, because each needs a cluster.
+/// Default number of replicas to test in cluster mode. Kept small because each needs a cluster of its own.
 const CLUSTERS: usize = 3;
 /// Number of rows that are tried at the same time. Most of a row's time is spent waiting for replicas that never link.
 const ROWS_AT_ONCE: usize = 3;
-/// The newest store that can load the modules of Redis 7.4.
+/// The newest release that can load the Redis 7.4 modules.
 const NEWEST_WITH_MODULES: &str = "redis-8.2";
 
 /// A master in one mode, with replicas.
@@ -37,7 +37,7 @@ struct Row {
     master: String,
     mode: Mode,
     replicas: Vec<String>,
-    /// Number of replicas that link natively after which no others are tried.
+    /// Stop trying further replicas once this many have linked natively.
     enough: usize,
 }
 
@@ -96,7 +96,7 @@ fn what_links_natively_links_through_segue() -> Result<()> {
     Ok(())
 }
 
-/// Describes the links of a row that work only without Segue.
+/// Runs a row, and returns a description of each link that works directly but fails through Segue.
 fn try_row(row: &Row) -> Result<Vec<String>> {
     let Row { master, mode, replicas, enough } = row;
     // The nodes of a cluster would mix their roles, so that each pair gets one of its own.
@@ -128,7 +128,7 @@ fn try_row(row: &Row) -> Result<Vec<String>> {
     Ok(described.collect())
 }
 
-/// Returns how many of the replicas follow the master natively, and those of them that don't do so through Segue.
+/// Returns the number of replicas that link natively, and those among them that fail through Segue.
 fn compare_links(master: &str, mode: Mode, replicas: &[String]) -> Result<(usize, Vec<(String, String)>)> {
     if mode == Mode::Modules && !loads_modules(master) {
         return Ok((0, Vec::new()));
@@ -160,7 +160,7 @@ fn loads_modules(store: &str) -> bool {
     started.is_ok()
 }
 
-/// A rewritten link, which most of these replicas need, carries the content of modules like one that is not.
+/// Most of these replicas need a rewritten link, which must carry module data just as an unchanged link does.
 #[test]
 fn the_content_of_modules_reaches_every_store_that_has_them() -> Result<()> {
     let stores: Vec<String> = stores::all_names().iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! The ways in which stores are configured to replicate.
+//! The replication setups to test.
 
 use std::fmt;
 
@@ -7,20 +7,20 @@ use segue_lab::stores::{Family, Store, Version};
 
 use super::modules;
 
-/// Password of the default users of both servers, and of the user by which replicas log in.
+/// Password for the default user on both servers, and for the user that replicas authenticate as.
 pub const SECRET: &str = "secret-of-the-table";
 pub const REPLICATOR: &str = "replicator";
 
-/// A way in which stores are configured to replicate.
+/// A replication setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// The master writes its snapshot to a file first.
     File,
-    /// The master sends its snapshot as it makes it, and the replica loads it as it comes.
+    /// The master streams its snapshot as it generates it, and the replica loads it straight from the socket.
     Diskless,
-    /// The snapshot comes on a connection of its own.
+    /// The snapshot is sent over a separate connection.
     DualChannel,
-    /// Both servers need a password, and the replica logs in as a user of its own.
+    /// Both servers require a password, and the replica authenticates as a dedicated user.
     Login,
     /// Both servers have renamed and disabled the same commands.
     Renamed,
@@ -53,12 +53,12 @@ impl Mode {
         }
     }
 
-    /// Returns whether this server, named as in the catalogue, can be a master in this mode.
+    /// Returns whether the server with this catalogue name can be a master in this mode.
     pub fn is_for(self, master: &str) -> bool {
         self != Self::DualChannel || master.starts_with("redis-8") || master.starts_with("valkey")
     }
 
-    /// Returns the options with which a server is started, as far as it has them.
+    /// Returns the server's command-line options for this mode, omitting those that it doesn't support.
     pub fn arguments(self, store: &Store) -> Result<Vec<String>> {
         let has =
             |family: Family, major: u32| store.family == family && store.version >= Version::new(major, 0, 0);

@@ -1,4 +1,4 @@
-//! Content of the modules that come with Redis 7.4: JSON, Bloom, Time series and Search.
+//! Test data for the modules bundled with Redis 7.4: JSON, Bloom, Time series and Search.
 
 use std::env;
 
@@ -8,25 +8,24 @@ use segue_lab::{child::wait_for, command, stores::Store};
 
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Beginning of every key that is written here.
+/// Prefix of every key that this module writes.
 pub const PREFIX: &str = "module:";
-/// A digest is created behind the snapshot, because Bloom's own snapshots lose values of it. Its serialized form also depends
-/// on when it was last compressed.
+/// Key of the t-digest. It is created after the snapshot, because Bloom's own snapshots lose some of its values. Its serialized
+/// form also depends on when it was last compressed.
 const DIGEST: &str = "module:digest";
-/// Commands before the snapshot.
+/// Commands to run before the snapshot.
 const EARLY: [&[&str]; 3] = [
     &["CMS.INITBYDIM", "module:sketch", "100", "4"],
     &["TS.CREATE", "module:series", "LABELS", "unit", "ms"],
     &["FT.CREATE", "early", "PREFIX", "1", "module:hash:", "SCHEMA", "name", "TEXT", "rank", "NUMERIC"],
 ];
-/// Commands behind the snapshot.
+/// Commands to run after the snapshot.
 const LATE: [&[&str]; 3] = [
     &["TDIGEST.CREATE", DIGEST],
     &["TDIGEST.ADD", DIGEST, "1", "2", "3"],
     &["FT.CREATE", "late", "PREFIX", "1", "module:hash:", "SCHEMA", "name", "TEXT"],
 ];
-/// Writes of each round: the command with its first arguments, of which the first is the key, and the arguments behind the number of the
-/// round.
+/// The writes in each round, as the words before and after the round number. The first argument of each command is its key.
 const WRITES: [(&[&str], &[&str]); 5] = [
     (&["BF.ADD", "module:filter"], &[]),
     (&["CF.ADD", "module:cuckoo"], &[]),
@@ -34,9 +33,9 @@ const WRITES: [(&[&str], &[&str]); 5] = [
     (&["JSON.SET", "module:document", "$"], &[]),
     (&["TS.ADD", "module:series"], &["7"]),
 ];
-/// Ending of the keys that `RESTORE` makes from those of [`WRITES`].
+/// Suffix for the copies that `RESTORE` makes of the keys in [`WRITES`].
 const RESTORED: &str = ":restored";
-/// A word in every indexed hash.
+/// A word that appears in every indexed hash.
 const WORD: &str = "word";
 
 /// Returns the options that load every module file in the directory `SEGUE_MODULES`, or else those of Redis 7.4.
@@ -53,12 +52,12 @@ pub fn arguments() -> Result<Vec<String>> {
     Ok(arguments.collect())
 }
 
-/// Creates keys and an index that need a command of their own.
+/// Creates the keys and the index that have to be created explicitly.
 pub fn prepare(master: &mut Connection) -> Result<()> {
     EARLY.iter().try_for_each(|command| run(master, command))
 }
 
-/// Writes with each module that the master has loaded.
+/// Runs one round of writes for each module that the master has loaded.
 pub fn write(master: &mut Connection, round: u32) -> Result<()> {
     let number = round.to_string();
     for (before, after) in WRITES {
@@ -72,7 +71,7 @@ pub fn write(master: &mut Connection, round: u32) -> Result<()> {
     Ok(command!("HSET", key, "name", WORD, "rank", round).exec(master)?)
 }
 
-/// Copies each value by `DUMP` and `RESTORE`, which masters replicate with the payload.
+/// Copies each value with `DUMP` and `RESTORE`. Masters replicate `RESTORE` along with its payload.
 fn restore(master: &mut Connection) -> Result<()> {
     for key in WRITES.map(|(command, _)| command[1]) {
         let payload: Option<Vec<u8>> = command!("DUMP", key).query(master)?;
@@ -83,7 +82,7 @@ fn restore(master: &mut Connection) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command if the server has it.
+/// Runs a command if the server supports it.
 fn run(store: &mut Connection, command: &[&str]) -> Result<()> {
     let known: Vec<Value> = command!("COMMAND", "INFO", command[0]).query(store)?;
     if known != [Value::Nil] {
@@ -92,7 +91,7 @@ fn run(store: &mut Connection, command: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Checks that both servers have the same keys and find the same by the same indexes.
+/// Checks that both servers have the same keys and indexes, and return the same search results.
 pub fn check_equal(master: &mut Connection, replica: &mut Connection) -> Result<()> {
     // The last ten bytes hold the version of the format and a checksum.
     let value = |store: &mut Connection, key: &str| -> Result<Option<Vec<u8>>> {

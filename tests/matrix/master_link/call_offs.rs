@@ -1,10 +1,10 @@
-//! A switchover waits for connections that are not ready, and closes them only in its last attempt.
+//! Tests that a switchover waits for connections that aren't ready, and closes them only on its last attempt.
 
 use anyhow::{Context, Result, ensure};
 
 use super::site::{Raw, Site};
 
-/// Runs a hand-over that has time for one attempt, and returns why that was called off.
+/// Runs a handover with time for only one attempt, and returns the reason that it was cancelled.
 fn called_off(site: &Site) -> Result<String> {
     site.await_sidecars()?;
     let error = site.hand_over(&["--timeout", "100ms"]).err().context("the role has moved")?;

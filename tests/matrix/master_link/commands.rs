@@ -1,4 +1,4 @@
-//! Compares the commands that a link follows with what real servers report about theirs.
+//! Checks the commands that a link tracks against the command tables of real servers.
 
 use anyhow::{Result, ensure};
 use redis::Value;
@@ -9,10 +9,10 @@ use segue_lab::{
 };
 use segue_redis::carry::{is_blocking, is_followed};
 
-/// ACL categories of the commands that may leave state on their connection, or on the server's script cache.
+/// ACL categories of the commands that may leave state on the connection or in the server's script cache.
 const SESSION_CATEGORIES: [&str; 4] = ["@connection", "@transaction", "@pubsub", "@scripting"];
 
-/// Commands of those categories that leave none. A container stands for its subcommands.
+/// Commands in [`SESSION_CATEGORIES`] that leave no state. A container command stands for all its subcommands.
 const STATELESS: &[&str] = &[
     // It takes a range of indexes, not a cursor.
     "arscan",
@@ -46,7 +46,7 @@ const STATELESS: &[&str] = &[
 
 struct Command {
     name: String,
-    /// Its flags and ACL categories.
+    /// The command's flags and ACL categories.
     traits: Vec<String>,
 }
 

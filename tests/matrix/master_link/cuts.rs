@@ -19,7 +19,7 @@ use segue_lab::{
 
 use super::site::{Raw, encode};
 
-/// Parts of a session.
+/// Command sequences from which random sessions are built.
 const PARTS: [&str; 28] = [
     "WATCH n;GET n;MULTI;INCR n;EXEC",
     "SET k 1;WAIT 0 0",
@@ -51,7 +51,8 @@ const PARTS: [&str; 28] = [
     "EVAL return(redis.call('incr','n')) 0",
 ];
 
-/// A session that becomes bound while the reply to a command of the link's own is outstanding has to be closed.
+/// The standing of a session that becomes bound while the link awaits the reply to one of its own commands. Such a session has to
+/// be closed.
 const UNKNOWN: Standing = Standing::Broken("its session became unknown during a move");
 
 /// A carrier with its connection to the server.
@@ -63,7 +64,7 @@ struct Session {
 }
 
 impl Session {
-    /// Exchanges bytes until the session is idle, or waits for the client.
+    /// Exchanges bytes until the session is idle or is waiting for the client.
     fn settle(&mut self, is_cut: bool) -> Result<()> {
         loop {
             for index in [1, 0] {
@@ -94,7 +95,7 @@ fn connect(server: &Server) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Ends a connection, and returns what it still receives. The server has forgotten its subscriptions afterwards.
+/// Closes a connection, and returns any remaining bytes from the server. On return, the server has dropped its subscriptions.
 fn quit(mut stream: &TcpStream) -> Result<Vec<u8>> {
     let mut rest = Vec::new();
     stream.write_all(&encode("RESET;QUIT"))?;
@@ -102,7 +103,7 @@ fn quit(mut stream: &TcpStream) -> Result<Vec<u8>> {
     Ok(rest)
 }
 
-/// Returns the replies of a session that a switchover interrupts after `cut` bytes, or `None` if it can't be carried.
+/// Returns the replies for a session that a switchover interrupts after `cut` bytes, or `None` if it can't be carried over.
 fn carried(server: &Server, requests: &[u8], cut: usize) -> Result<Option<Vec<u8>>> {
     let Some(carrier) = segue_redis::Redis.open_carrier() else { bail!("no carrier") };
     let mut session = Session {

@@ -1,4 +1,4 @@
-//! The notices of earlier releases, in both directions. The tests play the part of the earlier sidecar.
+//! Tests that switchover notices are compatible with earlier releases in both directions. The test acts as the earlier sidecar.
 
 use std::thread;
 

@@ -1,4 +1,4 @@
-//! State that lives on one server, and must mean the same on the next one.
+//! Tests server-local state that must keep its meaning on the new master.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{

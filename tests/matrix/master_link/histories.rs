@@ -1,5 +1,5 @@
-//! Seeded clients work while the role keeps moving. Each checks that its replies are ones that an undisturbed server could have
-//! given, and the control shows that the checks hold on such a server.
+//! Runs seeded random clients during repeated switchovers. Each client checks that its replies could have come from an undisturbed
+//! server, and a control run confirms that the checks pass on such a server.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,7 @@ use super::site::{Raw, Site};
 
 const CLIENTS: u64 = 4;
 const FIELDS: usize = 1000;
-/// Together, these commands and their replies exceed the socket buffers in both directions.
+/// Number of commands per pipeline, enough to overflow the socket buffers in both directions.
 const PIPELINE_COMMANDS: usize = 1500;
 const VALUE_BYTES: usize = 8 << 10;
 
@@ -100,7 +100,7 @@ impl Client {
         self.expect_count(&reply)
     }
 
-    /// Sends everything before it reads anything.
+    /// Sends a long pipeline in full before reading any replies.
     fn pipeline(&mut self) -> Result<()> {
         let value = "v".repeat(VALUE_BYTES);
         let commands = format!("ECHO {value};INCR n");
@@ -192,7 +192,7 @@ impl Client {
         Ok(())
     }
 
-    /// Changes the session, possibly after its standby was opened.
+    /// Selects another database, possibly after the session's standby connection was opened.
     fn select(&mut self) -> Result<()> {
         let own = self.id + 1;
         self.pool[1].ask(&format!("SELECT {}", own + CLIENTS))?;
@@ -202,7 +202,7 @@ impl Client {
         Ok(())
     }
 
-    /// Does every job in a random order, again and again.
+    /// Repeatedly runs all jobs in random order.
     fn work(&mut self, is_over: &AtomicBool) -> Result<()> {
         loop {
             let mut jobs = JOBS;
@@ -217,7 +217,7 @@ impl Client {
     }
 }
 
-/// Runs the clients for as long as `disturb` takes.
+/// Runs the clients until `disturb` returns.
 fn play(ports: [u16; 2], seed: u64, disturb: impl FnOnce() -> Result<()>) -> Result<()> {
     let connect = |id: u64| Client::connect(id, ports[id as usize % 2], seed);
     let mut clients = (0..CLIENTS).map(connect).collect::<Result<Vec<_>>>()?;

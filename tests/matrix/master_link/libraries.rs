@@ -1,4 +1,4 @@
-//! Client libraries and job queues with their default settings, through a link to the master.
+//! Tests client libraries and job queues, with their default settings, through a master link.
 
 use std::{thread, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Links that lead clients to whichever node is master.
+//! Tests master links, which route clients to whichever node is master.
 
 mod call_offs;
 mod commands;
@@ -27,7 +27,7 @@ use segue_lab::{
 
 use crate::{cluster::SYNC_TIME_MAX, refusals::await_refusal};
 
-/// Time within which clients of the old master are led to the new one.
+/// Timeout for the old master's clients to be routed to the new master.
 const LED_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[test]

@@ -1,4 +1,4 @@
-//! Two servers that exchange their roles, with a sidecar and a link to the master on each.
+//! Two servers that swap roles, each with a sidecar and a master link.
 
 use std::{
     io::{BufReader, Write},
@@ -22,13 +22,13 @@ const REPLY_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub struct Site {
     pub sidecars: Vec<Sidecar>,
-    /// The master comes first.
+    /// The servers, master first.
     pub servers: [Server; 2],
     pub links: [u16; 2],
 }
 
 impl Site {
-    /// `link` has more keys for the links.
+    /// Starts the servers and sidecars. `link` contains extra config keys for the links.
     pub fn start(release: &str, options: &[&str], link: &str) -> Result<Self> {
         let members = [("n0", Store::want(release)?), ("n1", Store::want(release)?)];
         let builder = Group::of(members).arguments(&["--repl-diskless-sync-delay", "0"]);
@@ -41,7 +41,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Waits until both sidecars listen for the next switchover.
+    /// Waits until both sidecars have subscribed to switchover notices.
     pub fn await_sidecars(&self) -> Result<()> {
         let mut master = self.servers[0].client()?;
         let listen = wait_for(SYNC_TIME_MAX, || {
@@ -52,7 +52,7 @@ impl Site {
         listen.with_context(|| self.logs())
     }
 
-    /// Moves the role to the replica. Returns what `hand-over` has printed, once the old master replicates from the new one.
+    /// Switches over to the replica, and waits until the old master replicates from it. Returns the output of `hand-over`.
     pub fn switch_over(&mut self) -> Result<String> {
         let printed = self.hand_over(&[])?;
         self.servers.swap(0, 1);
@@ -60,7 +60,7 @@ impl Site {
         Ok(printed)
     }
 
-    /// Runs `hand-over` with more arguments. If that fails, the error has its output.
+    /// Runs `hand-over` with extra arguments. On failure, the error contains its output.
     pub fn hand_over(&self, arguments: &[&str]) -> Result<String> {
         let [from, to] = self.servers.each_ref().map(Server::address);
         let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
@@ -70,13 +70,13 @@ impl Site {
         Ok(printed)
     }
 
-    /// Waits for the sidecars, and moves the role.
+    /// Waits until the sidecars are ready, then switches over.
     pub fn carry_over(&mut self) -> Result<String> {
         self.await_sidecars()?;
         self.switch_over().with_context(|| self.logs())
     }
 
-    /// Waits until the sidecars have carried and closed these numbers of connections. Idle ones follow a little later.
+    /// Waits until the counts of carried and closed connections reach these values. Idle connections are counted slightly later.
     pub fn await_counts(&self, carried: u32, closed: u32) -> Result<()> {
         let counts = || anyhow::Ok([self.count("carried")?, self.count("closed")?]);
         let expected = [carried, closed].map(f64::from);
@@ -96,7 +96,7 @@ impl Site {
     }
 }
 
-/// A connection that hides nothing, unlike those of libraries.
+/// A raw connection. Unlike a client library, it hides nothing from the test.
 pub struct Raw {
     stream: BufReader<TcpStream>,
     parser: Parser,
@@ -132,7 +132,7 @@ impl Raw {
     }
 }
 
-/// Encodes commands, which semicolons separate.
+/// Encodes a semicolon-separated list of commands.
 pub fn encode(commands: &str) -> Vec<u8> {
     let packed =
         |command: &str| redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).get_packed_command();

@@ -1,4 +1,4 @@
-//! Subscribers whose standbys subscribe before the pause, and the messages that interrupt that.
+//! Tests subscribers whose standby connections subscribe ahead of the pause, including when messages arrive meanwhile.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -14,7 +14,7 @@ use super::site::{Raw, Site};
 
 const SUBSCRIBERS: usize = 120;
 
-/// Returns the number of `UNSUBSCRIBE` commands that the servers have run. Only a standby sends one here.
+/// Returns the number of `UNSUBSCRIBE` commands that the servers have run. In these tests, only standby connections send them.
 fn withdrawals(site: &Site) -> Result<usize> {
     let mut count = 0;
     for server in &site.servers {
@@ -26,7 +26,7 @@ fn withdrawals(site: &Site) -> Result<usize> {
     Ok(count)
 }
 
-/// Publishes numbered messages to random channels until `is_over`, and returns how many each has got.
+/// Publishes numbered messages to random channels until `is_over` is set, and returns the message count for each channel.
 fn publish(port: u16, seed: u64, is_over: &AtomicBool) -> Result<[usize; SUBSCRIBERS]> {
     let (mut publisher, mut rng) = (Raw::connect(port)?, Rng::with_seed(seed));
     let mut counts = [0; SUBSCRIBERS];

@@ -1,4 +1,4 @@
-//! What clients see of a planned switchover, through a link and without one.
+//! Tests how a planned switchover looks to clients, with and without a master link.
 
 use std::{
     process::Command,

@@ -1,4 +1,5 @@
-//! `[upgrade.host]` on setups as people run them: what a node has survives, what can't is refused first, and nothing stays behind.
+//! Tests `[upgrade.host]` on realistic setups. A node's state must survive, anything that can't survive must be refused up front,
+//! and nothing may be left behind.
 
 mod outside;
 mod reader;
@@ -333,7 +334,7 @@ fn a_cluster_with_zones_and_an_empty_master_goes_to_valkey_9_1_and_back() -> Res
     Ok(())
 }
 
-/// Each save takes about 25 s, and the limit of a step is the default.
+/// Each save takes about 25 s, and the step timeout is left at its default.
 #[test]
 fn a_slow_save_shows_its_progress_and_moves_its_deadline() -> Result<()> {
     let mut site = trio(&["redis-7.0", "redis-8.0"], "rdbcompression no\n")?;

@@ -1,4 +1,4 @@
-//! Servers that are not what the upgrade has recorded, and a master that has the only copy of its data.
+//! Tests servers that differ from what the upgrade recorded, and a master that holds the only copy of its data.
 
 use std::process::Command;
 

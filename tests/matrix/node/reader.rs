@@ -1,4 +1,4 @@
-//! The reader of config files against real servers: both get the same random files, and must arrive at the same settings.
+//! Checks the config file reader against real servers. Both read the same random files, and must arrive at the same settings.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
@@ -14,16 +14,16 @@ use segue_lab::{
 
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Options that take any bytes, each in all of its spellings.
+/// Options that accept arbitrary bytes, each listed with all its aliases.
 const OPTIONS: [&[&str]; 2] = [&["masterauth"], &["replica-announce-ip", "slave-announce-ip"]];
-/// Valkey 9.1 drops the byte 0xff from a value, so that is omitted.
+/// The bytes used in random values. 0xff is excluded because Valkey 9.1 drops it.
 const BYTES: &[u8] = b"ab9 \t\"'\\#x\n\r\xe9\xfe*";
 
 fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.usize(..items.len())]
 }
 
-/// Returns a word in one of the three forms of quoting.
+/// Returns a random word that is unquoted, single-quoted or double-quoted.
 fn word(rng: &mut Rng) -> Vec<u8> {
     let (quote, mut word) = (pick(rng, &["", "\"", "'"]), b"v".to_vec());
     for _ in 0..rng.usize(..6) {

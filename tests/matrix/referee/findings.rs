@@ -1,14 +1,14 @@
-//! The findings about all pairs, and which of them are failures.
+//! Collects the findings for all pairs, and decides which of them are failures.
 //!
-//! A rejected command or a difference is excused in these cases only:
+//! A rejected command or a difference is excused only in these cases:
 //!
-//! - A link without Segue carries the same bytes, because the replica's release understands all that the master sends.
-//! - The same command is rejected, or the same difference found, between two servers of the master's release. Some forms
-//!   are for replicas only, so that every client is refused: `XADD` with `LIMIT` and `=`, or with `IDMP` and an ID.
-//! - A master before 7.0 sent the remaining time of a key, and the key expires a little later on the replica.
-//! - `SORT` orders elements without weights by chance (`BY` with `ALPHA`): it begins with the order of a hash table, which is
-//!   another one in each process.
-//! - Segue reported the loss of that key, or of one from which it was copied, and knows the form.
+//! - A link without Segue would carry the same bytes, because the replica's release understands everything that the master sends.
+//! - The same rejection or difference occurs between two servers of the master's release. Some forms are valid only in a
+//!   replication stream and are rejected from any client, such as `XADD` with `LIMIT` and `=`, or with `IDMP` and an ID.
+//! - A master before 7.0 sent a relative TTL, so the key expires slightly later on the replica.
+//! - `SORT` with `BY` and `ALPHA` orders elements without weights nondeterministically, because it starts from hash table order,
+//!   which differs between processes.
+//! - Segue knows the form, and reported the loss of that key or of a key that it was copied from.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,31 +27,31 @@ use segue_redis::releases::{recognize, verdict};
 
 use super::trial::{Declared, Found, Loss, Outcome, Played};
 
-/// Number of failures that are shown.
+/// Maximum number of failures to show.
 const SHOWN_MAX: usize = 40;
 const CRASHES_MAX: usize = 20;
-/// Number of pairs that are named for a kind of failure.
+/// Maximum number of pairs to list for each kind of failure.
 const PAIRS_SHOWN_MAX: usize = 6;
-/// Number of characters of a command that are shown.
+/// Maximum number of characters to show of a command.
 const SHOWN_LENGTH_MAX: usize = 400;
-/// Commands that give another key the same value, or none if the replica lacks it.
+/// Commands that copy a value to another key, so that the destination is also missing if the replica lacks the source.
 const COPYING: [&str; 3] = ["COPY", "RENAME", "RENAMENX"];
 
-/// Findings by their kind. Each has its first example, and the pairs that it was found in.
+/// Findings grouped by kind, each with its first example and the pairs in which it occurred.
 type Kinds = BTreeMap<String, (String, BTreeSet<String>)>;
 
 #[derive(Default)]
 pub struct Findings {
     tried: usize,
     accepted: usize,
-    /// Commands that the referees got.
+    /// Number of commands sent to the referees.
     judged: usize,
     declared: usize,
     /// Commands for which Segue reported losses, by kind.
     losses: BTreeMap<String, BTreeSet<String>>,
-    /// True for each command that any master accepted, by its name.
+    /// For each command name, whether any master accepted it.
     accepted_by_name: BTreeMap<String, bool>,
-    /// Findings that are the same without Segue.
+    /// Findings that also occur without Segue.
     excused: Kinds,
     failures: Kinds,
     /// Masters that crashed, with the first error that the test got.
@@ -129,10 +129,10 @@ impl Findings {
         }
     }
 
-    /// Notes that a master crashed, which is not a failure of Segue.
+    /// Records a master crash, which doesn't count as a failure of Segue.
     ///
     /// # Errors
-    /// There are too many crashes.
+    /// Fails if there have been too many crashes.
     pub fn crashed(&mut self, store: &Store, error: &Error) -> Result<()> {
         self.crashes.push(format!("{}: {error:#}", store.name()));
         ensure!(self.crashes.len() <= CRASHES_MAX, "too many masters crashed: {:#?}", self.crashes);
@@ -148,7 +148,7 @@ impl Findings {
         }
     }
 
-    /// Notes a finding as a failure, unless it is the same without Segue.
+    /// Records a finding. It counts as a failure unless it also occurs without Segue.
     fn note(&mut self, case: &Case<'_>, kind: String, what: &str, is_excused: bool) {
         let pair = format!("{} to {}", case.master.store().name(), case.replica.store().name());
         let kinds = if is_excused { &mut self.excused } else { &mut self.failures };
@@ -183,7 +183,7 @@ struct Case<'a> {
     replica: &'a Server,
     played: &'a Played,
     outcome: &'a Outcome,
-    /// The outcome for the replica of the master's own release.
+    /// The outcome for the replica that runs the same release as the master.
     own: Option<&'a Outcome>,
 }
 
@@ -247,7 +247,7 @@ impl fmt::Display for Findings {
     }
 }
 
-/// Returns the keys that Segue reported as lost, and those that got their values from them.
+/// Returns the keys that Segue reported as lost, plus any keys copied from them.
 fn lost_keys(losses: &[&Loss], played: &Played) -> BTreeSet<Vec<u8>> {
     let mut lost: BTreeSet<_> = losses.iter().map(|loss| loss.key.clone().into_bytes()).collect();
     for step in played.episode.steps.iter().filter(|step| COPYING.contains(&&*step.name())) {
@@ -263,12 +263,12 @@ fn lost_keys(losses: &[&Loss], played: &Played) -> BTreeSet<Vec<u8>> {
     lost
 }
 
-/// Returns whether a command is the other one, perhaps without options that the replica lacks.
+/// Returns whether `command` matches `other`, possibly minus options that the replica doesn't support.
 fn is_part(command: &Command, other: &Command) -> bool {
     command.iter().all(|word| other.contains(word))
 }
 
-/// Returns whether a client has stored elements that it sorted by absent texts.
+/// Returns whether the episode stored the result of a `SORT` by missing weights with `ALPHA`, whose order is nondeterministic.
 fn sorts_by_chance(played: &Played) -> bool {
     let has_all = |step: &Step| {
         let text = step.to_string().to_lowercase();
@@ -277,8 +277,8 @@ fn sorts_by_chance(played: &Played) -> bool {
     played.episode.steps.iter().any(has_all)
 }
 
-/// Returns true for masters before 7.0, which send most expiries as the remaining time. It begins to run when the
-/// replica or the referee gets it.
+/// Returns true for masters before 7.0, which replicate most expiries as a relative TTL that starts when the replica or referee
+/// receives it.
 fn sends_remaining_time(master: &Server) -> bool {
     let store = master.store();
     store.family == Family::Redis && store.version < Version::new(7, 0, 0)

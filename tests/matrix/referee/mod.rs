@@ -1,10 +1,9 @@
-//! Sends every replica what Segue makes of generated commands, and has an independent store of the replica's release
-//! judge it.
+//! Replicates generated commands through Segue, and validates each replica's stream on an independent server of the same release.
 //!
-//! A replica doesn't answer its master, and older ones don't even log a syntax error. A server that gets the same
-//! commands from a client does answer, so each release also runs as a referee. The commands are generated from the
-//! grammar that the master itself tells, in orders and letter cases that its parser may or may not accept. They come in
-//! episodes: short sequences on keys of their own.
+//! A replica doesn't reply to its master, and older ones don't even log syntax errors. A server does reply when a client sends it
+//! the same commands, so each release also runs as a referee. The commands are generated from the grammar that the master itself
+//! reports, with argument orders and letter cases that its parser may or may not accept. They are grouped into episodes, which are
+//! short sequences that each use their own keys.
 
 mod findings;
 mod trial;
@@ -26,13 +25,13 @@ const ROUNDS: u64 = 50;
 const ROUNDS_ALL: u64 = 600;
 /// Number of episodes after which the servers are compared and emptied.
 const COMPARED_AFTER: usize = 50;
-/// The oldest release that tells its grammar. The older ones have a part of it.
+/// The oldest release that reports its command grammar. Earlier releases support a subset of that grammar.
 const OLDEST_DOCUMENTED: &str = "redis-7.0";
 
-/// The part of the test that the environment selects.
+/// The subset of the test selected by environment variables.
 struct Selection {
     seeds: std::ops::RangeInclusive<u64>,
-    /// Beginnings of the names of a master and of a replica.
+    /// Name prefixes for the master and the replica.
     pair: (String, String),
 }
 

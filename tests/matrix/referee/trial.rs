@@ -1,4 +1,4 @@
-//! A master with a sidecar beside it, all its replicas, and a referee for each replica.
+//! A master with its sidecar, all its replicas, and a referee for each replica.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,12 +18,12 @@ use segue_lab::{
 use super::findings::Findings;
 use crate::cluster::{WAIT_MS, await_acknowledged_by, peer, sidecar_of};
 
-/// Channel to which the end of each episode is published. Masters replicate messages.
+/// Channel on which an end marker is published after each episode. Masters replicate published messages.
 const MARK: &str = "episode";
 /// Number of episodes after which all replicas have to catch up, because the sidecar keeps only its newest losses.
 const EPISODES_AHEAD_MAX: usize = 3;
 
-/// A loss of data that Segue reported.
+/// A data loss that Segue reported.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub struct Loss {
     pub kind: String,
@@ -48,14 +48,14 @@ pub struct Trial<'a> {
     ahead: usize,
 }
 
-/// An episode with the master's answers.
+/// An episode and the master's replies to it.
 pub struct Played {
     pub episode: Episode,
     /// The master's errors, by step.
     pub refused: BTreeMap<usize, String>,
 }
 
-/// The commands that a replica was sent, and the faults that were found.
+/// The commands sent to a replica, and the problems found.
 #[derive(Default)]
 pub struct Outcome {
     pub sent: BTreeMap<u64, Vec<Command>>,
@@ -74,7 +74,7 @@ pub struct Found {
 }
 
 impl<'a> Trial<'a> {
-    /// Makes every replica follow the empty master through the sidecar.
+    /// Starts replication from the empty master to every replica, through the sidecar.
     pub fn start(master: &'a Server, replicas: &'a [Server], referees: &'a [Server]) -> Result<Self> {
         let (sidecar, link_port) = sidecar_of(master, replicas, "strip")?;
         let mut recorders = Vec::new();
@@ -166,7 +166,7 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// Has the referees judge what was sent, compares all data, and empties the servers.
+    /// Replays the recorded commands on the referees, compares all data, and flushes the servers.
     pub fn judge(&mut self, played: &[Played], findings: &mut Findings) -> Result<()> {
         self.catch_up()?;
         await_acknowledged_by(self.replicas.len(), self.master)?;
@@ -235,14 +235,14 @@ fn differences(first: &Server, second: &Server) -> Result<BTreeMap<u64, Found>> 
 }
 
 impl Found {
-    /// Returns the differences of other keys than these, if there are any.
+    /// Returns the differences in keys other than `keys`, if there are any.
     pub fn besides(&self, keys: &BTreeSet<Vec<u8>>) -> Option<Self> {
         let others = self.differences.iter().filter(|difference| !keys.contains(&difference.key));
         let differences: Vec<_> = others.cloned().collect();
         (!differences.is_empty()).then(|| Self { stores: self.stores.clone(), differences })
     }
 
-    /// Returns true if the other one has the same differences, whatever stores it is about.
+    /// Returns true if all these differences also appear in `other`, regardless of which servers it compares.
     pub fn is_within(&self, other: Option<&Self>) -> bool {
         let texts = |found: &Self| found.differences.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
         other.is_some_and(|other| texts(self).is_subset(&texts(other)))
@@ -288,7 +288,7 @@ fn ask(client: &mut Connection, commands: &[Command]) -> Result<Vec<(Command, St
     Ok(rejected)
 }
 
-/// Returns an error, with its place if it is inside the answer to a transaction.
+/// Returns the error in a reply, along with its index if it is inside a transaction's reply.
 fn error_in(answer: &Value) -> Option<(Option<usize>, String)> {
     match answer {
         Value::ServerError(error) => Some((None, error.to_string())),

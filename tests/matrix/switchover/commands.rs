@@ -1,4 +1,4 @@
-//! The example of an exec driver, `config/examples/driver.sh`, with real servers.
+//! Tests the example exec driver, `config/examples/driver.sh`, with real servers.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Switchovers whose driver dies at any of its requests, whatever happens to that request. The next call must finish
-//! them.
+//! Tests switchovers in which the driver dies at each request in turn, with that request lost, delivered or delayed. The next call
+//! must complete the switchover.
 
 use std::{
     sync::Arc,
@@ -18,17 +18,16 @@ use super::{
 };
 use crate::cluster::SYNC_TIME_MAX;
 
-/// Delay of a late request: it arrives after the next call has begun.
+/// Delay for a late request, long enough that it arrives after the next call has started.
 const LATE: Duration = Duration::from_millis(60);
-/// Upper limit for the requests of one switchover, which makes fewer unless it waits for long.
+/// Upper bound on the requests in one switchover. A switchover makes fewer unless it has to wait a long time.
 const REQUESTS_MAX: usize = 55;
-/// Distance between the requests at which a driver is cut off, without `SEGUE_TIER=all`.
+/// Without `SEGUE_TIER=all`, the driver is interrupted only at every `STEP`th request.
 const STEP: usize = 3;
-/// Store options that put every write on disk before it is acknowledged. Otherwise a killed store could lose writes
-/// on a slow disk.
+/// Server options that persist every write before acknowledging it. Otherwise a killed server could lose writes on a slow disk.
 const DURABLE_WRITES: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
-/// Returns the requests at which a driver is cut off, beginning with this one.
+/// Returns the numbers of the requests at which to interrupt the driver, starting at `first`.
 pub fn requests(first: usize) -> impl Iterator<Item = usize> {
     let (first, step) = if segue_lab::tier::is_all() { (1, 1) } else { (first, STEP) };
     (first..REQUESTS_MAX).step_by(step)
@@ -46,7 +45,8 @@ impl Site {
         Ok((self, gate))
     }
 
-    /// Begins a switchover, and cuts the driver off at this request. Returns false if it made fewer requests.
+    /// Starts a switchover, and interrupts the driver at the given request. Returns false if the driver made fewer requests than
+    /// that.
     fn cut_switchover(&self, gate: &Gate, request: usize, fate: Fate, to: usize) -> bool {
         gate.set(request, fate);
         let switch = self.to(to);
@@ -60,8 +60,8 @@ impl Site {
         was_cut
     }
 
-    /// Makes a restarted store follow `to` if that has become master, as a sidecar does after its server restarted
-    /// during a switchover. Returns true if `to` was master.
+    /// Makes a restarted server replicate from `to` if `to` has become master, as a sidecar does when its server restarts during a
+    /// switchover. Returns true if `to` was master.
     fn follow_new_master(&self, from: usize, to: usize) -> Result<bool> {
         for _ in 0..TRIES_MAX {
             let left = self.runtime.block_on(async {
@@ -109,15 +109,15 @@ fn assert_finished_after_a_crash_at_every_request(
     writers.assert_nothing_lost(site.stores[master].port())
 }
 
-/// Waits until the append-only file is complete. After a full sync the server writes it anew, and until then it lacks
-/// all data.
+/// Waits until the append-only file is complete. The server rewrites it after a full sync, and it holds none of the data until
+/// then.
 fn await_on_disk(store: &Server) -> Result<()> {
     let written = wait_for(SYNC_TIME_MAX, || Ok((!store.rewrites_aof()?).then_some(())))?;
     written.context("the server does not finish its append-only file")
 }
 
-/// Kills the old master together with the driver, and restarts it as a master, as a service manager would. It must
-/// then follow the new master.
+/// Kills the old master along with the driver, and restarts it as a master, as a service manager would. Checks that it then
+/// replicates from the new master.
 fn assert_restarted_master_follows(
     stores: [&str; 2],
     announced: bool,
@@ -171,7 +171,7 @@ fn the_next_call_finishes_an_interrupted_switchover_of_8_0() -> Result<()> {
     )
 }
 
-/// Lost requests are omitted, because each switchover of 6.0 takes half a second.
+/// The lost-request case is skipped, because each switchover on 6.0 takes half a second.
 #[test]
 fn the_next_call_finishes_an_interrupted_switchover_of_6_0() -> Result<()> {
     assert_finished_after_a_crash_at_every_request(

@@ -1,4 +1,4 @@
-//! Switchovers by the Redis driver while clients write: the master's role moves to a replica and back.
+//! Tests switchovers to a replica and back, performed by the Redis driver while clients write.
 
 mod commands;
 mod crashes;
@@ -39,7 +39,7 @@ use writers::Writers;
 
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(5);
 const KEYS_COMPARED: usize = 200;
-/// Pause before a driver that answered "not yet" is called again.
+/// Delay before retrying a driver call that returned "not yet".
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
 const TRIES_MAX: u32 = 100;
 
@@ -52,7 +52,7 @@ impl SwitchoverControl for Wanted {
     }
 }
 
-/// Two servers, and a sidecar through which each follows the other.
+/// Two servers, and a sidecar through which either can replicate from the other.
 struct Site {
     runtime: Runtime,
     drivers: [RedisDriver; 2],
@@ -66,7 +66,7 @@ struct Site {
 }
 
 impl Site {
-    /// Starts both servers, the first as the master. With `announced`, each announces the link that leads to it.
+    /// Starts both servers, with the first as master. With `announced`, each announces the address of its inbound link.
     fn start(stores: [&str; 2], announced: bool) -> Result<Self> {
         Self::start_with(stores, announced, &[])
     }
@@ -90,7 +90,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Starts stores that replicate by TLS, the second one directly from the first. Their plain ports are for the tests.
+    /// Starts two servers, the second replicating directly from the first over TLS. Only the tests use their plaintext ports.
     fn start_with_tls(stores: [&str; 2], certificate: &Certificate) -> Result<Self> {
         Self::start_programs_with_tls([Store::want(stores[0])?, Store::want(stores[1])?], certificate)
     }
@@ -122,7 +122,7 @@ impl Site {
         }
     }
 
-    /// Calls the driver until it has moved the role.
+    /// Calls the driver repeatedly until the switchover completes.
     fn switch_to(&self, to: usize) -> Result<()> {
         let mut last = None;
         for _ in 0..TRIES_MAX {
@@ -168,12 +168,12 @@ fn drivers(seen_at: [u16; 2], folders: &[TempDir; 2]) -> Result<[RedisDriver; 2]
     drivers_with_login(seen_at, folders, "")
 }
 
-/// Returns drivers that log in with these config lines.
+/// Returns drivers that authenticate with the config lines in `login`.
 fn drivers_with_login(seen_at: [u16; 2], folders: &[TempDir; 2], login: &str) -> Result<[RedisDriver; 2]> {
     drivers_with(seen_at, folders, login, "")
 }
 
-/// Returns drivers that log in with these config lines, and have these tables.
+/// Returns drivers that authenticate with the config lines in `login`, and have the extra config tables in `tables`.
 fn drivers_with(
     seen_at: [u16; 2],
     folders: &[TempDir; 2],
@@ -188,7 +188,7 @@ fn drivers_with(
     }))
 }
 
-/// Returns the directory of nodes that the sidecar of each server has.
+/// Returns the node directory of each server's sidecar.
 fn peers(seen_at: [u16; 2], login: &str, tables: &str) -> Result<[NodeDirectory; 2]> {
     let peers = |own: usize| -> Result<NodeDirectory> {
         let text = format!(
@@ -207,12 +207,13 @@ fn peers(seen_at: [u16; 2], login: &str, tables: &str) -> Result<[NodeDirectory;
     Ok([peers(0)?, peers(1)?])
 }
 
-/// Moves the role there and back twice under load, and checks that no write is lost and there are never two masters.
+/// Switches over and back twice under load, and checks that no write is lost and there are never two masters.
 fn assert_role_moves_under_load(stores: [&str; 2], announced: bool) -> Result<Site> {
     assert_role_moves_on(Site::start(stores, announced)?)
 }
 
-/// Does the same with a site that runs, and checks that the driver finds differences between its servers.
+/// Like [`assert_role_moves_under_load`], but on a running site. Also checks that the driver detects differences between the
+/// servers.
 fn assert_role_moves_on(site: Site) -> Result<Site> {
     assert_role_moves(&site)?;
     assert_a_difference_is_found(&site)?;
@@ -292,7 +293,7 @@ fn the_role_moves_between_redis_8_0_and_valkey_9_1_without_a_lost_write() -> Res
     assert_role_moves_under_load(["redis-8.0.6", "valkey-9.1.2"], false).map(drop)
 }
 
-/// The replica's own offset says nothing here, so the driver has to ask the master for the acknowledged one.
+/// The replica's own offset is meaningless here, so the driver has to query the master for the acknowledged offset.
 #[test]
 fn the_role_moves_from_8_0_to_a_6_0_with_shifted_offsets() -> Result<()> {
     let site = Site::start(["redis-8.0.6", "redis-6.0.16"], false)?;
@@ -361,7 +362,8 @@ fn a_new_master_that_accepts_no_writes_is_no_success() -> Result<()> {
     Ok(command!("SET", "after", 1).exec(&mut site.stores[1].client()?)?)
 }
 
-/// Before Redis 6.2, writes are paused by a setting. Without the right to set it, all clients are paused for a moment.
+/// Before Redis 6.2, writes are paused by changing a setting. Without permission to change it, the driver briefly pauses all
+/// clients.
 #[test]
 fn a_6_0_whose_settings_can_not_be_changed_pauses_its_clients() -> Result<()> {
     let site = Site::start(["redis-6.0", "redis-6.0"], true)?;
@@ -381,7 +383,7 @@ fn a_6_0_whose_settings_can_not_be_changed_pauses_its_clients() -> Result<()> {
     Ok(())
 }
 
-/// A master also begins a new replication ID when its first replica connects.
+/// A new replication ID doesn't prove a promotion, because a master also generates one when its first replica connects.
 #[test]
 fn only_a_promotion_counts_as_one() -> Result<()> {
     let site = Site::start(["redis-8.0.6", "redis-8.0.6"], false)?;
@@ -427,7 +429,7 @@ fn a_node_of_a_cluster_is_refused_as_a_store_without_shards() -> Result<()> {
     Ok(())
 }
 
-/// Once the replica was asked to take over, `FAILOVER` has no time limit.
+/// `FAILOVER` no longer times out once it has asked the replica to take over.
 #[test]
 fn a_failover_to_a_store_that_went_away_is_aborted() -> Result<()> {
     let mut site = Site::start(["redis-8.0.6", "redis-8.0.6"], true)?;

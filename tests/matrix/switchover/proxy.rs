@@ -1,4 +1,4 @@
-//! A proxy between a driver and the servers that can cut the driver off at any of its requests.
+//! A proxy between a driver and the servers, which can interrupt the driver at any request.
 
 use std::{
     sync::{
@@ -20,28 +20,28 @@ use tokio::{
 };
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Parts of the commands that promote a successor, hold it for a year, and release it.
+/// Byte patterns that identify the commands to promote a successor, pause it for a year, and unpause it.
 const PROMOTION: &[u8] = b"REPLICAOF\r\n$2\r\nNO\r\n";
 const HOLD: &[u8] = b"31536000000\r\n";
 const RELEASE: &[u8] = b"UNPAUSE\r\n";
 
-/// Fate of the request at which the driver is cut off.
+/// What happens to the request at which the driver is interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Lost,
     Delivered,
-    /// Delivered to the server after this time.
+    /// Delivered to the server after this delay.
     Late(Duration),
-    /// Delivered to the server, but no answer comes back over that connection.
+    /// Delivered to the server, but no reply comes back on that connection.
     Unanswered,
 }
 
-/// Counter of the requests on all connections. It decides where the driver is cut off.
+/// Counts requests across all connections, and interrupts the driver at the chosen one.
 #[derive(Default)]
 pub struct Gate {
     seen: AtomicUsize,
     cut_at: AtomicUsize,
-    /// True if the next promotion is to get no answer.
+    /// Whether to drop the reply to the next promotion.
     cuts_promotion: AtomicBool,
     is_held: AtomicBool,
     fate: Mutex<Option<Fate>>,
@@ -49,14 +49,14 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Cuts the driver off at the request with this number, counted from now on. 0 cuts nothing.
+    /// Interrupts the driver at request number `cut_at`, counting from now. Pass 0 to disable.
     pub fn set(&self, cut_at: usize, fate: Fate) {
         *self.fate.lock() = Some(fate);
         self.seen.store(0, SeqCst);
         self.cut_at.store(cut_at, SeqCst);
     }
 
-    /// Drops the answer to the next command that lets a successor accept writes, so that the caller does not know of it.
+    /// Drops the reply to the next command that makes a successor writable, so that the caller can't tell whether it took effect.
     pub fn cut_promotion(&self, is_wanted: bool) {
         self.cuts_promotion.store(is_wanted, SeqCst);
     }
@@ -83,7 +83,7 @@ impl Gate {
     }
 }
 
-/// Starts the proxy of a server, and returns its port.
+/// Starts a proxy in front of a server, and returns the proxy's port.
 pub async fn start(store: u16, gate: Arc<Gate>) -> Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let port = listener.local_addr()?.port();

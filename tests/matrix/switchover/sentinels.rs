@@ -1,4 +1,4 @@
-//! Switchovers of servers that Sentinels watch.
+//! Tests switchovers of servers monitored by Sentinel.
 
 use std::{
     future::poll_fn,
@@ -19,7 +19,7 @@ use segue_lab::{
 
 use super::{proxy::Fate, *};
 
-/// A sidecar that has nothing to do when its server becomes master.
+/// A stand-in for a sidecar that does nothing when its server becomes master.
 struct NoHook;
 
 #[async_trait]
@@ -35,7 +35,7 @@ fn address(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Starts the Sentinels of a site, with more lines in their configs, and waits until they know each other.
+/// Starts a site's Sentinels with extra config lines, and waits until they have discovered each other.
 fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<Sentinel>> {
     let (store, master) = (Store::want(release)?, address(site.dials[0]));
     let start = |lines: &String| {
@@ -53,7 +53,7 @@ fn start_sentinels(site: &Site, release: &str, lines: &[String]) -> Result<Vec<S
     Ok(sentinels)
 }
 
-/// Moves the role there and back, and checks that every Sentinel names the new master when the driver has finished.
+/// Switches over and back, and checks that every Sentinel reports the new master by the time the driver returns.
 fn assert_sentinels_follow(stores: [&str; 2], count: usize) -> Result<()> {
     let site = Site::start(stores, true)?;
     let sentinels = start_sentinels(&site, stores[0], &vec![String::new(); count])?;
@@ -128,7 +128,7 @@ impl Site {
         self.stores.iter().try_for_each(|store| Ok(set.exec(&mut store.client()?)?))
     }
 
-    /// Creates the sidecar's user, and lets the drivers log in as it.
+    /// Creates the sidecar's user, and makes the drivers authenticate as that user.
     fn log_in(&mut self, rules: &str, password: &str) -> Result<()> {
         self.grant(rules)?;
         let file = self.folders[0].path().join("password");
@@ -138,8 +138,7 @@ impl Site {
         Ok(())
     }
 
-    /// Moves the role while the old master's driver listens to the Sentinels. Tries again for as long as the driver answers that it
-    /// is too early.
+    /// Switches over while the old master's driver listens for Sentinel messages. Retries as long as the driver returns "not yet".
     fn switch_while_listening(&self, to: usize) -> Result<()> {
         let (driver, switch) = (&self.drivers[1 - to], self.to(to));
         let moved = async {
@@ -156,7 +155,7 @@ impl Site {
         self.listen_during(1 - to, moved)?
     }
 
-    /// Runs a task while the driver of a server listens to the Sentinels.
+    /// Runs a task while a server's driver listens for Sentinel messages.
     fn listen_during<T>(&self, store: usize, task: impl Future<Output = T>) -> Result<T> {
         self.runtime.block_on(async {
             tokio::select! {
@@ -167,7 +166,7 @@ impl Site {
     }
 }
 
-/// Among these requests are the promotion and the message to the Sentinels.
+/// The interrupted requests include the promotion and the notification to the Sentinels.
 #[test]
 fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
     let (mut site, gate) = Site::start(["redis-8.0", "redis-8.0"], true)?.gated()?;
@@ -234,7 +233,7 @@ fn the_role_moves_back_only_after_a_sentinel_has_finished_its_failover() -> Resu
     Ok(())
 }
 
-/// The user of `docs/rights.md`.
+/// Uses the ACL user described in `docs/rights.md`.
 #[test]
 fn the_documented_user_has_all_rights() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "valkey-8.1"], true)?;
@@ -260,7 +259,7 @@ fn sentinels_are_informed_directly_without_the_right_to_publish() -> Result<()> 
     assert_only_informed(&sentinels)
 }
 
-/// A sidecar that can't read the Sentinels' messages does not know where they answer, and can't inform them directly either.
+/// A sidecar that can't read the Sentinels' hello messages doesn't know their addresses, so it can't notify them directly either.
 #[test]
 fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
@@ -282,7 +281,8 @@ fn the_role_stays_where_sentinels_can_not_be_heard() -> Result<()> {
     })?
 }
 
-/// Sentinels with a password can only be told, for which the sidecar's user needs a right.
+/// Password-protected Sentinels can only be notified through a published message, which the sidecar's user needs permission to
+/// send.
 #[test]
 fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()> {
     let mut site = Site::start(["redis-8.0", "redis-8.0"], true)?;
@@ -314,7 +314,7 @@ fn the_role_stays_where_sentinels_could_not_learn_of_a_new_master() -> Result<()
     site.listen_during(0, tried)?
 }
 
-/// The Sentinel ignores a message in its own name, and refuses to be asked without its password.
+/// The Sentinel ignores messages sent in its own name, and rejects queries without its password.
 #[test]
 fn a_single_sentinel_with_a_password_names_the_new_master() -> Result<()> {
     const PASSWORD: &str = "secret of the Sentinel";
@@ -361,8 +361,8 @@ fn sentinels_name_the_new_master_where_all_use_tls() -> Result<()> {
     assert_sentinels_follow_on(&site, start_sentinels(&site, "redis-8.0", &lines)?)
 }
 
-/// Moves the role where the servers announce the name of their host. Sentinels know it and name the IP address, unless they are to
-/// announce names too.
+/// Checks a switchover of servers that announce a hostname. Sentinels resolve it and report the IP address, unless they are
+/// configured to announce hostnames too.
 fn assert_named_hosts_are_followed(announce_hostnames: &str, count: usize) -> Result<()> {
     let site = Site::start_with(["redis-7.0", "redis-7.0"], true, &["--replica-announce-ip", "localhost"])?;
     let lines = format!("sentinel resolve-hostnames yes\nsentinel announce-hostnames {announce_hostnames}\n");
@@ -380,13 +380,13 @@ fn sentinels_name_a_new_master_by_the_name_that_it_announces() -> Result<()> {
     assert_named_hosts_are_followed("yes", 3)
 }
 
-/// The Sentinel ignores a message in its own name on a server, so it is informed directly.
+/// The Sentinel ignores a message published on a server in its own name, so the driver notifies it directly.
 #[test]
 fn a_single_sentinel_names_the_new_master() -> Result<()> {
     assert_sentinels_follow(["redis-8.0", "redis-8.0"], 1)
 }
 
-/// In a failover, the Sentinel would choose the third server or could not be relied on to choose the successor.
+/// In a failover of its own, the Sentinel would choose the third server, or at least might not choose the successor.
 #[test]
 fn a_single_sentinel_follows_whatever_the_priorities_are() -> Result<()> {
     for (release, priority) in [("redis-5.0", "1"), ("valkey-9.1", "0")] {

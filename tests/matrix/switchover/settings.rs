@@ -1,4 +1,4 @@
-//! Settings that a switchover changes for a moment, in the server's memory and in its config file.
+//! Tests settings that a switchover changes temporarily, both in the running server and in its config file.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -6,7 +6,8 @@ use segue_lab::test_ca::TestCa;
 
 use super::*;
 
-/// A comment that is no UTF-8, so that the sidecar can't read the file. Its user normally has no right to.
+/// A comment that isn't valid UTF-8, so that the sidecar can't read the file. In production, it usually lacks permission to read
+/// it.
 const UNREADABLE: &[u8] = b"# caf\xe9\n";
 
 /// Returns a server that reads a config file in this directory.
@@ -28,24 +29,24 @@ fn replicas_to_write(store: &Server) -> Result<String> {
     Ok(value)
 }
 
-/// Returns the lines of a config file that would make the server refuse writes, or follow nobody.
+/// Returns the lines of a config file that would make the server refuse writes or replicate from a dummy address.
 fn left(file: &Path) -> Result<Vec<String>> {
     let text = String::from_utf8_lossy(&fs::read(file)?).into_owned();
     let is_left = |line: &&str| line.ends_with("-to-write 1000") || line.ends_with("of 127.0.0.1 1");
     Ok(text.lines().filter(is_left).map(str::to_owned).collect())
 }
 
-/// The fate of a switchover once the old master refuses writes.
+/// What happens to a switchover after the old master starts refusing writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Then {
     Ends,
-    /// The sidecar ends. The guard learns of that by a pipe, which breaks whatever ends the process.
+    /// The sidecar exits. The guard detects this through a pipe, which closes however the process dies.
     CutOff,
-    /// The sidecar does nothing any more. The guard acts at its deadline.
+    /// The sidecar hangs, and the guard acts when its deadline expires.
     Hangs,
 }
 
-/// Moves the role, and lets the old master write its config file as soon as it refuses writes.
+/// Starts a switchover, and makes the old master rewrite its config file as soon as it refuses writes.
 fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()> {
     command!("CONFIG", "RESETSTAT").exec(&mut site.stores[0].client()?)?;
     let rewrite = async {
@@ -82,7 +83,7 @@ fn assert_file_is_restored(mut site: Site, file: &Path, then: Then) -> Result<()
     Ok(())
 }
 
-/// Waits until the old master accepts writes again, also after a restart.
+/// Waits until the old master accepts writes again, and would still do so after a restart.
 fn await_restored(site: &Site, file: &Path) -> Result<()> {
     // The end of the guard may interrupt a question of this process.
     let is_restored = || {
@@ -123,7 +124,7 @@ fn a_config_file_that_was_written_before_the_sidecar_hung_lets_the_store_accept_
     assert_files_are_restored(Then::Hangs)
 }
 
-/// The file tells what the settings were, and the sidecar ended before it had restored them.
+/// The damaged file recorded the original settings, and the sidecar exited before restoring them.
 #[test]
 fn a_damaged_file_of_settings_stops_no_switchover() -> Result<()> {
     let site = Site::start(["redis-6.0", "redis-6.0"], false)?;

@@ -1,4 +1,4 @@
-//! Clients that write unique keys to whichever store accepts them, and remember the acknowledged writes.
+//! Clients that write unique keys to whichever server accepts them, and record the acknowledged writes.
 
 use std::{
     sync::{
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use redis::{Connection, RedisResult};
 use segue_lab::{client, command};
 
-/// Number of clients that go on to the next server when one refuses a write.
+/// Number of clients that move on to the next server when a write is refused.
 const ROAMING: usize = 6;
 /// Pause between two writes of a client.
 const WRITE_PAUSE: Duration = Duration::from_millis(3);
@@ -31,7 +31,7 @@ pub struct Written {
     acknowledged: Instant,
 }
 
-/// A server that was a second master beside another one, and the time for which it was.
+/// A server that acted as a second master, and the period during which it did.
 pub struct Second {
     pub store: usize,
     pub from: Instant,
@@ -53,7 +53,7 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Starts clients that write to any of these ports, one client for each port that stays there, and clients that
+    /// Starts three kinds of client: roaming writers that use any of the ports, one writer pinned to each port, and clients that
     /// block on a list that stays empty.
     pub fn start<const N: usize>(ports: [u16; N]) -> Self {
         let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::default()));
@@ -70,8 +70,8 @@ impl Writers {
         Self { stop, written, threads, all: Vec::new() }
     }
 
-    /// Checks the writes since the last call: after the first write that `to` acknowledged, no write was sent that
-    /// `from` acknowledged.
+    /// Checks the writes since the last call: `from` must not have acknowledged any write sent after the first one that `to`
+    /// acknowledged.
     pub fn assert_never_two_masters(&mut self, from: usize, to: usize) -> Result<()> {
         let written = self.written_since();
         let first = written.iter().filter(|write| write.store == to).map(|write| write.acknowledged).min();
@@ -92,7 +92,7 @@ impl Writers {
         std::mem::take(&mut *self.written.lock())
     }
 
-    /// Leaves the writes so far out of [`Self::have_written`] and [`Self::assert_never_two_masters`].
+    /// Excludes the writes so far from [`Self::have_written`] and [`Self::assert_never_two_masters`].
     pub fn look(&mut self) {
         let written = self.written_since();
         self.all.extend(written);
@@ -104,13 +104,13 @@ impl Writers {
         (0..ROAMING).all(|writer| written.iter().any(|write| (write.writer, write.store) == (writer, store)))
     }
 
-    /// Ends the clients, and checks that the server has every acknowledged write.
+    /// Stops the clients, and checks that the server has every acknowledged write.
     pub fn assert_nothing_lost(self, port: u16) -> Result<()> {
         self.assert_lost_by(&[], port).map(drop)
     }
 
-    /// Ends the clients, and checks that the server has every acknowledged write except those that second masters
-    /// took. Returns the number of acknowledged and of lost writes.
+    /// Stops the clients, and checks that the server has every acknowledged write except those accepted by a second master. Returns
+    /// the numbers of acknowledged and lost writes.
     pub fn assert_lost_by(self, seconds: &[Second], port: u16) -> Result<(usize, usize)> {
         let (written, lost) = self.lost(port)?;
         let is_excused = |write: &&Written| seconds.iter().any(|second| second.took(write));
@@ -123,7 +123,7 @@ impl Writers {
         Ok((written, lost.len()))
     }
 
-    /// Ends the clients. Returns the number of acknowledged writes, and those that the server does not have.
+    /// Stops the clients. Returns the number of acknowledged writes, and the ones missing from the server.
     fn lost(mut self, port: u16) -> Result<(usize, Vec<Written>)> {
         self.stop.store(true, Relaxed);
         for thread in std::mem::take(&mut self.threads) {

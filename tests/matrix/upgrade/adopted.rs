@@ -1,4 +1,4 @@
-//! Changes of the master by an operator or a Sentinel while an upgrade runs.
+//! Tests master changes made by an operator or a Sentinel during an upgrade.
 
 use anyhow::{Result, ensure};
 use redis::Connection;
@@ -12,8 +12,7 @@ use super::{
 /// Timeout of a `FAILOVER`, in milliseconds.
 const FAILOVER_MS: u32 = 60_000;
 
-/// Moves the master's role with commands that every release has. The old master takes no writes until the others have
-/// all of them.
+/// Switches masters using only commands that every release supports. The old master refuses writes while the replicas catch up.
 pub fn move_master_manually(lab: &Lab, from: usize, to: usize) -> Result<()> {
     let mut old = client::connect(lab.stores[from].port)?;
     let mut deny =
@@ -38,7 +37,7 @@ fn follow(store: &mut Connection, host: &str, port: &str) -> Result<()> {
     Ok(command!("REPLICAOF", host, port).exec(store)?)
 }
 
-/// Waits until `to` is master and all other servers follow it.
+/// Waits until `to` is master and all other servers replicate from it.
 pub fn await_adopted(lab: &Lab, to: usize) -> Result<()> {
     let link = lab.stores[to].link.to_string();
     await_condition("all follow the new master", || {

@@ -1,5 +1,5 @@
-//! A second log for `tests/compat`, of upgrades that do not go smoothly, with the state to which the recorded release came
-//! by itself. Today's sidecars must decide as that release did while one of its sidecars takes part.
+//! Records a second log for `tests/compat`, covering upgrades that run into failures, along with the state that the recorded
+//! release derived from it. Current sidecars must make the same decisions while a sidecar of that release is in the mesh.
 
 use std::{collections::BTreeMap, fs};
 
@@ -13,7 +13,7 @@ use super::{
     samples::{mesh, read_kept, read_log, write_json},
 };
 
-/// Commands between two looks for a snapshot, which a sidecar makes of 200 entries.
+/// Number of commands to send between checks for a snapshot. A sidecar takes a snapshot every 200 entries.
 const PADDING: usize = 50;
 
 #[test]
@@ -51,7 +51,7 @@ fn take_failures() -> Result<()> {
     write_json(&folder.join("state.json"), &state)
 }
 
-/// Reads the log of n3. Returns its newest snapshot: the index of the last entry in it, and the state.
+/// Reads n3's log. Returns the last entry index and the state of its latest snapshot.
 fn read(lab: &Lab, log: &mut BTreeMap<u64, String>) -> Result<Option<(u64, Value)>> {
     lab.nodes[2].sidecar.stop()?;
     read_log(&mesh(lab, 2), log)?;
@@ -61,7 +61,7 @@ fn read(lab: &Lab, log: &mut BTreeMap<u64, String>) -> Result<Option<(u64, Value
     Ok(index.map(|index| (index, kept["snapshot"].clone())))
 }
 
-/// Upgrades n2 as a canary. The install hook of n3 fails twice, so that n3 returns to the old release.
+/// Upgrades n2 as a canary. The install hook on n3 then fails twice, so n3 is restored to the old release.
 fn fail_until_taken_back(lab: &Lab) -> Result<()> {
     let strategy = ["--canary", "1", "--canary-soak", "2s", "--batch", "2", "--attempts-max", "2"];
     lab.start_upgrade_with(0, "redis-8.0", &strategy)?;
@@ -73,7 +73,7 @@ fn fail_until_taken_back(lab: &Lab) -> Result<()> {
     lab.await_phase("rolled-back").map(drop)
 }
 
-/// Upgrades n2 and n3 at the same time, until the same hook fails.
+/// Upgrades n2 and n3 together, until the install hook on n3 fails again and triggers an automatic rollback.
 fn roll_back_by_itself(lab: &Lab) -> Result<()> {
     lab.await_in_sync()?;
     let strategy = ["--batch", "2", "--attempts-max", "1", "--on-failure", "rollback"];
@@ -84,7 +84,7 @@ fn roll_back_by_itself(lab: &Lab) -> Result<()> {
     lab.await_in_sync().map(drop)
 }
 
-/// Lets n2 wait for its master until the gate times out. Then upgrades it and n3.
+/// Keeps n2 from syncing with its master until the gate times out, then upgrades n2 and n3.
 fn time_out_at_a_gate(lab: &Lab) -> Result<()> {
     let mut master = client::connect(lab.ports()[0])?;
     let mut set_sync_rules =

@@ -1,4 +1,4 @@
-//! Tests of the files that belong to a release besides its data: its configuration, and the rights of its users.
+//! Tests a release's files other than its data: the server config and user permissions.
 
 use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 
@@ -14,7 +14,7 @@ use segue_redis::releases::settings;
 
 use super::lab::{Lab, NODES, Plan, SYNC_TIME_MAX};
 
-/// Shell commands of the optional hooks. They run the files of these names in the sidecar's directory.
+/// Config lines for the optional hooks. Each hook runs the file of the same name in the sidecar's directory.
 const CHECK_START: &str = r#"check_start = ["sh", "-c", ". ./check_start", "{release}"]"#;
 const BOTH_HOOKS: &str = r#"check_start = ["sh", "-c", ". ./check_start", "{release}"]
 save_snapshot = ["sh", "-c", ". ./save_snapshot", "{from}", "{store_port}"]"#;
@@ -25,7 +25,7 @@ fn config_file(lab: &Lab, number: usize) -> PathBuf {
     lab.stores[number].folder().join("redis.conf")
 }
 
-/// Lets the server of a node start from a configuration file with these lines. `start` is the command before the server.
+/// Makes a node's server start from a config file that contains `lines`. `start` is the shell code for its start hook.
 fn use_config_file(lab: &Lab, number: usize, lines: &str, start: &str) -> Result<()> {
     let (port, folder) = (lab.stores[number].port, lab.stores[number].folder().display());
     let text = format!(
@@ -95,7 +95,7 @@ fn the_example_hooks_keep_the_way_back_open() -> Result<()> {
     Ok(())
 }
 
-/// Lets 8.0 rewrite a configuration file of which the older release has no copy.
+/// Redis 8.0 rewrites a config file, and there is no separate copy for the older release.
 #[test]
 fn the_example_check_refuses_a_file_with_which_the_older_release_does_not_start() -> Result<()> {
     let ([port], folder) = (port::free_ports()?, tempfile::tempdir()?);
@@ -130,7 +130,7 @@ fn the_example_check_refuses_a_file_with_which_the_older_release_does_not_start(
     Ok(())
 }
 
-/// A node of a cluster does not start with a `replicaof`.
+/// A cluster node refuses to start if `replicaof` is set.
 #[test]
 fn the_example_start_hook_starts_a_node_of_a_cluster() -> Result<()> {
     let store = Store::want("redis-8.0")?;
@@ -154,7 +154,7 @@ fn the_example_start_hook_starts_a_node_of_a_cluster() -> Result<()> {
     Ok(())
 }
 
-/// Starts an upgrade to 8.0 whose servers share a configuration file with 6.0, and lets 8.0 rewrite it on all nodes.
+/// Starts an upgrade in which 6.0 and 8.0 share a config file, and makes 8.0 rewrite that file on every node.
 fn upgrade_and_rewrite(plan: &Plan) -> Result<Lab> {
     let lab = Lab::start(plan)?;
     for number in 0..NODES.len() {
@@ -229,7 +229,7 @@ fn the_hook_check_start_refuses_an_upgrade_and_a_rollback() -> Result<()> {
     Ok(())
 }
 
-/// From 7.0 on, a user without rules for channels may use none.
+/// Since 7.0, a user without channel rules can't access any channel.
 #[test]
 fn an_upgrade_waits_while_users_have_fewer_rights() -> Result<()> {
     let plan = Plan { upgrade: "gate_time_max = \"20s\"", ..Plan::new("redis-6.0", "redis-8.0") };

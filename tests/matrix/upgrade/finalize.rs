@@ -1,4 +1,4 @@
-//! Replicas that don't come back to the sidecar which has ended their links at finalize.
+//! Tests replicas that fail to reconnect to a sidecar after `finalize` closes their links.
 
 use anyhow::{Context, Result};
 use segue_lab::{
@@ -22,7 +22,7 @@ fn upgraded() -> Result<(Lab, usize)> {
     Ok((lab, master))
 }
 
-/// Makes the next connections of a replica fail, and leaves it the link that it has.
+/// Makes a replica's future connections to its master fail, without affecting its current link.
 fn set_wrong_password(port: u16, is_wrong: bool) -> Result<()> {
     let password = if is_wrong { "wrong" } else { "" };
     command!("CONFIG", "SET", "masterauth", password).exec(&mut client::connect(port)?).context("CONFIG SET")
@@ -34,7 +34,7 @@ fn finalize_until_it_waits(lab: &Lab, at: usize, replica: &str) -> Result<()> {
     await_at(lab, at, &waits, |status| status["journal"].to_string().contains(&waits)).map(drop)
 }
 
-/// A replica follows the former master for up to a second after a switchover, and a quick finalize finds it there.
+/// A replica keeps replicating from the former master for up to a second after a switchover, so a quick finalize can find it there.
 #[test]
 fn finalize_ends_when_a_replica_reconnects_to_another_node() -> Result<()> {
     let (lab, master) = upgraded()?;

@@ -1,4 +1,4 @@
-//! A replica is stopped only when the others receive the master's stream, or after a time limit.
+//! Tests that a replica is stopped only once the other replicas are receiving the master's stream, or after a timeout.
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{child::wait_for, client, command};
@@ -7,7 +7,7 @@ use super::lab::{Lab, Plan, TRANSACTION_TIME_MAX};
 
 const GIVEN_UP: &str = "stopping the server although only";
 
-/// Starts an upgrade, and waits until the stop hook of the first master has begun.
+/// Starts an upgrade, and waits until the original master's stop hook is running.
 fn upgrade_until_stop_of_n1(lab: &Lab) -> Result<()> {
     lab.stores[0].block("stop")?;
     lab.start_upgrade(0, "redis-8.0")?;

@@ -1,4 +1,4 @@
-//! Two clusters whose nodes have the same names, and one wrong address in a config.
+//! Tests two clusters that use the same node names, where one config has an address from the wrong cluster.
 
 use std::{fs, thread};
 
@@ -10,7 +10,7 @@ use super::{
     lab::{Lab, NODES, Plan, SYNC_TIME_MAX},
 };
 
-/// Returns the node whose sidecar leads.
+/// Returns the node whose sidecar is the Raft leader.
 fn leader(lab: &Lab) -> Result<usize> {
     let leader = wait_for(SYNC_TIME_MAX, || {
         let leader = lab.status(1).unwrap_or_default()["mesh"]["leader"].clone();
@@ -19,7 +19,7 @@ fn leader(lab: &Lab) -> Result<usize> {
     leader.context("no node leads")
 }
 
-/// The address leads a node to the leader of the other cluster, where it looks for its own.
+/// The wrong address sends a node to the other cluster's leader instead of its own.
 #[test]
 fn a_wrong_address_lets_no_cluster_upgrade_another_one() -> Result<()> {
     let plan = Plan::new("redis-6.0", "redis-8.0");

@@ -1,4 +1,4 @@
-//! Hooks and settings that are wrong: the operator can read the reason, and the node is restored if it was touched.
+//! Tests faulty hooks and settings. The operator must be shown the reason, and a node that was already changed must be restored.
 
 use std::{fs, time::Duration};
 
@@ -8,10 +8,10 @@ use serde_json::json;
 
 use super::lab::{Lab, NODES, Plan, SYNC_TIME_MAX};
 
-/// Time after which repeated orders are no coincidence, with that of a slow machine.
+/// Timeout for Segue to recognize that repeated `REPLICAOF` commands are no coincidence, even on a slow machine.
 const ORDERS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Shell command of the hook `master_moved`. It runs the file of this name in the sidecar's directory.
+/// Config line for the `master_moved` hook, which runs the file of the same name in the sidecar's directory.
 const MASTER_MOVED: &str = r#"master_moved = ["sh", "-c", ". ./master_moved"]"#;
 const LEADS_NOBODY: &str = "date +%s >>failed-at; echo 'no balancer answers' >&2; exit 1";
 const LEADS_NOBODY_WHY: &str =
@@ -19,7 +19,7 @@ const LEADS_NOBODY_WHY: &str =
 
 struct BrokenHook {
     hook: &'static str,
-    /// Lines of shell that break the hook for `redis-8.0` only, so that the rollback works.
+    /// Shell code that breaks the hook for `redis-8.0` only, so that the rollback works.
     lines: &'static str,
     /// Texts that the reported reason must contain.
     why: &'static [&'static str],
@@ -56,7 +56,7 @@ const BROKEN_HOOKS: [BrokenHook; 4] = [
     },
 ];
 
-/// Checks that the tables in all that an operator reads fit a usual terminal. A table ends with an empty line.
+/// Checks that every table in the operator-facing output fits a standard terminal. A table ends at an empty line.
 fn assert_tables_fit(lab: &Lab) -> Result<()> {
     for words in [
         "status",
@@ -137,7 +137,7 @@ fn a_broken_hook_is_reported_and_its_node_restored() -> Result<()> {
     Ok(())
 }
 
-/// After the move, the old master would follow nobody.
+/// After the switchover, the old master would be unable to reach the new one.
 #[test]
 fn an_address_that_the_master_could_not_follow_is_found_before_the_upgrade() -> Result<()> {
     let lab = Lab::start(&Plan { dead_dial: Some(("n1", "n2")), ..Plan::new("redis-7.0", "redis-8.0") })?;
@@ -149,7 +149,7 @@ fn an_address_that_the_master_could_not_follow_is_found_before_the_upgrade() -> 
     Ok(())
 }
 
-/// An operator of Kubernetes may repeat its orders for ever. They would undo the move of the master's role.
+/// A Kubernetes operator may keep sending `REPLICAOF` indefinitely, which would undo the switchover.
 #[test]
 fn somebody_who_keeps_sending_replicaof_is_named_before_the_upgrade() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
@@ -172,7 +172,7 @@ fn somebody_who_keeps_sending_replicaof_is_named_before_the_upgrade() -> Result<
     Ok(())
 }
 
-/// Starts an upgrade in which no hook `master_moved` succeeds, and waits until the old master's server is to be stopped.
+/// Starts an upgrade in which every `master_moved` hook fails, and waits until the old master is due to be stopped.
 fn upgrade_without_leading_clients(upgrade: &'static str) -> Result<Lab> {
     let plan = Plan { upgrade, tables: MASTER_MOVED, ..Plan::new("redis-6.0", "redis-8.0") };
     let lab = Lab::start(&plan)?;
@@ -190,7 +190,7 @@ fn upgrade_without_leading_clients(upgrade: &'static str) -> Result<Lab> {
     Ok(lab)
 }
 
-/// A load balancer that the hook could not reach still leads clients to the old master.
+/// A load balancer that the hook couldn't reach is still sending clients to the old master.
 #[test]
 fn the_old_master_is_stopped_once_the_hook_master_moved_succeeds() -> Result<()> {
     let lab = upgrade_without_leading_clients("")?;

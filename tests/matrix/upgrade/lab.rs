@@ -1,4 +1,4 @@
-//! A cluster of three nodes on loopback, with an operator who addresses nodes by index and tolerates pauses.
+//! A three-node cluster on loopback, with helpers that act as the operator. They address nodes by index and tolerate pauses.
 
 use std::{fs, ops::Deref, process::Command, sync::Arc, time::Duration};
 
@@ -14,16 +14,16 @@ use tokio::runtime::{self, Runtime};
 
 use crate::switchover::proxy::{self, Gate};
 
-/// Texts of `segue upgrade` when it is unknown whether a command will take effect.
+/// Messages that `segue upgrade` prints when it can't tell whether a command will take effect.
 const UNKNOWN_OUTCOMES: [&str; 3] =
     ["it may still come to be", "it may have been agreed", "did not answer within"];
 pub const NODES: [&str; 3] = ["n1", "n2", "n3"];
-/// Path of the `segue` of this build.
+/// Path to the `segue` binary under test.
 pub const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
 pub struct Lab {
     cluster: Cluster,
-    /// The gate before each server, after [`Self::start_gated`].
+    /// The gate in front of each server. Set by [`Self::start_gated`].
     pub gates: Vec<Arc<Gate>>,
     _gates_runtime: Option<Runtime>,
 }
@@ -53,8 +53,8 @@ impl Lab {
         Ok(Self { cluster, gates, _gates_runtime: Some(runtime) })
     }
 
-    /// Makes a hook of the node run these lines of shell before the script, whose arguments they can use or change:
-    /// `$2` is the hook, `$3` the directory, `$4` the release, `$5` the port, `$6` and `$7` are the master.
+    /// Makes a node's hook run `lines` of shell code before its usual script. The code can read or change the script's arguments:
+    /// `$2` is the hook, `$3` the directory, `$4` the release, `$5` the port, and `$6` and `$7` the master's address.
     pub fn override_hook(&self, number: usize, hook: &str, lines: &str) -> Result<()> {
         Ok(fs::write(self.nodes[number].sidecar.folder().join(hook), lines)?)
     }
@@ -67,7 +67,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Returns how often a hook of the node has begun to wait.
+    /// Returns the number of times that a hook on this node has blocked.
     pub fn blocked_hooks(&self, number: usize) -> usize {
         let held = fs::read_to_string(self.stores[number].folder().join("held"));
         held.map_or(0, |held| held.lines().count())
@@ -97,8 +97,8 @@ impl Lab {
         self.segue(number, &["losses"])?.map_err(|why| anyhow::anyhow!("no losses: {why}"))
     }
 
-    /// Runs `segue upgrade …` until its outcome is known. On a slow machine the first try may take effect although it
-    /// timed out, and then a repeated command fails because there is nothing left to do.
+    /// Runs `segue upgrade …`, retrying until the outcome is known. On a slow machine, an attempt may time out and still take
+    /// effect, in which case the retry fails because there is nothing left to do.
     pub fn command(&self, number: usize, words: &[&str]) -> Result<String> {
         let mut is_outcome_unknown = false;
         let outcome = wait_for(SYNC_TIME_MAX, || match self.upgrade(number, words)? {
@@ -115,12 +115,12 @@ impl Lab {
             .with_context(|| format!("segue upgrade {words:?}: the outcome stays unknown after many tries"))
     }
 
-    /// Starts an upgrade. It is tried again while it is refused, because a replica may lag behind for a moment.
+    /// Starts an upgrade. Retries while the start is refused, because a replica may be lagging briefly.
     pub fn start_upgrade(&self, number: usize, to: &str) -> Result<()> {
         self.start_upgrade_with(number, to, &[])
     }
 
-    /// Starts an upgrade like [`Self::start_upgrade`], with more options of `segue upgrade start`.
+    /// Like [`Self::start_upgrade`], with extra options for `segue upgrade start`.
     pub fn start_upgrade_with(&self, number: usize, to: &str, options: &[&str]) -> Result<()> {
         let mut why = String::new();
         let begun = wait_for(SYNC_TIME_MAX, || {
@@ -156,8 +156,7 @@ impl Lab {
         met.with_context(|| format!("timed out waiting for: {what}\n{last:#}\n{}", self.logs()))
     }
 
-    /// Waits until the shared state says that the node runs the new release. Resumes the upgrade if a slow machine
-    /// paused it.
+    /// Waits until the agreed state shows the node on the new release. Resumes the upgrade if it pauses on a slow machine.
     pub fn await_upgraded(&self, node: &str) -> Result<()> {
         self.await_status(&format!("{node} runs the new release"), |status| {
             self.resume_unless(status, |_| false);
@@ -167,8 +166,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Waits until the upgrade is paused because of this step of this node. Resumes it after other pauses, which a
-    /// slow machine can cause.
+    /// Waits until the upgrade pauses at this step on this node. Resumes after any other pause, which a slow machine can cause.
     pub fn await_pause(&self, step: &str, node: &str) -> Result<Value> {
         let why = format!("{step} of {node} ");
         let is_it = |paused: &Value| paused["why"].as_str().is_some_and(|reason| reason.starts_with(&why));
@@ -211,7 +209,7 @@ impl Lab {
         synced.context("the servers are not in sync")
     }
 
-    /// Waits until the server follows that master through the master's sidecar.
+    /// Waits until the server replicates from `master` through the master's sidecar.
     pub fn await_follows(&self, number: usize, master: usize) -> Result<()> {
         let link = self.stores[master].link.to_string();
         let follows = wait_for(SYNC_TIME_MAX, || {

@@ -1,4 +1,4 @@
-//! Upgrades of three servers whose sidecars use an etcd in the ways of a large cluster, because they have many witnesses.
+//! Tests upgrades of three servers whose mesh has so many witnesses that the sidecars use etcd in large-cluster mode.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::etcd::lab::Server;
 
-/// Returns the lines of `[mesh]`, and all witnesses but this one as peers.
+/// Returns the `[mesh]` config lines, followed by a peer entry for every witness except `own`.
 fn mesh_lines(server: &Server, own: Option<usize>) -> Result<String> {
     let mut text = server.mesh_lines().to_owned();
     for number in (0..SMALL_MEMBERS_MAX).filter(|number| Some(*number) != own) {

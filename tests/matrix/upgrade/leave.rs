@@ -1,4 +1,4 @@
-//! An upgrade by a script, from the check before it to the removal of Segue; and what `explain` knows of other nodes.
+//! Tests a scripted upgrade, from the initial check to the removal of Segue, and what `explain` reports about other nodes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,17 +14,17 @@ use super::{
     lab::{Lab, NODES, Plan},
 };
 
-/// Exit code of `segue upgrade … --wait` for a pause.
+/// Exit code of `segue upgrade … --wait` when the upgrade pauses.
 const PAUSED: i32 = 3;
 
-/// Runs a command with the config of a node. Returns its exit code and all that it prints.
+/// Runs a `segue` command with a node's config. Returns its exit code and its combined output.
 pub fn segue(lab: &Lab, number: usize, words: &[&str]) -> Result<(i32, String)> {
     let output = lab.nodes[number].sidecar.command(words).output()?;
     let text = [output.stdout, output.stderr].concat();
     Ok((output.status.code().context("segue was killed")?, String::from_utf8(text)?))
 }
 
-/// Runs a command of `segue upgrade` and waits for its goal. Resumes the upgrade if a slow machine has paused it.
+/// Runs a `segue upgrade` subcommand with `--wait`. Resumes the upgrade if it pauses on a slow machine.
 fn run_to_goal(lab: &Lab, words: &[&str]) -> Result<()> {
     let mut ended = segue(lab, 1, &[&["upgrade"], words, &["--wait", "--timeout", "5m"]].concat())?;
     while ended.0 == PAUSED {
@@ -71,8 +71,8 @@ fn after_an_upgrade_the_stores_leave_their_sidecars_without_a_full_sync() -> Res
     assert_nothing_lost(&lab, writers).map(drop)
 }
 
-/// Sentinels watch the master through its sidecar, as `docs/upgrade.md` asks for explicit links. The commands that `leave`
-/// prints make them watch the servers themselves, and without sidecars they still replace a master.
+/// The Sentinels monitor the master through its sidecar, as `docs/upgrade.md` requires for explicit links. The commands printed by
+/// `leave` point them at the servers directly, and failover must still work once the sidecars are gone.
 #[test]
 fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-8.0", "redis-8.0"))?;
@@ -142,7 +142,7 @@ fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<(
     })
 }
 
-/// Runs a line of advice, up to its comment, on the server or sentinel at this port.
+/// Runs a suggested command, minus any trailing comment, on the server or Sentinel at `port`.
 fn run_line(line: &str, port: u16) -> Result<()> {
     let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
     let (name, arguments) = words.split_first().context("an empty line")?;

@@ -1,4 +1,4 @@
-//! Losses during an upgrade: clients write data to the upgraded master that the old release can't hold.
+//! Tests losses during an upgrade, when clients write data to the upgraded master that the old release can't hold.
 
 use std::fs;
 

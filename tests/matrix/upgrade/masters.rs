@@ -1,4 +1,4 @@
-//! Old masters that crash right after a switchover, and restart as masters because their config says so.
+//! Tests old masters that crash right after a switchover, and restart as masters because of their config.
 
 use std::time::Instant;
 
@@ -11,8 +11,7 @@ use super::{
 use crate::switchover::writers::{Second, Writers};
 
 impl Lab {
-    /// Starts the server as a master, as a service manager that knows nothing of roles would. Returns the time of the
-    /// start.
+    /// Starts the server as a master, as a service manager that is unaware of roles would. Returns the start time.
     fn start_as_master(&self, store: usize) -> Result<Instant> {
         let from = Instant::now();
         self.stores[store].run("start", "", None)?;
@@ -24,7 +23,7 @@ impl Lab {
         Ok(Second { store, from, to: Instant::now() })
     }
 
-    /// Returns the number of writes that the server took as a second master, as its sidecar reports it.
+    /// Returns the number of writes that the server accepted as a second master, according to its sidecar.
     fn reported_writes(&self, node: usize) -> Result<f64> {
         let counted = |name: &str| {
             let name = format!("segue_upgrade_second_master{name}_total");

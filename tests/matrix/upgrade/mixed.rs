@@ -1,5 +1,4 @@
-//! Upgrade of Segue itself while it upgrades the servers: sidecars of an earlier and of the current release work in
-//! one mesh.
+//! Tests upgrading Segue itself during a server upgrade, so that earlier and current sidecars share one mesh.
 
 use std::path::Path;
 
@@ -46,9 +45,9 @@ fn sidecars_of_format_9_can_be_replaced_during_an_upgrade_with_etcd() -> Result<
     replace_sidecars(earlier::FORMAT_9, etcd.mesh_lines())
 }
 
-/// Replaces each sidecar while another node's upgrade is under way: that of n1, which is master then, by a takeover, and
-/// the others by a restart. The format level of the shared state must stay until the next upgrade, because sidecars of the
-/// earlier release took part in this one.
+/// Replaces each sidecar while another node is being upgraded. The sidecar of n1, the master at that point, is replaced by a
+/// takeover, and the others by a restart. The format level must not rise until the next upgrade, because earlier sidecars took part
+/// in this one.
 fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()> {
     let earlier = release.binary()?;
     // Earlier sidecars let a changed default through, and the next preflight would refuse nodes that persist differently.
@@ -102,8 +101,7 @@ fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()>
     lab.await_phase("rolled-back").map(drop)
 }
 
-/// Waits until a node is being upgraded, and replaces a sidecar. Another sidecar must then still get its commands
-/// accepted.
+/// Waits until a node is being upgraded, then replaces a sidecar. Commands sent through another sidecar must still be accepted.
 fn replace_while_held(lab: &Lab, upgrading: usize, replaced: usize) -> Result<()> {
     if upgrading == 1 {
         lab.start_upgrade(0, "redis-8.0")?;

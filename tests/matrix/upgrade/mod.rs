@@ -1,4 +1,4 @@
-//! Upgrades, rollbacks and finalizations of whole clusters by their sidecars.
+//! Tests sidecars upgrading, rolling back and finalizing whole clusters.
 
 mod adopted;
 mod failure_samples;
@@ -33,7 +33,7 @@ use segue_lab::{acked_writes as paced, child::wait_for, client, client::Info, co
 use crate::switchover::writers::Writers;
 use lab::{Lab, NODES, Plan, SYNC_TIME_MAX, TRANSACTION_TIME_MAX};
 
-/// Pause between a failed try of a step and the next one.
+/// Delay before a failed step is retried.
 const RETRY_PAUSE_MS: u64 = 5000;
 
 fn await_condition(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -55,8 +55,7 @@ fn assert_nothing_lost(lab: &Lab, writers: paced::Writers) -> Result<usize> {
     Ok(master)
 }
 
-/// Waits until a master has given its role away and its sidecar got no answer from the new one. Returns the old and
-/// the new master.
+/// Waits until the master has stepped down and its sidecar has missed the new master's reply. Returns the old and new masters.
 fn await_interrupted_switchover(lab: &Lab) -> Result<[usize; 2]> {
     // A server that is being upgraded does not answer.
     let from = (0..NODES.len()).find(|store| is_master(lab, *store).unwrap_or(false)).context("no master")?;
@@ -111,7 +110,7 @@ fn an_upgrade_a_rollback_and_a_second_upgrade_lose_no_write() -> Result<()> {
     writers.assert_nothing_lost(lab.ports()[master])
 }
 
-/// Returns the lines of a server's log that tell of its starts, ends and synchronizations.
+/// Returns the lines in a server's log about starts, shutdowns and syncs.
 fn lifecycle(log: &str) -> String {
     const SIGNS: [&str; 6] = ["version=", "Loading RDB", "SIGTERM", "exit", "esync", "FAILOVER"];
     let tells = |line: &&str| SIGNS.iter().any(|sign| line.contains(sign));
@@ -138,8 +137,8 @@ fn assert_rolled_back_with_data(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Gives each replica a replication ID of its own, by a full sync from the upgraded master, which is pinned to 6.0.
-/// Returns the number of full syncs that the master has given.
+/// Gives each replica its own replication ID by forcing a full sync from the upgraded master, which is pinned to 6.0. Returns the
+/// number of full syncs that the master has served.
 fn force_own_replication_ids(lab: &Lab) -> Result<u64> {
     let master = lab.await_in_sync()?;
     command!("CONFIG", "SET", "repl-backlog-size", 16384).exec(&mut client::connect(lab.ports()[master])?)?;
@@ -157,7 +156,7 @@ fn force_own_replication_ids(lab: &Lab) -> Result<u64> {
     lab.full_syncs(master)
 }
 
-/// Watches that the replicas do not lose their master all at the same time.
+/// Monitors that the replicas never all lose their link to the master at the same time.
 struct LinkWatch {
     stop: Arc<AtomicBool>,
     checks: JoinHandle<Result<u32>>,
@@ -263,7 +262,7 @@ fn a_node_whose_new_program_is_missing_is_restored_with_the_reason() -> Result<(
 
 #[test]
 fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
-    /// Half of the line that the hook prints first.
+    /// Limit on the sidecar's memory growth: half the length of the first line that the hook prints.
     const GROWTH_BYTES_MAX: u64 = 25_000_000;
     let hangs = r#"["sh", "-c", "case $1 in redis-8*) head -c 50000000 /dev/zero; echo; echo fetching; sleep 600 ;; esac", "install", "{release}"]"#;
     let plan = Plan {
@@ -302,7 +301,7 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
     Ok(())
 }
 
-/// The master refuses new replicas, while those that already follow it go on.
+/// The master refuses new replicas, while those already connected keep replicating.
 #[test]
 fn an_upgrade_pauses_while_a_node_cannot_catch_up_and_can_be_resumed() -> Result<()> {
     let plan = Plan { upgrade: "gate_time_max = \"15s\"", ..Plan::new("redis-6.0", "redis-8.0") };
@@ -333,7 +332,7 @@ fn an_upgrade_pauses_while_a_node_cannot_catch_up_and_can_be_resumed() -> Result
     lab.await_upgraded("n2")
 }
 
-/// Segue moves the master's role of a 6.0 by a transaction.
+/// On 6.0, Segue performs the switchover in a transaction.
 #[test]
 fn preflight_reports_a_user_that_may_run_no_transaction() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-6.0", "redis-8.0"))?;

@@ -1,4 +1,4 @@
-//! Clients use features of the new release before the upgrade is finalized.
+//! Tests clients that use features of the new release before the upgrade is finalized.
 
 use anyhow::{Result, ensure};
 use segue_lab::{client, command};
@@ -92,7 +92,7 @@ fn content_that_only_a_rollback_would_lose_does_not_pause_the_upgrade() -> Resul
     await_everywhere(&lab, "vectors")
 }
 
-/// Redis 8.0.6 sends and stores what 8.0.2 can't read, although both are called `redis-8.0`.
+/// Redis 8.0.6 sends and stores data that 8.0.2 can't read, although both count as `redis-8.0`.
 #[test]
 fn links_are_pinned_to_the_patch_release_that_the_nodes_run() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-8.0.6", "redis-8.2"))?;

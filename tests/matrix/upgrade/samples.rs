@@ -1,5 +1,4 @@
-//! Samples for `tests/compat`, taken from a real upgrade: what sidecars store on disk and in etcd, and what they
-//! answer.
+//! Records samples for `tests/compat` from a real upgrade: what sidecars store on disk and in etcd, and their API responses.
 
 #[path = "../../compat/outline.rs"]
 #[allow(dead_code, reason = "the outline of commands needs no servers")]
@@ -26,14 +25,13 @@ use serde_json::{Value, json};
 use super::lab::{Lab, NODES, Plan, SEGUE, SYNC_TIME_MAX};
 use crate::etcd::lab::Server;
 
-/// Number of losses from the data that the old release can't hold, and from one command that gets longer in
-/// translation.
+/// Minimum number of losses, caused by data that the old release can't hold and by one command that gets longer in translation.
 const LOSSES_MIN: u64 = 22;
 const TABLES: &str = "[translation]\nloss = \"degrade\"\n";
 
-/// Environment variable that names the directory to write.
+/// Environment variable that specifies the output directory.
 const FOLDER: &str = "SEGUE_SAMPLES";
-/// Environment variable with the path of the `segue` that writes the samples. By default it is the one of this build.
+/// Environment variable that specifies the `segue` binary to record. Defaults to the binary under test.
 const PROGRAM: &str = "SEGUE_SAMPLED";
 
 #[test]
@@ -48,7 +46,7 @@ fn take_samples() -> Result<()> {
     sample_etcd(program, &folder)
 }
 
-/// Compares the answers of the current sidecars with the stored ones, whose fields scripts may read.
+/// Compares the current sidecars' responses with the recorded ones, whose fields scripts may depend on.
 #[test]
 fn answers_still_have_every_field_of_format_1() -> Result<()> {
     let lab = Lab::start(&Plan { tables: TABLES, ..Plan::new("redis-6.0", "redis-8.0") })?;
@@ -125,7 +123,7 @@ fn sample_etcd(program: &'static str, folder: &Path) -> Result<()> {
     write_json(&folder.join("etcd.json"), &json!(keys))
 }
 
-/// Returns the plan of an upgrade. It is tried again while it is refused, as in [`Lab::start_upgrade`].
+/// Returns the upgrade plan. Retries while the request is refused, like [`Lab::start_upgrade`].
 fn await_plan(lab: &Lab) -> Result<Value> {
     let mut why = String::new();
     let plan =
@@ -155,8 +153,8 @@ fn upgrade_and_roll_back(lab: &Lab) -> Result<()> {
     lab.await_in_sync().map(drop)
 }
 
-/// Does something once all nodes but n1 are upgraded. The hook is released in any case, because the lab can't end
-/// while it is blocked.
+/// Runs `work` once all nodes except n1 are upgraded. Always unblocks the hook, because the lab can't shut down while it is
+/// blocked.
 fn with_upgrade_half_done<T>(lab: &Lab, work: impl FnOnce(&Lab) -> Result<T>) -> Result<T> {
     lab.stores[0].block("stop")?;
     let done = upgrade_halfway(lab).and_then(|()| work(lab));
@@ -164,7 +162,7 @@ fn with_upgrade_half_done<T>(lab: &Lab, work: impl FnOnce(&Lab) -> Result<T>) ->
     done
 }
 
-/// Upgrades until n1 has given its role away, and writes data to the new master that n1 can't hold.
+/// Runs the upgrade until n1 is no longer master, then writes data to the new master that n1 can't hold.
 fn upgrade_halfway(lab: &Lab) -> Result<()> {
     lab.start_upgrade(0, "redis-8.0")?;
     lab.await_blocked_hook("n1", "stop")?;
@@ -180,7 +178,7 @@ fn upgrade_halfway(lab: &Lab) -> Result<()> {
     lab.await_status("losses", |status| total(status) >= LOSSES_MIN).map(drop)
 }
 
-/// Returns the answers of the sidecars of the old and the new master to every request that scripts can make.
+/// Returns the responses of the old and new masters' sidecars to every request available to scripts.
 fn answers(lab: &Lab, plan: Value) -> Result<BTreeMap<String, Value>> {
     let mut answers = BTreeMap::from([("segue upgrade plan --json".to_owned(), plan)]);
     let master = lab.master_of(&[1, 2])?;
@@ -218,7 +216,7 @@ pub fn mesh(lab: &Lab, number: usize) -> PathBuf {
     lab.nodes[number].sidecar.folder().join("segue-state/mesh/mesh.redb")
 }
 
-/// Copies the state of a sidecar without the lock files, which only a running one needs.
+/// Copies a sidecar's state, except for the lock files, which only a running sidecar needs.
 fn copy_state(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {

@@ -9,7 +9,7 @@ use segue_lab::{
 };
 use serde_json::{Value, json};
 
-/// Returns the plan of three masters, n1 to n3, with a replica each.
+/// Returns a plan with three masters, n1 to n3, and one replica each.
 fn plan(from: &'static str) -> Plan {
     Plan {
         nodes: 6,
@@ -29,8 +29,8 @@ fn write(lab: &Cluster) -> Writers {
     Writers::start(lab.sites().map(|site| site.address()).collect())
 }
 
-/// Writes a key with an expiry to each shard that accepts it. A 6.0 gets a longer command for that from a newer master, and so
-/// counts the stream differently.
+/// Writes a key with an expiry to each shard that accepts it. The command gets longer when translated for 6.0, so a 6.0 replica's
+/// offset diverges from its newer master's.
 fn write_timed(lab: &Cluster) {
     for tag in ["a", "b", "c"] {
         let set = command!("SET", format!("{{{tag}}}:timed"), 1, "EX", 10_000);
@@ -39,7 +39,7 @@ fn write_timed(lab: &Cluster) {
     }
 }
 
-/// Starts an upgrade while a slot is on its way from one shard to another. No node is touched before that is settled.
+/// Starts an upgrade while a slot is migrating between shards. No node may be touched until the migration is resolved.
 fn start_with_a_migrating_slot(lab: &Cluster) -> Result<()> {
     let to: String = lab.stores[1].cluster(&["MYID"])?;
     lab.stores[0].cluster::<()>(&["SETSLOT", "0", "MIGRATING", &to])?;
@@ -99,7 +99,8 @@ fn a_cluster_with_shards_goes_up_and_back_and_up_without_a_lost_write() -> Resul
     Ok(())
 }
 
-/// A 6.0 counts the stream of an 8.0 differently, and the pings of its master pass no sidecar that knows both counts.
+/// A 6.0 replica's offsets diverge from its 8.0 master's, and the master's pings don't pass through a sidecar that knows both
+/// offsets.
 #[test]
 fn shards_on_explicit_links_go_back_to_6_0_without_a_lost_write() -> Result<()> {
     let lab = Cluster::start(Plan { bus_links: true, ..plan("redis-6.0") })?;
@@ -119,7 +120,7 @@ fn shards_on_explicit_links_go_back_to_6_0_without_a_lost_write() -> Result<()> 
     Ok(())
 }
 
-/// Gates ask only some of the servers here, and the offsets are no part of the agreed state.
+/// In a cluster this large, gates query only some of the servers, and offsets aren't kept in the agreed state.
 #[test]
 #[ignore = "too long for every change"]
 fn a_large_cluster_goes_up_and_back_without_a_lost_write() -> Result<()> {

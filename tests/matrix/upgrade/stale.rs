@@ -1,4 +1,4 @@
-//! Sidecars that are stopped for a while, and then go on as if no time had passed.
+//! Tests sidecars that are suspended for a while, and then continue as if no time had passed.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{
     lab::{Lab, NODES, Plan, TRANSACTION_TIME_MAX},
 };
 
-/// Waits until a node's own sidecar reports a status that fits, and returns it.
+/// Waits until the status reported by a node's own sidecar meets `condition`, and returns it.
 pub fn await_at(lab: &Lab, at: usize, what: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
     let mut last = Value::Null;
     let found = wait_for(TRANSACTION_TIME_MAX, || {
@@ -26,7 +26,7 @@ fn pending<'a>(status: &'a Value, node: &str, step: &str) -> Option<&'a Value> {
     pending.find(|pending| pending["node"] == node && pending["step"] == step)
 }
 
-/// Checks that each action ended once, and each of these steps was done once on every node.
+/// Checks that each action finished exactly once, and that each of `steps` ran exactly once on every node.
 fn assert_once(lab: &Lab, steps: &[&str]) -> Result<()> {
     let status = await_at(lab, 1, "n2 reports a journal", |status| status["journal"].is_array())?;
     let journal = status["journal"].as_array().context("no journal")?;

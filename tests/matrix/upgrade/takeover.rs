@@ -1,4 +1,4 @@
-//! Replacement of sidecars by their successors while they lead or take part in an upgrade.
+//! Tests takeovers of sidecars that are leading or participating in an upgrade.
 
 use std::{fs, time::Duration};
 
@@ -15,7 +15,7 @@ const END_TIME_MAX: Duration = Duration::from_secs(120);
 /// Sidecars that have replaced the lab's own, by node.
 type Successors = [Option<Successor>; 3];
 
-/// Sends SIGUSR2, and waits until the process has ended and its successor runs.
+/// Sends SIGUSR2, and waits until the process has exited and its successor is running.
 fn take_over(lab: &Lab, successors: &mut Successors, number: usize) -> Result<()> {
     let sidecar = &lab.nodes[number].sidecar;
     let ends = || sidecar.log_text().matches("sidecar stopped").count();
@@ -29,7 +29,7 @@ fn take_over(lab: &Lab, successors: &mut Successors, number: usize) -> Result<()
     Ok(())
 }
 
-/// Waits until the `install` of n2 has begun this many times, and checks that only the last one still runs.
+/// Waits until n2's `install` hook has started `begun` times, and checks that only the last instance is still running.
 fn await_install(lab: &Lab, begun: usize) -> Result<()> {
     wait_for(END_TIME_MAX, || Ok((lab.blocked_hooks(1) == begun).then_some(())))?
         .with_context(|| format!("the hook has not begun {begun} times"))?;

@@ -1,5 +1,4 @@
-//! An ensemble of three servers on loopback. With sidecars, every server reaches the others' leader ports through its own
-//! one.
+//! A three-server ensemble on loopback. With sidecars, each server reaches the others' leader ports through its own sidecar.
 
 use std::{
     fmt::Write as _,
@@ -21,15 +20,14 @@ use tempfile::TempDir;
 
 use super::packages::{Programs, Release};
 
-/// Time for an ensemble to agree on a leader, with several Java programs on a busy machine.
+/// Timeout for an ensemble to elect a leader, with several JVMs running on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(240);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// Each server and client gets little memory, and compiles quickly instead of well.
+/// JVM options for servers and clients: a small heap, and quick rather than optimizing JIT compilation.
 const JAVA_OPTIONS: &[&str] = &["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/matrix/zookeeper/Client.java");
 
-/// Settings of every server. The leader looks for empty containers every second. Nothing is synced to the disk, which could
-/// be slow.
+/// Settings for every server. The leader checks for empty containers every second, and fsync is disabled because it can be slow.
 const SERVER_OPTIONS: &[&str] = &[
     "-Dzookeeper.forceSync=no",
     "-Dznode.container.checkIntervalMs=1000",
@@ -43,13 +41,13 @@ log4j.appender.log=org.apache.log4j.ConsoleAppender
 log4j.appender.log.layout=org.apache.log4j.PatternLayout
 log4j.appender.log.layout.ConversionPattern=%d %p %c: %m%n
 ";
-/// Log lines of a server that is asked for its role, which happens all the time.
+/// Log messages caused by the tests' constant polling of a server's role.
 const ASKED: [&str; 3] = ["srvr command", "Accepted socket connection", "no session established for client"];
 const LOG_LINES_MAX: usize = 80;
 /// Log line of a server that has no leader.
 const ELECTION: &str = "New election. My id";
 
-/// Servers have the numbers 1 to 3, and the last one leads if nothing else decides.
+/// Number of servers. They are numbered from 1, and the last one wins an election if all else is equal.
 pub const COUNT: usize = 3;
 
 pub struct Ensemble {
@@ -67,7 +65,6 @@ pub struct Server {
     child: Option<ChildProcess>,
 }
 
-/// The role of a server in its ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Leader,
@@ -75,7 +72,7 @@ pub enum Role {
 }
 
 impl Ensemble {
-    /// Prepares three servers, and starts the sidecars if there are to be any.
+    /// Prepares three servers, and starts their sidecars if `has_sidecars` is set.
     pub fn prepare(releases: [Release; COUNT], has_sidecars: bool) -> Result<Self> {
         let programs = Programs::fetch()?;
         let leader_ports: [u16; COUNT] = port::free_ports()?;
@@ -96,7 +93,7 @@ impl Ensemble {
         Ok(Self { programs, servers, sidecars })
     }
 
-    /// Starts three servers, the last one first, and waits until it leads the others.
+    /// Starts three servers in reverse order, and waits until the highest-numbered one is the leader.
     pub fn start(releases: [Release; COUNT], has_sidecars: bool) -> Result<Self> {
         let mut ensemble = Self::prepare(releases, has_sidecars)?;
         for at in (0..COUNT).rev() {
@@ -114,7 +111,7 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Starts a server, and waits until others can elect it.
+    /// Starts a server, and waits until its election port accepts connections.
     pub fn start_server(&mut self, at: usize) -> Result<()> {
         let server = &mut self.servers[at];
         server.start(&self.programs)?;
@@ -131,7 +128,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Waits until every server has its role. `None` is a server that does not run.
+    /// Waits until every server has the role in `wanted`. `None` stands for a server that isn't running.
     pub fn await_roles(&self, wanted: [Option<Role>; COUNT]) -> Result<()> {
         let mut roles = Vec::new();
         let reached = wait_for(PATIENCE, || {
@@ -141,7 +138,7 @@ impl Ensemble {
         reached.with_context(|| format!("the servers are {roles:?} and not {wanted:?}\n{}", self.logs()))
     }
 
-    /// Returns what all servers and sidecars have logged last.
+    /// Returns the last log lines of all servers and sidecars.
     pub fn logs(&self) -> String {
         let servers = self.servers.iter().map(|server| ("server", server.number, server.log_text()));
         let sidecars =
@@ -150,7 +147,7 @@ impl Ensemble {
         logs.map(|(of, number, log)| format!("== {of} {number}\n{}\n", last_lines(&log))).collect()
     }
 
-    /// Lets a client of each server write and read for some time.
+    /// Runs a read and write workload against each server for the given time.
     pub fn traffic(&self, seconds: &str) -> Result<String> {
         let servers = self.servers.iter().map(|server| {
             let release = if server.release == Release::New { "new" } else { "old" };
@@ -162,7 +159,7 @@ impl Ensemble {
         self.run_client(&words)
     }
 
-    /// Lets the client of the tests do something at a server, and returns what it prints.
+    /// Runs the test client's action `what` against a server, and returns its output.
     pub fn client(&self, what: &str, at: usize) -> Result<String> {
         self.run_client(&[what, &self.servers[at].address()])
     }
@@ -177,20 +174,20 @@ impl Ensemble {
         Ok(text.into_owned())
     }
 
-    /// Returns the nodes of a server with all that it tells of them, one on each line. Its own below `/zookeeper` are omitted.
+    /// Returns a server's znodes with all their details, one per line. Internal znodes under `/zookeeper` are omitted.
     pub fn nodes(&self, at: usize) -> Result<Vec<String>> {
         let text = self.client("read", at)?;
         Ok(text.lines().filter(|line| !line.starts_with("/zookeeper")).map(str::to_owned).collect())
     }
 
-    /// Returns how often each server has looked for a leader.
+    /// Returns the number of leader elections that each server has started.
     pub fn elections(&self) -> Vec<usize> {
         self.servers.iter().map(|server| server.log_text().matches(ELECTION).count()).collect()
     }
 }
 
 impl Server {
-    /// Writes the files of a server. `leader_ports` are those by which it reaches the others.
+    /// Writes a server's files. `leader_ports` are the ports that it uses to reach the other servers.
     fn prepare(
         number: usize,
         release: Release,
@@ -243,7 +240,7 @@ impl Server {
         }
     }
 
-    /// Sends one of the words by which a server tells of itself.
+    /// Sends a four-letter admin command, and returns the response.
     fn ask(&self, word: &str) -> Result<String> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.client_port))?;
         stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
@@ -265,7 +262,7 @@ fn last_lines(log: &str) -> String {
     lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n")
 }
 
-/// Returns the config of the sidecar beside a server. `links` are the ports at which this server reaches the others.
+/// Returns the config for a server's sidecar. `links` are the ports that this server uses to reach the others.
 fn sidecar_config(
     own: usize,
     releases: [Release; COUNT],

@@ -1,5 +1,5 @@
-//! ZooKeeper 3.4 and 3.9 in one ensemble. Its own library writes what a 3.4 does not know, and all servers must end with
-//! the same nodes.
+//! Tests ZooKeeper 3.4 and 3.9 in one ensemble. ZooKeeper's own client library writes data that 3.4 doesn't support, and all
+//! servers must end up with the same znodes.
 
 mod ensemble;
 mod packages;
@@ -34,7 +34,7 @@ fn a_new_leader_tells_old_servers_of_every_kind_of_node() -> Result<()> {
     Ok(())
 }
 
-/// The usual state of an upgrade: the leader is the last one.
+/// This is the usual state during an upgrade, because the leader is upgraded last.
 #[test]
 #[ignore = "too long for every change: starts another ensemble"]
 fn clients_of_new_servers_can_use_every_kind_of_node_under_an_old_leader() -> Result<()> {
@@ -42,8 +42,8 @@ fn clients_of_new_servers_can_use_every_kind_of_node_under_an_old_leader() -> Re
     ensemble.settled(|ensemble| ensemble.client("write", 0))
 }
 
-/// An old leader deletes every node whose owner is a session that it does not know. In a snapshot of a new server,
-/// containers have such owners.
+/// An old leader deletes every znode owned by a session that it doesn't know. In a new server's snapshot, containers have such
+/// owners.
 #[test]
 #[ignore = "too long for every change: elects leaders three times"]
 fn an_old_server_that_got_a_snapshot_keeps_containers_when_it_becomes_leader() -> Result<()> {
@@ -81,7 +81,7 @@ fn mixed_traffic_drops_no_server() -> Result<()> {
 }
 
 impl Ensemble {
-    /// Lets clients write, and checks that no server has left its leader, and that all have the same nodes.
+    /// Runs `write`, then checks that no server has lost its leader and that all have the same znodes.
     fn settled(&self, write: impl FnOnce(&Self) -> Result<String>) -> Result<()> {
         let before = self.elections();
         let written = write(self).and_then(|printed| self.same_nodes(&printed));
@@ -95,7 +95,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Checks that all servers have the same nodes. `printed` is what the client said that wrote them.
+    /// Checks that all servers have the same znodes. `printed` is the output of the client that wrote them.
     fn same_nodes(&self, printed: &str) -> Result<()> {
         let nodes = self.nodes(COUNT - 1)?;
         ensure!(nodes.len() > 1, "nothing was written: {printed}");

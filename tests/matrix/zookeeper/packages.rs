@@ -1,4 +1,4 @@
-//! ZooKeeper of two releases and a Java to run them, from Debian, unpacked below `target/peers`.
+//! Debian packages of two ZooKeeper releases and a Java runtime, unpacked under `target/peers`.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ struct Packages {
     names: &'static [&'static str],
 }
 
-/// The compiler is needed because the client of the tests is run from its source.
+/// The Java packages. They include the compiler, because the test client is run from source.
 const JAVA: Packages = Packages {
     folder: "java",
     suite: "bookworm",
@@ -40,7 +40,7 @@ const NEW: Packages = Packages {
     ],
 };
 
-/// The libraries that a server loads. Both log to the standard error.
+/// The JARs that a server loads. Both releases log to stderr.
 const OLD_JARS: &[&str] = &["zookeeper", "log4j-1.2", "slf4j-api", "slf4j-log4j12"];
 const NEW_JARS: &[&str] = &[
     "zookeeper",
@@ -66,7 +66,7 @@ pub enum Release {
 }
 
 impl Release {
-    /// Returns the name in the config of a sidecar.
+    /// Returns the release name used in a sidecar's config.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Old => "zookeeper-3.4",
@@ -75,7 +75,7 @@ impl Release {
     }
 }
 
-/// Places of the unpacked programs.
+/// Paths of the unpacked software.
 pub struct Programs {
     pub java: PathBuf,
     old: PathBuf,
@@ -83,10 +83,10 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Returns the programs, and fetches those that are missing.
+    /// Returns the paths, fetching any missing packages first.
     ///
     /// # Errors
-    /// No Debian archive can be reached, or the packages can't be unpacked.
+    /// Fails if no Debian archive can be reached, or the packages can't be unpacked.
     pub fn fetch() -> Result<Self> {
         Ok(Self {
             java: JAVA.fetch()?.join(JAVA_HOME).join("bin/java"),

@@ -1,4 +1,4 @@
-//! A cluster client that follows `MOVED` and `ASK`, and tries again while a node is gone.
+//! A cluster client that follows `MOVED` and `ASK`, and retries while a node is down.
 
 use std::{
     collections::HashMap,
@@ -36,10 +36,10 @@ impl Client {
         Self { host: host.clone(), nodes, connections, known_nodes, tries: 0 }
     }
 
-    /// Does something with a key, on the connection to the node that has it.
+    /// Runs `work` on the connection to the node that owns `key`.
     ///
     /// # Errors
-    /// Fails on an error that a retry does not help, or without an answer within [`ANSWER_TIME_MAX`].
+    /// Fails on a permanent error, or if there is no reply within [`ANSWER_TIME_MAX`].
     pub fn with<T>(&mut self, key: &str, work: impl Fn(&mut Connection) -> RedisResult<T>) -> Result<T> {
         let deadline = Instant::now() + ANSWER_TIME_MAX;
         let mut asked: Option<String> = None;
@@ -103,7 +103,7 @@ pub fn connect(from: &Host, node: &str) -> RedisResult<Connection> {
     connected.map_err(|error| (ErrorKind::Io, "connect", error.to_string()).into())
 }
 
-/// Returns true for errors that pass when a node comes back or slots have moved.
+/// Returns true for errors that clear up once a node is back or a slot migration has finished.
 fn is_temporary(error: &redis::RedisError) -> bool {
     let temporary = ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY", "NOREPLICAS"];
     error.is_io_error()
@@ -118,7 +118,7 @@ pub struct Load {
     writer: JoinHandle<Result<Written>>,
 }
 
-/// The last value of each key that a replica has confirmed, and the number of writes.
+/// The last replica-confirmed value of each key, and the number of writes.
 #[derive(Debug, Default)]
 pub struct Written {
     pub confirmed: HashMap<String, u64>,
@@ -150,7 +150,7 @@ impl Load {
         Self { stop, writer }
     }
 
-    /// Stops the writes, and returns them.
+    /// Stops the writer, and returns its record of writes.
     ///
     /// # Errors
     /// Fails if a write was not accepted in time.

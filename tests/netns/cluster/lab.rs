@@ -16,30 +16,29 @@ use segue_lab::{
 use super::client::{self, Client};
 use crate::lab::{self, STORE_PORT, STORE_USER};
 
-/// Time limit until a cluster has settled. Its own timeouts are seconds, and a busy machine is slower.
+/// Timeout for a cluster to settle. The cluster's own timeouts are several seconds, and a busy machine adds to that.
 pub const SETTLE_TIME_MAX: Duration = Duration::from_secs(120);
-/// Node timeout with which no node is declared dead because a busy machine delays its answers.
+/// A node timeout long enough that slow replies on a busy machine don't get a node marked as failed.
 pub const LONG_NODE_TIMEOUT_MS: u32 = 30_000;
 
-/// Settings of a cluster.
 pub struct Plan<'a> {
     /// Releases of the masters, which share the slots.
     pub masters: &'a [&'a str],
-    /// Releases of the replicas, each of which follows the master at its index.
+    /// Releases of the replicas. Each replicates from the master at the same index.
     pub replicas: &'a [&'a str],
     /// Releases whose nodes have a sidecar each.
     pub sidecars_on: &'a [&'a str],
     pub mode: &'a str,
     pub bus: bool,
-    /// True if Valkey announces addresses for its clients on the bus.
+    /// Whether Valkey announces its client-facing addresses on the bus.
     pub announce: bool,
     pub node_timeout_ms: u32,
 }
 
-/// A running cluster. The fields are dropped in this order, so that processes end before their hosts.
+/// A running cluster. The field order ensures that processes are stopped before their hosts are removed.
 pub struct Cluster {
     pub nodes: Vec<Node>,
-    /// Host of the clients.
+    /// The host on which clients run.
     pub outside: Host,
     _network: Network,
 }
@@ -142,7 +141,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns a client on a host without a node.
+    /// Returns a client on a host that runs no node.
     pub fn client(&self) -> Client {
         Client::new(&self.outside, self.nodes.iter().map(Node::address).collect())
     }
@@ -152,8 +151,7 @@ impl Cluster {
         found.map_or_else(|| self.check_addresses(), Ok).with_context(|| self.logs())
     }
 
-    /// Checks that each node names all nodes by their own addresses, and answers a client on another host as it
-    /// answers one on its own.
+    /// Checks that every node reports the real addresses of all nodes, and gives remote and local clients the same replies.
     pub fn check_addresses(&self) -> Result<()> {
         let ids: BTreeSet<&str> = self.nodes.iter().map(|node| &*node.id).collect();
         let hosts: BTreeSet<String> = self.nodes.iter().map(|node| node.host.ipv4()).collect();
@@ -205,14 +203,13 @@ impl Cluster {
 }
 
 impl Node {
-    /// Starts the server again.
+    /// Restarts the server.
     pub fn restart(&mut self) -> Result<()> {
         let Self { server, host, .. } = self;
         host.clone().enter(|| server.restart())
     }
 
-    /// Replaces the server by one of another release. It keeps its node ID and its view of the cluster, and gets the data
-    /// from its master.
+    /// Replaces the server with another release. It keeps its node ID and cluster config, and syncs the data from its master.
     pub fn change_release(&mut self, release: &str) -> Result<()> {
         let Self { server, host, .. } = self;
         server.stop()?;
@@ -223,7 +220,7 @@ impl Node {
         host.clone().enter(|| server.restart_as(&Store::want(release)?))
     }
 
-    /// Returns the epoch of the last change that the node knows of.
+    /// Returns the node's current cluster epoch.
     pub fn epoch(&self) -> Result<u64> {
         let info: String = self.cluster(&["INFO"])?;
         let epoch = info.lines().find_map(|line| line.strip_prefix("cluster_current_epoch:"));
@@ -235,7 +232,7 @@ impl Node {
     }
 }
 
-/// Returns all strings of an answer in their order.
+/// Returns all strings in a reply, in order.
 fn strings(answer: &Value) -> Vec<String> {
     match answer {
         Value::Array(parts) => parts.iter().flat_map(strings).collect(),

@@ -1,4 +1,4 @@
-//! A ping that arrives after a newer one of the same sender, on its other link.
+//! Tests a ping that is overtaken by a newer ping from the same sender on its other link.
 
 use std::{
     io::{Read, Write},
@@ -17,10 +17,10 @@ use crate::lab::STORE_PORT;
 
 const BUS_PORT: u16 = STORE_PORT + 10_000;
 const HEADER_BYTES: usize = 2256;
-/// Time without an answer after which a server counts as stopped.
+/// How long a server may go without replying before it is considered hung.
 const STOPPED_TIME: Duration = Duration::from_secs(3);
 
-/// Returns the answer of the server on this host to a ping.
+/// Sends a bus ping to the server on this host, and returns the reply.
 fn pong_of(host: &Host, time_max: Duration) -> Result<Vec<u8>> {
     let mut ping = b"RCmb\0\0\x08\xd0\0\x01".to_vec();
     ping.resize(HEADER_BYTES, 0);
@@ -39,8 +39,8 @@ fn send(from: &Host, to: &str, message: &[u8]) -> Result<TcpStream> {
     Ok(link)
 }
 
-/// The late message says that the new master is a replica of the old one, which follows it by then. Redis 8.0 looks for the
-/// master of the two for ever.
+/// The late message claims that the new master is a replica of the old one, which by then replicates from the new master. Redis 8.0
+/// would loop forever looking for the master of the two.
 #[test]
 fn a_late_ping_of_6_0_does_not_stop_8_0() -> Result<()> {
     let cluster = Cluster::start(&Plan {

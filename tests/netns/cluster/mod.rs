@@ -1,4 +1,4 @@
-//! Redis Clusters of mixed releases: their bus, moved slots, crashed masters, moved roles, and replaced stores.
+//! Tests mixed-release Redis Clusters: the bus, slot migration, master crashes, manual failovers and server replacement.
 
 mod client;
 mod keys;
@@ -18,7 +18,7 @@ use keys::Keys;
 use lab::{Cluster, LONG_NODE_TIMEOUT_MS, Node, Plan, SETTLE_TIME_MAX};
 
 const SLOTS_MOVED: u32 = 1000;
-/// Node timeout after which a killed node is declared dead soon.
+/// A node timeout short enough that a killed node is quickly marked as failed.
 const SHORT_NODE_TIMEOUT_MS: u32 = 4000;
 
 /// Checks a cluster of six nodes while slots move and a master crashes. Half of the nodes are newer and have a
@@ -130,7 +130,7 @@ fn a_cluster_of_8_0_and_valkey_understands_the_bus_only_with_segue() -> Result<(
     wait_for(SETTLE_TIME_MAX, on_the_bus)?.with_context(|| format!("{:#?}", links()))
 }
 
-/// Moves slots as `redis-cli --cluster reshard` does, and returns the number of their keys.
+/// Migrates slots as `redis-cli --cluster reshard` does, and returns the number of keys in them.
 fn reshard(from: &Node, to: &Node, slots: std::ops::Range<u32>) -> Result<usize> {
     let (mut source, mut target) = (from.client()?, to.client()?);
     let set_slot = |at: &mut Connection, slot: u32, words: [&str; 2]| {

@@ -1,4 +1,4 @@
-//! A whole cluster whose servers are replaced by those of another release, one by one, and back.
+//! Tests moving a whole cluster to another release and back, one server at a time.
 
 use anyhow::{Result, ensure};
 
@@ -8,7 +8,7 @@ use super::{
     writers::Writers,
 };
 
-/// Replaces the servers of all nodes: first the replicas, then, once these have taken over, the old masters.
+/// Replaces every node's server: first the replicas, then the old masters once the replicas have taken over.
 fn change_release(cluster: &mut Cluster, writers: &Writers, release: &str) -> Result<()> {
     let mut is_replica = Vec::new();
     for node in &cluster.nodes {
@@ -34,7 +34,7 @@ fn change_release(cluster: &mut Cluster, writers: &Writers, release: &str) -> Re
     Ok(())
 }
 
-/// Each server that goes back has a node ID that the others know as one of 8.0, which understands extensions of pings.
+/// Each downgraded server keeps a node ID that its peers associate with 8.0, so they assume that it understands ping extensions.
 #[test]
 fn a_cluster_goes_from_6_0_to_8_0_and_back_with_its_node_ids() -> Result<()> {
     let plan = Plan {

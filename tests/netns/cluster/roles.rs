@@ -1,4 +1,4 @@
-//! `CLUSTER FAILOVER` between servers of different releases, there and back.
+//! Tests `CLUSTER FAILOVER` in both directions between servers of different releases.
 
 use std::time::{Duration, Instant};
 
@@ -10,15 +10,15 @@ use super::{
     writers::Writers,
 };
 
-/// Time after which a handover is requested again. The servers give up after 5 s, which a busy machine can need.
+/// Interval between handover attempts. Servers give up after 5 s, which may be too short on a busy machine.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// Node timeout that outlasts a restart. A server takes part in another election after four times as long.
+/// A node timeout long enough to cover a restart. A server waits four times as long before it takes part in another election.
 pub const NODE_TIMEOUT_MS: u32 = 10_000;
-/// Most bytes by which a replica may be behind before a handover.
+/// Maximum replica lag, in bytes, before a handover.
 const LAG_BYTES_MAX: u64 = 20_000;
 
 impl Cluster {
-    /// Makes a replica take over from its master by a plain `CLUSTER FAILOVER`, and returns how long that took.
+    /// Promotes a replica with a plain `CLUSTER FAILOVER`, and returns how long that took.
     pub fn hand_over_to(&self, index: usize) -> Result<Duration> {
         let node = &self.nodes[index];
         let begun = Instant::now();
@@ -31,7 +31,7 @@ impl Cluster {
         bail!("{} does not take over\n{}", node.address(), self.logs())
     }
 
-    /// Waits until all nodes agree on the cluster, call no node failed, and each replica has nearly everything.
+    /// Waits until all nodes agree on the topology, no node is marked as failed, and every replica has nearly caught up.
     pub fn await_settled(&self) -> Result<()> {
         self.await_ok()?;
         self.await_all("every ping is answered, and no node is called failed", |node| {
@@ -58,7 +58,7 @@ impl Cluster {
     }
 }
 
-/// Starts a shard whose replica has another release than its master.
+/// Starts a shard whose master and replica run different releases.
 fn start(master: &str, replica: &str, sidecars_on: &[&str], mode: &str) -> Result<Cluster> {
     Cluster::start(&Plan {
         masters: &[master],
@@ -71,8 +71,8 @@ fn start(master: &str, replica: &str, sidecars_on: &[&str], mode: &str) -> Resul
     })
 }
 
-/// Moves the master's role there and back while clients write. A server whose last election is less than four node
-/// timeouts ago counts the old votes, so each server takes over only once.
+/// Fails over and back while clients write. Each server is promoted only once, because a server would count stale votes if its
+/// previous election was less than four node timeouts ago.
 fn assert_role_moves(older: &str, newer: &str, sidecars_on: &[&str], mode: &str) -> Result<()> {
     let cluster = start(older, newer, sidecars_on, mode)?;
     let writers = Writers::start(&cluster);
@@ -104,8 +104,8 @@ fn roles_move_between_6_0_and_valkey_with_sidecars_at_both_stores() -> Result<()
     assert_role_moves("redis-6.0", "valkey-8.1", &["redis-6.0", "valkey-8.1"], "redirect")
 }
 
-/// The last thing that an idle master sends is a `PING`. A replica with shifted offsets gets a blank line in its place,
-/// and does not count it.
+/// The last thing that an idle master sends is a `PING`. A replica with shifted offsets gets a blank line instead, which doesn't
+/// advance its offset.
 #[test]
 fn a_6_0_takes_over_from_an_idle_8_0() -> Result<()> {
     let cluster = start("redis-8.0", "redis-6.0", &["redis-8.0"], "redirect")?;

@@ -1,4 +1,4 @@
-//! Clients that write all the time. They record every acknowledged write, and how long they had to wait.
+//! Clients that write continuously, recording every acknowledged write and how long they had to wait.
 
 use std::{
     sync::{
@@ -15,11 +15,11 @@ use super::{client::Client, lab::Cluster};
 
 /// Hash tags whose slots belong to the first, second and third of three masters.
 const TAGS: [&str; 3] = ["b", "c", "d"];
-/// Time between two writes of a client, so that the servers get most of the machine.
+/// Interval between a client's writes, which leaves most of the machine to the servers.
 const WRITE_PERIOD: Duration = Duration::from_millis(2);
 const KEYS_READ_AT_ONCE: usize = 1000;
 
-/// Clients that write, one for each tag.
+/// Writing clients, one per hash tag.
 pub struct Writers {
     stop: Arc<AtomicBool>,
     longest_pause_us: Arc<AtomicU64>,
@@ -48,10 +48,10 @@ impl Writers {
         Duration::from_micros(self.longest_pause_us.swap(0, Relaxed))
     }
 
-    /// Stops the clients, and checks that the cluster has every write. Returns their number.
+    /// Stops the clients, and checks that the cluster has every write. Returns the number of writes.
     ///
     /// # Errors
-    /// A write was not accepted in time, or an acknowledged one is lost.
+    /// Fails if a write was not accepted in time, or an acknowledged write is lost.
     pub fn stop(self, cluster: &Cluster) -> Result<usize> {
         self.stop.store(true, Relaxed);
         let mut client = cluster.client();

@@ -1,10 +1,10 @@
-//! Pods as people write them, with and without Segue, and what `segue pods` says about them.
+//! Tests realistic pod specs with and without Segue, and what `segue pods` reports about them.
 
 use super::*;
 
 const READY_TIME_MAX: Duration = Duration::from_secs(240);
 
-/// Each pod's name and containers. Those named `server-…` must get Segue.
+/// Each pod's name and containers. Segue must be injected into those named `server-…`.
 const PODS: [(&str, &str); 10] = [
     ("asleep", "{command: [sleep, '9999'], ports: [{containerPort: 6379}]}"),
     ("worker", "{command: [sleep, '9999']}"),

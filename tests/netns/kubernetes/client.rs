@@ -19,7 +19,7 @@ pub struct Client {
     namespace: String,
     shape: Shape,
     connection: Option<Connection>,
-    /// Number of the pod that is tried next.
+    /// Index of the pod to try next.
     next: usize,
     /// Number of acknowledged writes, which is also the next key.
     pub written: usize,
@@ -75,7 +75,7 @@ impl Client {
         Ok(answer?)
     }
 
-    /// Returns the key of a write. A hundred in a row share a slot.
+    /// Returns the key for a write. Each run of 100 consecutive keys shares a slot.
     fn key(number: usize) -> String {
         format!("{{{}}}{number}", number / 100)
     }

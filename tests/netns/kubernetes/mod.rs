@@ -1,4 +1,4 @@
-//! Rollouts on a real Kubernetes, under constant writes. Each test starts a cluster.
+//! Tests rollouts on real Kubernetes under a constant write load. Each test starts its own cluster.
 
 mod catalogue;
 mod client;
@@ -22,7 +22,7 @@ use set::{EXAMPLE, PASSWORD, Set, Shape};
 
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Returns the policy, or the filtered manifests.
+/// Runs `segue inject`, and returns the processed manifests, or the policy if no manifests are given.
 fn inject(manifests: Option<&str>) -> Result<String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
     command.args(["inject", "--image", IMAGE]).args(manifests.map(|_| "-"));
@@ -68,7 +68,7 @@ fn there_and_back(shape: Shape) -> Result<()> {
     both(|| journey("newer", "redis:7.0", "redis:8.0"), || journey("valkey", "redis:8.0", "valkey:8.1"))
 }
 
-/// The shortest rollback, for CI. It runs beside other tests, so it doesn't limit the pause.
+/// The shortest rollback test, for CI. It runs alongside other tests, so it doesn't check the length of the pause.
 #[test]
 fn a_rollback_keeps_every_write_and_only_the_sidecars_user_has_control() -> Result<()> {
     let cluster = cluster()?;
@@ -189,7 +189,7 @@ fn killing_a_container_in_a_mixed_set_loses_nothing() -> Result<()> {
     both(|| kills("intercept", Shape::Sentinel), || kills("front", Shape::Restricted))
 }
 
-/// The master is fixed, so its files are the only copy that counts.
+/// The master never fails over, so its files are the only authoritative copy.
 #[test]
 fn killing_prepare_in_a_conversion_loses_nothing() -> Result<()> {
     const KEYS: u64 = 1_000_000;

@@ -42,7 +42,7 @@ impl Shape {
     }
 }
 
-/// Returns the example with TLS, and with the variables of the Bitnami chart.
+/// Returns the example manifests, adapted to use TLS and the Bitnami chart's variables.
 fn with_tls() -> Result<String> {
     let ca = TestCa::new("pods")?;
     let issued = ca.issue("pod")?;
@@ -170,7 +170,7 @@ impl<'a> Set<'a> {
         self.kubectl(&format!("set image statefulset/redis *={image}")).map(drop)
     }
 
-    /// Writes while `work` runs, and returns the number of acknowledged writes that were lost, with the longest pause.
+    /// Writes while `work` runs. Returns the number of acknowledged writes that were lost, and the longest pause.
     pub fn under_writes(&mut self, work: impl FnOnce(&Self) -> Result<()>) -> Result<(usize, Duration)> {
         let mut client = std::mem::replace(&mut self.client, Client::new(self.name, Shape::Sentinel));
         let (is_over, written) = (AtomicBool::new(false), client.written);

@@ -1,4 +1,4 @@
-//! A cluster of MooseFS on hosts of its own. The first host has the master, and the last one mounts the file system.
+//! A MooseFS cluster on separate hosts. The first host runs the master, and the last one mounts the file system.
 
 use std::{
     fs::{self, File},
@@ -18,31 +18,31 @@ use tempfile::{NamedTempFile, TempDir};
 
 use crate::lab;
 
-/// Suites of Debian whose MooseFS is of release 3.0 and 4.x.
+/// The Debian suites that ship MooseFS 3.0 and 4.x.
 pub const OLD: &str = "bookworm";
 pub const NEW: &str = "trixie";
 
 /// Port on which the master accepts chunkservers.
 pub const MASTER_PORT: u16 = 9420;
 pub const CHUNKSERVER_PORT: u16 = 9422;
-/// Time for a chunkserver to register, and for a mount.
+/// Timeout for a chunkserver to register, or for a mount to come up.
 const STEP_TIME_MAX: Duration = Duration::from_secs(90);
 /// The metadata file of a new file system.
 const NO_METADATA: &str = "MFSM NEW";
-/// The master waits for minutes before it replaces lost copies, unless it is told not to.
+/// Master options that disable the default delay of several minutes before lost copies are replaced.
 const MASTER_OPTIONS: &str = "OPERATIONS_DELAY_INIT = 0\nOPERATIONS_DELAY_DISCONNECT = 0\n\
     REPLICATIONS_DELAY_INIT = 0\nREPLICATIONS_DELAY_DISCONNECT = 0\n";
 
-/// Returns the programs of a suite.
+/// Returns the MooseFS binaries from a Debian suite.
 pub fn programs(suite: &str) -> Result<Programs> {
     Programs::moosefs(suite)
 }
 
-/// A master or a chunkserver. Its data outlive it, so that it can be started again, also as another release.
+/// A master or a chunkserver. Its data outlives the process, so it can be restarted, possibly as another release.
 pub struct Daemon<'a> {
     pub host: &'a Host,
     pub program: &'static str,
-    /// Declared before `folder`, so that the process has ended when the directory is removed.
+    /// Declared before `folder`, so that the process exits before the directory is removed.
     child: Option<ChildProcess>,
     folder: TempDir,
 }
@@ -99,14 +99,14 @@ impl<'a> Daemon<'a> {
         Ok(())
     }
 
-    /// Ends the process as an operator does. A master then saves its metadata.
+    /// Stops the process gracefully, as an operator would. A master saves its metadata before exiting.
     pub fn stop(&mut self) -> Result<()> {
         let status = self.child.take().context("it does not run")?.terminate()?;
         ensure!(status.success(), "{} ended with {status}: {}", self.program, lab::tail(&self.log_text()));
         Ok(())
     }
 
-    /// Waits until the process ends by itself, and returns its exit status.
+    /// Waits until the process exits on its own, and returns its exit status.
     pub fn await_end(&mut self) -> Result<ExitStatus> {
         let child = self.child.as_mut().context("it does not run")?;
         let ended = wait_for(STEP_TIME_MAX, || child.exited())?;
@@ -117,7 +117,7 @@ impl<'a> Daemon<'a> {
         self.child.take().context("it does not run")?.kill().map(drop)
     }
 
-    /// Returns the directory with its config, data and log.
+    /// Returns the directory that holds the daemon's config, data and log.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -126,7 +126,7 @@ impl<'a> Daemon<'a> {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
-    /// Waits until a line with these words has been logged so many times.
+    /// Waits until a line containing `words` has been logged at least `times` times.
     pub fn await_logged(&self, words: &str, times: usize) -> Result<()> {
         let logged = wait_for(STEP_TIME_MAX, || Ok((self.logged(words) >= times).then_some(())))?;
         logged.with_context(|| {
@@ -156,7 +156,7 @@ impl<'a> Daemon<'a> {
     }
 }
 
-/// The file system, mounted. A new mount has nothing in its caches.
+/// A mount of the file system. A new mount starts with empty caches.
 pub struct Mount<'a> {
     host: &'a Host,
     programs: &'a Programs,
@@ -193,7 +193,7 @@ impl<'a> Mount<'a> {
         self.folder.path().join(name)
     }
 
-    /// Runs one of MooseFS's commands on files, and returns its output.
+    /// Runs a MooseFS tool on the given files, and returns its output.
     pub fn run(&self, program: &str, arguments: &[&str], names: &[&str]) -> Result<String> {
         let mut command = self.programs.command(program)?;
         command.args(arguments).args(names.iter().map(|name| self.path(name)));
@@ -203,7 +203,7 @@ impl<'a> Mount<'a> {
 
     /// Waits until each of these chunkservers has every chunk of these files.
     ///
-    /// MooseFS shows a copy as valid from the begin of its replication, but names its file after the chunk only at the end.
+    /// MooseFS shows a copy as valid as soon as its replication starts, but only gives the file the chunk's name when it finishes.
     pub fn await_chunks(&self, names: &[&str], chunkservers: [&Daemon<'_>; 2]) -> Result<()> {
         let shown = self.run("mfsfileinfo", &[], names)?;
         let chunks = shown.lines().filter_map(|line| line.trim().strip_prefix("chunk ")?.split(' ').nth(1));

@@ -1,7 +1,7 @@
-//! Clusters of MooseFS whose master and chunkservers have different releases.
+//! Tests MooseFS clusters whose master and chunkservers run different releases.
 //!
-//! A 4.x master that knows erasure coding refuses chunkservers of 3.0. Through Segue they store its data, and decline what
-//! belongs to erasure coding. They need root, `/dev/fuse`, `ip` and `nft`.
+//! A 4.x master that supports erasure coding refuses 3.0 chunkservers. Through Segue, they store its data and decline erasure
+//! coding requests. The tests need root, `/dev/fuse`, `ip` and `nft`.
 
 mod lab;
 mod upgrade;
@@ -15,16 +15,16 @@ use self::lab::{CHUNKSERVER_PORT, Daemon, MASTER_PORT, Mount, NEW, OLD};
 
 const CHUNKSERVERS: u8 = 3;
 const MIB: usize = 1 << 20;
-/// Files by their sizes in bytes: without a chunk, in one block, in several, and in more than one chunk of 64 MiB.
+/// Test files and their sizes in bytes, covering no chunk, one block, several blocks, and more than one 64 MiB chunk.
 const FILES: &[(&str, usize)] =
     &[("empty", 0), ("small", 700), ("blocks", 5 * MIB + 13), ("chunks", 65 * MIB)];
-/// Log line of a master for each chunkserver that it has accepted.
+/// Text that a master logs for each chunkserver that it accepts.
 const REGISTERED: &str = "register end";
 const REFUSED: &str = "chunkserver is too old";
-/// The master looks at each chunk once in a minute, and may take several rounds.
+/// Timeout for chunk maintenance. The master visits each chunk once a minute, and may need several rounds.
 const MAINTENANCE_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// Returns the config of a sidecar beside a chunkserver. Chunks pass it by: only the link to the master is intercepted.
+/// Returns the config for a chunkserver's sidecar. Only the link to the master is intercepted, so chunk traffic bypasses it.
 fn beside_chunkserver(host: &Host, master: &Host, [own, masters]: [&str; 2]) -> String {
     format!(
         "[node]\nid = \"{id}\"\nprotocol = \"moosefs\"\nstore = \"{address}:{CHUNKSERVER_PORT}\"\nrelease = \"{own}\"\n\
@@ -39,8 +39,8 @@ fn beside_chunkserver(host: &Host, master: &Host, [own, masters]: [&str; 2]) -> 
     )
 }
 
-/// Returns the config of a sidecar beside the master. The master must see the chunkservers' addresses, because clients get them
-/// from it.
+/// Returns the config for the master's sidecar. The master must see the chunkservers' real addresses, because it hands them to
+/// clients.
 fn beside_master(master: &Host, chunkservers: &[Host], [own, masters]: [&str; 2]) -> String {
     let mut text = format!(
         "[node]\nid = \"{id}\"\nprotocol = \"moosefs\"\nstore = \"{address}:{MASTER_PORT}\"\nrelease = \"{masters}\"\n\
@@ -59,7 +59,7 @@ fn beside_master(master: &Host, chunkservers: &[Host], [own, masters]: [&str; 2]
     text
 }
 
-/// Files with random content, and what was written.
+/// The names and random contents of the files that were written.
 struct Written(Vec<(&'static str, Vec<u8>)>);
 
 impl Written {
@@ -99,7 +99,7 @@ fn write(mount: &Mount<'_>, name: &str, content: &[u8]) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
-/// Checks that a cluster stores and returns data, replaces lost copies, and starts with the chunks that it has.
+/// Checks that a cluster stores and returns data, replaces lost copies, and restarts with its existing chunks.
 fn assert_serves(
     mut master: Daemon<'_>,
     mut chunkservers: Vec<Daemon<'_>>,
@@ -165,7 +165,7 @@ fn serve(
     write(&last, "later", b"written after the restart")
 }
 
-/// Returns a master's host, those of the chunkservers, and a client's.
+/// Splits `hosts` into the master's host, the chunkservers' hosts and the client's host.
 fn roles(hosts: &[Host]) -> Result<(&Host, &[Host], &Host)> {
     let [master, chunkservers @ .., client] = hosts else { unreachable!("more hosts were asked for") };
     Ok((master, chunkservers, client))
@@ -221,7 +221,7 @@ fn old_chunkservers_serve_a_new_master_through_its_sidecar() -> Result<()> {
     assert_serves(Daemon::master(master)?, chunkservers, &[sidecar], client, programs)
 }
 
-/// The servers understand each other without Segue, and still do with it.
+/// These releases are compatible without Segue, and must remain so with it.
 #[test]
 #[ignore = "too long for every change: the master looks for lost copies once in a minute"]
 fn new_chunkservers_serve_an_old_master_through_their_sidecars() -> Result<()> {
@@ -237,8 +237,8 @@ fn new_chunkservers_serve_an_old_master_through_their_sidecars() -> Result<()> {
     assert_serves(Daemon::master(master)?, chunkservers, &sidecars, client, programs)
 }
 
-/// Erasure coding needs five chunkservers here, and only four know it. So the master has to ask an old one, which declines.
-/// Without Segue's replacement, the old one would leave the master for a while at each such command.
+/// Erasure coding needs five chunkservers here, but only four support it, so the master has to ask an old one, which declines. If
+/// Segue didn't replace the command, the old chunkserver would disconnect from the master for a while each time.
 #[test]
 #[ignore = "too long for every change: the master looks for something to do once in a minute"]
 fn old_chunkservers_decline_parts_for_erasure_coding() -> Result<()> {

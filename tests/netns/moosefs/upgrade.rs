@@ -1,5 +1,5 @@
-//! The upgrade of a cluster in MooseFS's own order: first the only master, which is restarted in its place, then the
-//! chunkservers, and the clients last.
+//! Tests upgrading a cluster in the order that MooseFS prescribes: first the single master, which is restarted in place, then the
+//! chunkservers, and finally the clients.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use crate::lab::{STORE_USER, node_id};
 const CHUNKSERVERS: u8 = 3;
 const MESH_PORT: u16 = 9902;
 const READY_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for which the config lets the master be away.
+/// Maximum master downtime allowed by the config.
 const AWAY_TIME_MAX: Duration = Duration::from_secs(30);
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 
@@ -68,7 +68,7 @@ impl Node<'_> {
     }
 }
 
-/// Writes programs of both releases into a node's directory, each of which finds its own libraries.
+/// Writes wrapper scripts for both releases into a node's directory. Each runs its binary with that release's libraries.
 fn add_programs(folder: &Path, name: &str, programs: &[(&str, &Programs)]) -> Result<()> {
     for (major, programs) in programs {
         let command = programs.command(name)?;
@@ -131,11 +131,11 @@ fn config(nodes: &[Node<'_>], at: usize, authority: &TestCa) -> Result<String> {
     Ok(text)
 }
 
-/// Time between the beginnings of two files.
+/// Interval at which writers start new files.
 const FILE_PERIOD: Duration = Duration::from_millis(200);
 
-/// Clients of which each writes a small file. A new one begins all the time, because MooseFS keeps the chunk of a file that was
-/// being written when its master went away locked for two minutes.
+/// Clients that each write one small file. New clients start continuously, because MooseFS locks a file's chunk for two minutes if
+/// the master goes down during the write.
 struct Writers {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<JoinHandle<Result<Instant>>>>,
@@ -160,8 +160,8 @@ impl Writers {
         Self { stop, thread }
     }
 
-    /// Returns the number of files, and the longest time in which none was completed while new ones were begun. A locked file is
-    /// completed long after that.
+    /// Stops the writers. Returns the number of files, and the longest gap between completions while new files were still being
+    /// started. Locked files complete much later.
     fn stop(self) -> Result<(usize, Duration)> {
         let stopped = Instant::now();
         self.stop.store(true, Relaxed);
@@ -266,7 +266,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     assert_no_way_back(&nodes[0].daemon, &old)
 }
 
-/// Checks that a master of 3.0 refuses a copy of the metadata that this one has saved.
+/// Checks that a 3.0 master refuses a copy of the metadata saved by `master`.
 fn assert_no_way_back(master: &Daemon<'_>, old: &Programs) -> Result<()> {
     let mut returned = Daemon::master(master.host)?;
     fs::copy(master.folder().join("metadata.mfs"), returned.folder().join("metadata.mfs"))?;

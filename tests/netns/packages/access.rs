@@ -1,4 +1,4 @@
-//! What users without any right can do with a deployed cluster, on its hosts and on the operator's laptop.
+//! Tests what unprivileged users can do to a deployed cluster, from its hosts and from the operator's laptop.
 
 use std::{
     io::{Read, Write},
@@ -10,7 +10,7 @@ use super::{laptop::Site, *};
 const AS_NOBODY: &str = "setpriv --reuid=nobody --regid=nogroup --clear-groups";
 const AS_MEMBER: &str = "setpriv --reuid=nobody --regid=nogroup --groups=segue";
 const PAGE_PORT: u16 = 8080;
-/// Commands that change something or show users' data.
+/// Commands that change state or reveal user data.
 const PROTECTED: [&str; 9] = [
     "upgrade start --to redis-8.0",
     "upgrade pause",
@@ -46,7 +46,7 @@ pub fn assert_hosts_are_protected(site: &Site) -> Result<()> {
     host.run(&format!("{AS_MEMBER} segue translate auto --reason group")).map(drop)
 }
 
-/// Runs `segue ui` with a connection that outlives it.
+/// Checks access control for `segue ui`, using a shared SSH connection that outlives the command.
 pub fn assert_page_is_protected(site: &Site) -> Result<()> {
     let laptop = &site.laptop;
     laptop.run("cp ~/.ssh/config config && printf 'Host *\\nControlMaster auto\\nControlPath ~/.ssh/%%C\\nControlPersist 120\\n' >>~/.ssh/config")?;

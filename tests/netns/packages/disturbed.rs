@@ -1,7 +1,7 @@
-//! Upgrades and rollbacks on hosts that are disturbed at a random step. `SEGUE_SEED` replays one round.
+//! Tests upgrades and rollbacks on hosts that are disrupted at a random step. `SEGUE_SEED` replays one round.
 //!
-//! The servers have append-only files, and a host returns before the Sentinels replace it. Without Segue, none of the events would
-//! therefore lose a write, and none may be lost with it.
+//! The servers use append-only files, and each host comes back before the Sentinels fail over. None of the events would lose a
+//! write without Segue, so none may lose one with it.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use super::{
 
 const OLD: &str = "redis-7.0";
 const STEPS: [&str; 7] = ["move-master", "stop", "set-aside", "install", "install", "start", "catch-up"];
-/// Time in which an upgrade or a rollback reaches its goal, with all repairs.
+/// Timeout for an upgrade or rollback to complete, including any repairs.
 const GOAL_TIME_MAX: Duration = Duration::from_secs(420);
 const POLL_PERIOD: Duration = Duration::from_millis(150);
 
@@ -32,11 +32,11 @@ struct Round {
     release: &'static str,
     event: Event,
     is_in_rollback: bool,
-    /// The event strikes once this many nodes have begun this step, and this much later.
+    /// The event is triggered when the given number of nodes have started this step, plus a delay.
     step: &'static str,
     nodes: usize,
     delay: Duration,
-    /// The host that it strikes, unless that is the one with the step.
+    /// The affected host, or `None` for the host that is running the step.
     victim: Option<usize>,
 }
 
@@ -130,13 +130,14 @@ fn assert_servers_run(site: &Site, release: &str) -> Result<()> {
     site.assert_all_run(release)
 }
 
-/// Gives a command on a node as soon as the sidecars accept it.
+/// Runs a command on a node, retrying until the sidecars accept it.
 fn command(site: &Site, command: &str) -> Result<()> {
     let accepted = wait_for(SETTLE_TIME_MAX, || Ok(site.machines[0].run(command).ok()))?;
     accepted.map_or_else(|| site.machines[0].run(command), Ok).map(drop)
 }
 
-/// Waits for a phase that all servers have had time to contradict, and does nothing but what `explain` prints.
+/// Waits until the phase `goal` has held long enough for every server to report a mismatch. Intervenes only with the commands that
+/// `explain` suggests.
 fn drive(site: &Site, goal: &str, start: &str) -> Result<()> {
     const STABLE_FOR: Duration = Duration::from_secs(4);
     let (node, mut reached_at) = (&site.machines[0], None);

@@ -1,4 +1,4 @@
-//! A master and its replicas without Sentinel, whose client knows only the master's address.
+//! Tests a master and its replicas without Sentinel, with a client that knows only the master's address.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -16,7 +16,7 @@ fn connect_to(address: SocketAddr) -> redis::RedisResult<redis::Connection> {
     redis::Client::open(format!("redis://{address}"))?.get_connection()
 }
 
-/// What a client has seen that counts upwards, and reconnects when its connection is closed.
+/// Statistics of a client that increments a counter, and reconnects whenever its connection is closed.
 #[derive(Default)]
 struct Client {
     closed: AtomicU64,
@@ -25,7 +25,7 @@ struct Client {
 }
 
 impl Client {
-    /// Fails on any error reply, and on a count that shows a lost or repeated write.
+    /// Increments the counter until stopped. Fails on any error reply, or if the value reveals a lost or duplicated write.
     fn count(&self, address: SocketAddr) -> Result<u64> {
         let connect = || connect_to(address);
         let (mut connection, mut count, mut answered) = (connect()?, 0, Instant::now());

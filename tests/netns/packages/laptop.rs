@@ -1,4 +1,5 @@
-//! The whole job from a machine that reaches two of the hosts by SSH, the third through a jump host, and no server.
+//! Tests the whole workflow from a laptop that reaches two hosts by SSH and the third through a jump host, but can't reach any
+//! server.
 //!
 //! With `SEGUE_ARTIFACT=FILE`, that binary, `.deb` or `.rpm` is installed on the laptop in place of the tests' own build.
 
@@ -8,7 +9,7 @@ use super::*;
 
 const PASSWORD: &str = "pa$$;w&o|rd`";
 pub const DEPLOY: &str = "segue deploy --store db1 --ssh admin";
-/// Paths that the new server release, its data and the system's own records may change.
+/// Paths that are allowed to change, because they belong to the new server release, its data or the system's own records.
 const MAY_DIFFER: [&str; 10] = [
     "valkey",
     "redis",
@@ -75,7 +76,7 @@ impl Site {
         Ok(Self { laptop, machines, clients: clients.clone(), folder, _network: network })
     }
 
-    /// Returns the directory with the changes of a host's disk.
+    /// Returns the directory that holds the changes to a host's disk.
     pub fn disk(&self, host: usize) -> PathBuf {
         self.folder.path().join(self.machines[host].host.ipv4())
     }
@@ -104,7 +105,7 @@ impl Site {
         Ok(output)
     }
 
-    /// Waits until the status has a part. Outside an upgrade, nodes report every few seconds.
+    /// Waits until the status output contains `part`. Outside an upgrade, nodes report only every few seconds.
     pub fn await_status(&self, part: &str) -> Result<()> {
         wait_for(SETTLE_TIME_MAX, || Ok(self.laptop.run("segue status")?.contains(part).then_some(())))?;
         let status = self.expect("segue status", 0, &[part])?;
@@ -141,7 +142,7 @@ impl Site {
             .collect()
     }
 
-    /// Checks that nothing has changed, except for the files of the packages that were added and for paths with one of these parts.
+    /// Checks that no files have changed, except those of newly installed packages and paths that contain one of `allowed`.
     fn assert_same_files(&self, before: &[BTreeSet<String>], allowed: &[&str]) -> Result<()> {
         for ((machine, before), now) in self.machines.iter().zip(before).zip(self.files()?) {
             let added = machine

@@ -1,4 +1,5 @@
-//! Layouts other than one server of a replicated set on each host, from the laptop: up, back, up and out.
+//! Tests layouts other than one server of a replicated set per host. From the laptop, each test upgrades, rolls back, upgrades
+//! again and removes Segue.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -16,7 +17,7 @@ const OLD: &str = "redis-7.0";
 const CLUSTER_PORTS: [u16; 2] = [7001, 7002];
 const OTHER_PORT: u16 = 6380;
 const OTHER_KEYS: u32 = 100;
-/// Time between two restarts in the other group. systemd allows each unit five starts in ten seconds.
+/// Interval between restarts in the other group. systemd allows each unit five starts in ten seconds.
 const RESTART_PERIOD: Duration = Duration::from_secs(2);
 
 impl Machine {
@@ -37,7 +38,7 @@ impl Machine {
         self.assert_serves(port, release)
     }
 
-    /// Checks that no file, unit or rule of Segue is left.
+    /// Checks that Segue has left no files, units or rules behind.
     fn assert_clean(&self) -> Result<()> {
         let left =
             self.run("find /etc /var/lib /var/cache /opt /usr/bin -xdev -name '*segue*'; nft list tables")?;

@@ -1,11 +1,11 @@
-//! Clusters that somebody has left half upgraded, and hosts and operators that come and go.
+//! Tests clusters that were left half upgraded, and hosts and operators that join or leave.
 
 use super::{
     laptop::{DEPLOY, Site},
     *,
 };
 
-/// Makes the commands that follow run as on another laptop.
+/// Shell prefix that makes the following commands behave as if run on another laptop.
 const COLLEAGUE: &str = "export XDG_STATE_HOME=/root/colleague;";
 
 #[test]
@@ -20,7 +20,7 @@ fn a_mixed_cluster_is_rescued_backwards() -> Result<()> {
     rescue("redis-7.0")
 }
 
-/// Starts with a newer master, one newer replica, and an old one that fails to sync.
+/// Rescues a cluster that has a newer master, a newer replica, and an old replica that fails to sync.
 fn rescue(release: &str) -> Result<()> {
     let site = Site::start()?;
     let [n1, n2, n3] = &site.machines[..] else { unreachable!("three hosts were asked for") };

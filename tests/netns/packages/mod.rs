@@ -1,5 +1,5 @@
-//! Hosts under systemd with Redis, its Sentinels and Segue's package: from `segue init` over an upgrade and its rollback to the removal
-//! of Segue and a reboot, without a file written by hand.
+//! End-to-end tests on systemd hosts with Redis, Sentinel and Segue's package. They cover `segue init`, an upgrade, a rollback, the
+//! removal of Segue and a reboot, with no hand-written files.
 
 mod access;
 mod disturbed;
@@ -34,18 +34,18 @@ use crate::lab::{STORE_PORT, network};
 const HOSTS: u8 = 3;
 const BOOT_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Longest time from the installation of the package to its removal.
+/// Time limit for the whole run, from installing the package to removing it.
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 const SENTINEL_PORT: u16 = 26379;
 const WRITES_PER_S: u32 = 500;
 const CONFIG: &str = "/etc/segue/segue.toml";
 
-/// A host that runs systemd. It is ended when this value is dropped.
+/// A host that runs systemd. It is shut down on drop.
 struct Machine {
     host: Host,
     /// Process that waits for the machine's init.
     unshare: ChildProcess,
-    /// The machine's init, as this host sees it.
+    /// PID of the machine's init process, as seen from outside the machine.
     init: u32,
 }
 
@@ -78,7 +78,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Ends all processes at once. The namespace outlives them, so it loses its rules separately.
+    /// Simulates a power cut by killing all processes. The network namespace survives, so its rules are cleared separately.
     fn cut_power(&mut self) -> Result<()> {
         self.unshare.kill()?;
         let is_off = || Ok((!Path::new(&format!("/proc/{}/root/etc", self.init)).exists()).then_some(()));
@@ -88,7 +88,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Lets the user admin log in with a key and become root. Returns the line for `known_hosts`.
+    /// Creates the user `admin`, with SSH key login and sudo access. Returns the host's line for `known_hosts`.
     fn admit(&self, key: &str) -> Result<String> {
         let host_key = self.run(&format!(
             "useradd -m admin && mkdir ~admin/.ssh && echo '{key}' >~admin/.ssh/authorized_keys && usermod -p '*' admin && \
@@ -98,7 +98,7 @@ impl Machine {
         Ok(format!("{} {host_key}", self.host.ipv4()))
     }
 
-    /// Installs the newest Redis as an administrator does. The packages restart their units.
+    /// Installs the newest Redis as an administrator would. The packages restart their units.
     fn install_by_hand(&self) -> Result<String> {
         self.run(
             "DEBIAN_FRONTEND=noninteractive apt-get -qq -y -oDPkg::Lock::Timeout=60 -oDpkg::Options::=--force-confold \
@@ -131,18 +131,18 @@ impl Machine {
         self.run(&format!("segue {words} --config {CONFIG}"))
     }
 
-    /// Returns where this host sees a file of the machine.
+    /// Returns the path at which one of the machine's files is visible from outside.
     fn path(&self, file: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root{file}", self.init))
     }
 
-    /// Makes this a host of a kind that `hosts.sh` knows, and returns the unit of its server.
+    /// Sets this host up as one of the kinds defined in `hosts.sh`, and returns the name of its server's unit.
     fn become_kind(&self, kind: &str) -> Result<String> {
         copy(&workspace().join("tests/netns/packages/hosts.sh"), &self.path("/root/hosts.sh"))?;
         Ok(self.run(&format!("sh /root/hosts.sh {kind}"))?.trim().to_owned())
     }
 
-    /// Starts the server and its Sentinel with the files of the packages. The first host's store is the master.
+    /// Starts the server and its Sentinel using the packaged files. The first host's server is the master.
     fn start_store(&self, kind: &str, master: &Host) -> Result<()> {
         let unit = self.become_kind(kind)?;
         let (own, master) = (self.host.ipv4(), master.ipv4());
@@ -160,7 +160,7 @@ impl Machine {
         .map(drop)
     }
 
-    /// Returns the release of the server and that of its Sentinel.
+    /// Returns the releases of the server and its Sentinel.
     fn releases(&self) -> Result<[String; 2]> {
         Ok([self.release_at(STORE_PORT)?, self.release_at(SENTINEL_PORT)?])
     }
@@ -181,7 +181,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Returns the settings other than the role, and each user's rights, in a form that the products share.
+    /// Returns all settings except the role, plus each user's permissions, normalized across Redis and Valkey.
     fn settings(&self) -> Result<BTreeMap<String, String>> {
         let listed = self.run("redis-cli config get '*'")?.replace("valkey", "redis");
         let lines: Vec<_> = listed.lines().map(str::to_owned).collect();
@@ -214,7 +214,7 @@ impl Machine {
         self.run("redis-cli role | head -n 1").is_ok_and(|role| role.trim() == "master")
     }
 
-    /// Waits until all other servers follow this one.
+    /// Waits until all other servers replicate from this one.
     fn await_secondaries(&self) -> Result<()> {
         let mut replication = String::new();
         let followed = wait_for(SETTLE_TIME_MAX, || {
@@ -225,14 +225,14 @@ impl Machine {
         followed.with_context(|| format!("the replicas do not follow the master: {replication}"))
     }
 
-    /// Returns the address to which the Sentinel of this host leads clients.
+    /// Returns the master address that this host's Sentinel reports to clients.
     fn named_master(&self) -> Result<String> {
         let named =
             self.run(&format!("redis-cli -p {SENTINEL_PORT} sentinel get-master-addr-by-name mymaster"))?;
         Ok(named.lines().next().unwrap_or_default().to_owned())
     }
 
-    /// Returns when the sidecar's certificate for the mesh ends, in seconds since the epoch.
+    /// Returns the expiry time of the sidecar's mesh certificate, in seconds since the epoch.
     fn certificate_end(&self) -> Result<i64> {
         let status: Value = serde_json::from_str(&self.segue("status --json")?)?;
         let mut certificates = status["certificates"].as_array().into_iter().flatten();
@@ -241,7 +241,8 @@ impl Machine {
     }
 }
 
-/// Makes new certificates on the first host, copies them to all as the command says, and waits until the sidecars use them.
+/// Renews the certificates on the first host, copies them to every host as the command instructs, and waits until the sidecars use
+/// them.
 fn renew_certificates(machines: &[Machine]) -> Result<()> {
     let first = machines.first().context("no machine")?;
     let ends = || machines.iter().map(Machine::certificate_end).collect::<Result<Vec<_>>>();
@@ -260,7 +261,7 @@ fn renew_certificates(machines: &[Machine]) -> Result<()> {
     renewed.with_context(|| format!("not all sidecars use the new certificates: {before:?}, {:?}", ends()))
 }
 
-/// Freezes the sidecar, and waits until the watchdog has replaced it. That must be its first restart.
+/// Freezes the sidecar, and waits until the watchdog restarts it. The sidecar must not have been restarted before.
 fn freeze_sidecar(machine: &Machine) -> Result<()> {
     let state = || machine.run("systemctl show --value --property NRestarts,SubState segue | sort | xargs");
     ensure!(state()? == "0 running\n", "the sidecar has been restarted: {}", state()?);
@@ -269,7 +270,8 @@ fn freeze_sidecar(machine: &Machine) -> Result<()> {
     restarted.context("systemd does not replace a frozen sidecar")
 }
 
-/// Removes Segue from all hosts, the master's last, and returns the master. The others must follow it, and the Sentinels name it.
+/// Removes Segue from all hosts, the master's last, and returns the master. The other servers must still replicate from it, and the
+/// Sentinels must report it.
 fn remove_segue(machines: &[Machine]) -> Result<&Machine> {
     let (masters, secondaries): (Vec<_>, Vec<_>) = machines.iter().partition(|machine| machine.is_master());
     let master = masters.first().copied().context("there is no master")?;
@@ -371,7 +373,7 @@ journeys! {
     directories_under_systemd_go_to_valkey_and_survive_a_reboot: "directory" to "valkey-8.1",
 }
 
-/// Takes three hosts of a kind that `hosts.sh` knows up, back and up again, finalizes, removes Segue, and reboots them.
+/// On three hosts of a kind defined in `hosts.sh`: upgrades, rolls back, upgrades again, finalizes, removes Segue and reboots.
 fn journey(kind: &str, release: &str) -> Result<()> {
     let (package, lock) = make_package("--no-dbgsym")?;
     let (network, root) = (network(HOSTS + 1)?, debian_root::prepare()?);

@@ -1,4 +1,4 @@
-//! A cluster that the previous release of Segue has deployed and upgraded.
+//! Tests a cluster that was deployed and upgraded by the previous release of Segue.
 
 use std::env;
 
@@ -9,7 +9,7 @@ use super::{
     *,
 };
 
-/// Returns a site whose upgrade waits for the operator's decision.
+/// Returns a site whose upgrade is waiting for the operator to finalize or roll back.
 fn upgraded_by(release: &Path) -> Result<Site> {
     let site = Site::start()?;
     copy(release, &site.laptop.path("/usr/sbin/segue"))?;

@@ -96,7 +96,7 @@ fn start_servers(machine: &Machine, supervisor: &Supervisor) -> Result<()> {
     wait_for(SETTLE_TIME_MAX, is_followed)?.context("the replicas do not follow the master")
 }
 
-/// Does what `segue init` says, and returns the sidecars' configs.
+/// Follows the instructions from `segue init`, and returns the sidecars' configs.
 fn start_sidecars(machine: &Machine) -> Result<Vec<String>> {
     let written: Value = serde_json::from_str(&machine.run(
         "segue init --json --store 127.0.0.1:7001 --out /root/nodes --program /opt/redis-VERSION/usr/bin/redis-server",

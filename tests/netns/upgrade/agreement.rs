@@ -1,4 +1,4 @@
-//! A watch that compares the masters that Sentinels or the nodes of a cluster name with the servers' own roles, all the time.
+//! A monitor that continuously compares the masters reported by Sentinels or cluster nodes with the servers' actual roles.
 
 use std::{
     collections::BTreeSet,
@@ -19,18 +19,18 @@ use super::{masters::Watched, sentinels::Sentinels};
 use crate::lab::STORE_PORT;
 
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
-/// Time after which a thread that listens to a Sentinel looks whether it should end.
+/// Interval at which a thread subscribed to a Sentinel checks whether it should stop.
 const LISTEN_TIME: Duration = Duration::from_millis(100);
-/// Times for which managers and stores may disagree: on an idle machine, and under load. Without Segue's message, Sentinels need
-/// half a minute.
+/// How long managers and servers may disagree, on an idle machine and under load. Without Segue's notification, Sentinels take half
+/// a minute to catch up.
 pub const AGREE_TIME_MAX: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(20)];
-/// Message of a Sentinel by which libraries such as Jedis learn of a new master.
+/// The Sentinel event from which libraries such as Jedis learn about a new master.
 const SWITCH: &str = "+switch-master";
 
-/// Asks a manager for the masters that it knows.
+/// Queries a manager for the current masters.
 type Ask = fn(&mut Watched) -> Result<BTreeSet<SocketAddr>>;
 
-/// Threads that ask all servers and their managers, and listen to Sentinels. They end when this value is dropped.
+/// Threads that poll all servers and their managers, and subscribe to Sentinel events. They stop on drop.
 pub struct Agreement {
     stop: Arc<AtomicBool>,
     watcher: Option<JoinHandle<Seen>>,
@@ -46,7 +46,7 @@ struct Switch {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// All moves of the role, beginning with the first master. A cluster with several masters has none.
+    /// Every change of master, starting with the initial master. Empty for a cluster with several masters.
     moves: Vec<Switch>,
     longest: Disagreement,
 }
@@ -89,8 +89,8 @@ impl Agreement {
         Self { stop, watcher: Some(watcher), listeners: Vec::new() }
     }
 
-    /// Checks that managers and stores never disagreed for longer than this, and that at least this many Sentinels announced each
-    /// move of the role.
+    /// Checks that managers and servers never disagreed for longer than `time_max`, and that at least `announcing_min` Sentinels
+    /// announced each change of master.
     pub fn assert_kept(mut self, time_max: Duration, announcing_min: usize) -> Result<()> {
         self.stop.store(true, Relaxed);
         let panicked = |_| anyhow!("a thread that watches the managers panicked");
@@ -177,7 +177,7 @@ fn named_by_sentinel(sentinel: &mut Watched) -> Result<BTreeSet<SocketAddr>> {
     Ok([SocketAddr::new(host.parse()?, port)].into())
 }
 
-/// Returns the masters with slots that a node of a cluster considers up.
+/// Returns the slot-owning masters that a cluster node considers up.
 fn named_by_node(node: &mut Watched) -> Result<BTreeSet<SocketAddr>> {
     let text: String = node.ask(cmd("CLUSTER").arg("NODES"))?;
     let mut masters = BTreeSet::new();
@@ -193,7 +193,7 @@ fn named_by_node(node: &mut Watched) -> Result<BTreeSet<SocketAddr>> {
     Ok(masters)
 }
 
-/// Notes the new masters that a Sentinel announces, until it is killed or `stop` is set.
+/// Records the new masters that a Sentinel announces, until the Sentinel is killed or `stop` is set.
 fn listen(sentinel: &mut Watched, stop: &AtomicBool, heard: &mut Vec<Switch>) -> Result<()> {
     let mut connection = sentinel.connect()?;
     let mut messages = connection.as_pubsub();

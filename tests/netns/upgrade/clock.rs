@@ -1,4 +1,4 @@
-//! Upgrades while the clocks of the sidecars differ and jump.
+//! Tests upgrades while the sidecars' clocks are skewed or jump.
 
 use std::{process::Command, thread::sleep, time::Duration};
 
@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::upgrade;
 
-/// Longer than the leader needs to notice that a time is over.
+/// How long to wait after a clock jump. It is longer than the leader needs to notice an expired deadline.
 const JUMPED_TIME: Duration = Duration::from_secs(4);
 
-/// Checks that `segue check --live` on a node whose clock is ahead names the difference.
+/// Checks that `segue check --live` reports the skew on a node whose clock is ahead.
 fn assert_named(node: &Node) -> Result<()> {
     let config = node.sidecar.folder().join("segue.toml");
     let mut command = Command::new(node.clock.as_ref().context("no clock")?.program());
@@ -28,7 +28,8 @@ fn assert_named(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Hosts whose clocks differ by minutes are upgraded, and a clock that jumps closes no rollback, whoever leads then.
+/// The upgrade succeeds although clocks differ by minutes, and a clock jump never closes the rollback window, whichever node is
+/// leader.
 #[test]
 fn clocks_that_differ_and_jump_delay_and_finalize_nothing() -> Result<()> {
     let plan = Plan {

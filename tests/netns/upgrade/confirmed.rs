@@ -26,7 +26,7 @@ pub struct ConfirmedWriter {
 
 /// Everything that the client has written.
 pub struct Written {
-    /// Number and time of each confirmed write. Each wrote its own key.
+    /// Sequence number and time of each confirmed write. Every write uses its own key.
     pub confirmed: Vec<(u64, SystemTime)>,
     /// Longest time between two writes that the master has acknowledged.
     pub longest_pause: Duration,
@@ -104,7 +104,7 @@ fn write(sentinels: &[SocketAddr], stop: &AtomicBool, longest_pause_us: &AtomicU
     written
 }
 
-/// Connects to the master that a Sentinel names.
+/// Connects to the master that a Sentinel reports.
 fn master(sentinel: SocketAddr) -> Result<Connection> {
     let ask = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(sentinel::GROUP).take();
     let (host, port): (String, u16) = ask.query(&mut connect(&sentinel.to_string())?)?;

@@ -1,8 +1,7 @@
-//! Crashes of a master that restarts as one, with and without an upgrade by Segue. Both must cost the same.
+//! Tests a master that crashes and restarts as master, with and without a Segue upgrade. Both cases must lose the same writes.
 //!
-//! With an append-only file that is written before each answer, nothing may be lost. With snapshots only, all writes
-//! since the last one are lost, and the replicas that have them follow the master in this. So the test shows whether
-//! Segue adds losses.
+//! With an append-only file that is written before each reply, nothing may be lost. With snapshots only, all writes since the last
+//! snapshot are lost, and the replicas discard them too when they resync. Comparing the cases shows whether Segue adds losses.
 
 use std::{fmt, sync::Arc, thread::sleep, time::Duration};
 
@@ -32,7 +31,7 @@ enum Persistence {
 /// Consequences of a crash.
 struct Cost {
     acknowledged: usize,
-    /// Number of acknowledged writes that were in no file when the server was killed.
+    /// Number of acknowledged writes that had not been persisted when the server was killed.
     at_risk: u64,
     lost: usize,
     pause: Duration,
@@ -87,7 +86,7 @@ fn in_an_upgrade(persistence: Persistence) -> Result<Cost> {
     Ok(cost)
 }
 
-/// Begins an upgrade, and waits until the first replica has been stopped and is to start as the new release.
+/// Starts an upgrade, and waits until the first replica has been stopped and is about to start on the new release.
 fn begin_until_a_store_is_started(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to])?;
     let begun = lab.await_status("a server is started", |status| {
@@ -157,7 +156,7 @@ fn assert_same_cost(persistence: Persistence) -> Result<()> {
     Ok(())
 }
 
-/// All hosts lose their power at once while a node is upgraded. The servers come back as they were, and the upgrade goes on.
+/// All hosts lose power at once while a node is being upgraded. The servers restart as they were, and the upgrade continues.
 #[test]
 fn an_upgrade_continues_after_all_hosts_have_crashed_at_once() -> Result<()> {
     let lab = Cluster::start(plan(Persistence::EachWrite))?;

@@ -1,4 +1,4 @@
-//! Upgrades with full disks, of a server's data or of a sidecar's state.
+//! Tests upgrades when the disk holding a server's data or a sidecar's state is full.
 
 use std::{thread::sleep, time::Duration};
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{finalize, under_load};
 
-/// Free space that is less than `disk_free_bytes_min`, and enough for what is written during the test.
+/// An amount of free space that is below `disk_free_bytes_min`, but enough for the test's writes.
 const LITTLE_BYTES: u64 = 700_000;
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
@@ -64,7 +64,7 @@ fn await_pause(lab: &Cluster, is_it: impl Fn(&Value) -> bool) -> Result<Value> {
     })
 }
 
-/// Resumes the upgrade through any node. An error is ignored, because it may have gone on by itself.
+/// Resumes the upgrade through any node. Errors are ignored, because the upgrade may have resumed on its own.
 fn resume(lab: &Cluster) {
     let _any = lab.nodes.iter().any(|node| node.command(&["resume"]).is_ok());
 }
@@ -83,16 +83,15 @@ fn await_phase_with_resumes(lab: &Cluster, phase: &str) -> Result<()> {
     met.with_context(|| format!("not {phase}: {:#}\n{}", lab.status().unwrap_or_default(), lab.logs()))
 }
 
-/// Returns the mesh as the node's own sidecar reports it, and the sidecar's metric of its membership.
+/// Returns the mesh status reported by the node's own sidecar, and the value of its membership metric.
 fn membership(node: &Node) -> Result<(Value, Option<f64>)> {
     let sidecar = &node.sidecar;
     let metric = node.host.enter(|| sidecar.metric("segue_mesh_member"))?;
     Ok((node.status()?["mesh"].clone(), metric))
 }
 
-/// Fills the disk of a sidecar's state, so that the log of the mesh can't be written. The sidecar must leave the mesh
-/// and report that, while links stay up, and join again once there is room. `write_entries` makes the mesh write log
-/// entries.
+/// Fills a sidecar's state disk, so that the Raft log can't be written. The sidecar must leave the mesh, report that it has, and
+/// keep its links up, then rejoin once there is space. `write_entries` makes the mesh write log entries.
 fn assert_survives_full_state_disk(lab: &Cluster, node: &Node, write_entries: impl Fn()) -> Result<()> {
     disks(node)?.state.fill(0)?;
     let failed = wait_for(TRANSACTION_TIME_MAX, || {

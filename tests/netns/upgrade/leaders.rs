@@ -1,5 +1,5 @@
-//! Upgrades of clusters whose clients find the master by a load balancer, a virtual address or a name. The hook `master_moved` leads
-//! them there, by the example `config/hooks/lead-clients.sh`.
+//! Tests upgrades of clusters whose clients find the master through a load balancer, a virtual IP address or a name. The
+//! `master_moved` hook redirects them, using the example `config/hooks/lead-clients.sh`.
 
 use std::{
     fs,
@@ -26,14 +26,14 @@ use tempfile::TempDir;
 use super::{masters::Watch, upgrade};
 use crate::lab::STORE_PORT;
 
-/// Longest pause of writes on a machine under load.
+/// Maximum write pause on a loaded machine.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(15);
 const START_TIME_MAX: Duration = Duration::from_secs(20);
 const VIRTUAL_ADDRESS: &str = "10.77.0.100";
-/// HAProxy on the host of the clients, which is the fourth.
+/// Address of HAProxy, which runs on the fourth host along with the clients.
 const BALANCER: &str = "10.77.0.4:7000";
 const RUNTIME_API: &str = "10.77.0.4:9999";
-/// Server of Consul or DNS, on the same host.
+/// Address of the Consul or DNS server, which also runs on the clients' host.
 const NAME_SERVER: &str = "10.77.0.4";
 const CONSUL_SERVICE: &str = "redis-master";
 const CONSUL_DNS_PORT: u16 = 8600;
@@ -42,7 +42,7 @@ const MASTER_NAME: &str = "redis.example.org";
 const DNS_KEY: &str =
     "key \"segue\" { algorithm hmac-sha256; secret \"c2VndWUgbGVhZHMgY2xpZW50cyB0byB0aGUgbWFzdGVy\"; };\n";
 
-/// The example script, with a directory of the programs that it runs.
+/// The example script, with a directory containing the binaries that it runs.
 struct Script {
     folder: TempDir,
     programs: Programs,
@@ -68,7 +68,7 @@ impl Script {
         write_script(&self.folder.path().join(name), &text)
     }
 
-    /// Returns the program and the arguments of a call.
+    /// Returns the command line that runs the script with `arguments`.
     fn call(&self, arguments: &[&str]) -> Vec<String> {
         let path =
             format!("PATH={}:{}", self.folder.path().display(), std::env::var("PATH").unwrap_or_default());
@@ -84,7 +84,7 @@ impl Script {
     }
 }
 
-/// Upgrades the cluster and rolls it back, while clients find the master only this way. Both move its role.
+/// Upgrades the cluster and rolls it back, each with a switchover, while clients locate the master only through `finder`.
 fn assert_clients_are_led(lab: &Cluster, finder: Finder) -> Result<()> {
     let (writers, watch) = (write_to(finder, &lab.clients)?, Watch::start(lab.sites()));
     for goes_back in [false, true] {
@@ -171,7 +171,7 @@ fn a_virtual_address_moves_to_the_new_master() -> Result<()> {
     is_given_up.context("another host than the master's has the virtual address")
 }
 
-/// Starts an agent of Consul on a host. The one on the host of the clients is the server, which the others join.
+/// Starts a Consul agent on a host. The agent on the clients' host is the server, which the others join.
 fn start_consul(script: &Script, host: &Host) -> Result<ChildProcess> {
     let ip = host.ipv4();
     let data = script.folder.path().join(format!("consul-{ip}"));
@@ -189,7 +189,7 @@ fn start_consul(script: &Script, host: &Host) -> Result<ChildProcess> {
     })
 }
 
-/// Repeats the call of a hook until its server is ready, as for the first master.
+/// Runs the hook script to point a name at the initial master, retrying until the name server is ready.
 fn lead(script: &Script, host: &Host, call: &[&str]) -> Result<()> {
     let mut last = String::new();
     let led = wait_for(START_TIME_MAX, || {
@@ -254,8 +254,8 @@ fn a_dns_server_names_the_new_master() -> Result<()> {
     assert_clients_are_led(&lab, Finder::Name(name, STORE_PORT))
 }
 
-/// The new master accepts writes while the hook hangs, but the old one isn't stopped until it has finished. After a restart of the
-/// sidecar, it runs again.
+/// The new master accepts writes while the hook hangs, but the old master isn't stopped until the hook finishes. The hook runs
+/// again if the sidecar restarts.
 #[test]
 fn a_hook_that_hangs_delays_the_upgrade_and_runs_again_after_a_restart() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-6.2", "redis-8.0"))?;

@@ -12,22 +12,22 @@ use segue_lab::{
 
 use super::limits::is_idle;
 
-/// Time for which a library may not write, on a machine under load. Sentinels and clusters that replace a master by themselves
-/// cost it longer.
+/// Maximum write pause for a library on a loaded machine. A failover by Sentinel or the cluster causes a longer one.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(6);
-/// Time in which Sentinels or a cluster replace a master on an idle machine, and a library finds the new one. Measured: 6 to 8 s.
+/// Timeout for Sentinels or a cluster to fail over on an idle machine, and for a library to find the new master. Measured: 6 to 8
+/// s.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
-/// Number of writes after which a library has found the new master, and not only sent what it had begun.
+/// Number of writes that proves that a library has found the new master, rather than just completed requests in flight.
 const WRITES: usize = 100;
 
-/// Libraries that write on the host of the clients.
+/// Client libraries that are writing from the clients' host.
 pub struct Libraries<'a> {
     lab: &'a Cluster,
     access: Access<'a>,
     writers: Vec<LibraryWriter>,
 }
 
-/// The time in which each library could not write.
+/// The write pause that each library experienced.
 pub struct Served<'a> {
     lab: &'a Cluster,
     access: Access<'a>,
@@ -41,7 +41,7 @@ impl<'a> Libraries<'a> {
         Ok(Self { lab, access, writers })
     }
 
-    /// Stops the libraries, and checks that each found everything that it had written, and was never kept from writing for long.
+    /// Stops the libraries, and checks that each could read back all its writes and was never blocked for long.
     pub fn assert_served(self) -> Result<Served<'a>> {
         let Self { lab, access, writers } = self;
         let mut pauses = Vec::new();
@@ -59,7 +59,7 @@ impl<'a> Libraries<'a> {
         Ok(Served { lab, access, pauses })
     }
 
-    /// Kills a master, and returns for how long each library could not write.
+    /// Kills a master, and returns how long each library was unable to write.
     fn fail_over(mut self) -> Result<Vec<Duration>> {
         self.await_writes(&vec![0; self.writers.len()])?;
         let written: Vec<usize> = self.writers.iter().map(|writer| count(self.lab, writer.library)).collect();
@@ -68,7 +68,7 @@ impl<'a> Libraries<'a> {
         self.writers.into_iter().map(|writer| Ok(writer.stop()?.longest_pause())).collect()
     }
 
-    /// Waits until each library has written more keys than these. Fails at once if one has ended.
+    /// Waits until each library's key count exceeds its entry in `written`. Fails immediately if a library has exited.
     fn await_writes(&mut self, written: &[usize]) -> Result<()> {
         let lab = self.lab;
         for (writer, written) in self.writers.iter_mut().zip(written) {
@@ -84,8 +84,8 @@ impl<'a> Libraries<'a> {
 }
 
 impl Served<'_> {
-    /// Kills a master on an idle machine, and checks that this costs each library more than the upgrade. Call this at the end,
-    /// because it deletes all data.
+    /// Kills a master on an idle machine, and checks that the failover blocks each library for longer than the upgrade did. Call
+    /// this last, because it deletes all data.
     pub fn assert_no_longer_than_a_failover(self) -> Result<()> {
         let Self { lab, access, pauses } = self;
         if !is_idle() || pauses.is_empty() {
@@ -114,7 +114,7 @@ fn masters(lab: &Cluster) -> Vec<&Arc<Site>> {
     lab.sites().filter(is_master).collect()
 }
 
-/// Returns the number of keys that a library has written, as far as masters that are up have them.
+/// Returns the number of keys that a library has written, counting only those on masters that are up.
 fn count(lab: &Cluster, library: Library) -> usize {
     let prefix = match library {
         Library::RedisPy => "redis-py",

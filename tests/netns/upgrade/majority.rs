@@ -1,4 +1,4 @@
-//! Upgrades in batches where each Sentinel is upgraded with the server on its host, as packages do it.
+//! Tests batched upgrades in which each Sentinel is upgraded along with the server on its host, as happens with packages.
 
 use std::{
     fs,
@@ -21,16 +21,16 @@ use segue_lab::{
 
 use super::{sentinels::Sentinels, under_load, upgrade};
 
-/// Number of Sentinels. A node more has none.
+/// Number of Sentinels. The cluster has one more node, which runs no Sentinel.
 const SENTINELS: usize = 3;
 const MAJORITY: usize = 2;
 /// Time for which a Sentinel is down while its package is installed.
 const DOWN_TIME: Duration = Duration::from_secs(3);
-/// Time within which all sidecars know where Sentinels run.
+/// Timeout for all sidecars to discover where the Sentinels run.
 const HEARD_TIME_MAX: Duration = Duration::from_secs(60);
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
-/// Installs the release of the server for the Sentinel on its host too, each time that the hook `install` runs.
+/// Upgrades the host's Sentinel to the server's release each time the `install` hook runs.
 fn upgrade_with_store(site: &Site, sentinel: &Mutex<Sentinel>, stop: &AtomicBool) -> Result<()> {
     let file = |name: &str| site.folder().join(name);
     let text = |name: &str| fs::read_to_string(file(name)).unwrap_or_default();
@@ -63,7 +63,7 @@ fn fit_file(release: &str, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Asks all Sentinels for the master again and again, and returns the smallest number that has answered.
+/// Repeatedly queries all Sentinels for the master, and returns the lowest number that responded in any round.
 fn fewest_answering(sentinels: &Sentinels<'_>, stop: &AtomicBool) -> Result<usize> {
     let mut fewest = SENTINELS;
     while !stop.load(Relaxed) {
@@ -74,7 +74,7 @@ fn fewest_answering(sentinels: &Sentinels<'_>, stop: &AtomicBool) -> Result<usiz
     Ok(fewest)
 }
 
-/// Runs `transactions` while Sentinels are upgraded with their servers, and returns the smallest number that has answered.
+/// Runs `transactions` while Sentinels are upgraded with their servers, and returns the lowest number of Sentinels that responded.
 fn with_sentinels(sentinels: &Sentinels<'_>, transactions: impl FnOnce() -> Result<()>) -> Result<usize> {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {

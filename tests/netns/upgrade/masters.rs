@@ -1,4 +1,4 @@
-//! A watch that checks that two servers never accept writes at the same time.
+//! A monitor that checks that two servers never accept writes at the same time.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,7 @@ use crate::lab::STORE_PORT;
 const LOOK_PERIOD: Duration = Duration::from_millis(10);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// A thread that asks all servers for their roles. It ends when this value is dropped.
+/// A thread that polls all servers for their roles. It stops on drop.
 pub struct Watch {
     stop: Arc<AtomicBool>,
     checks: Arc<AtomicU64>,
@@ -27,7 +27,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Starts the watch. It connects from each server's own host, so that a cut network hides nothing from it.
+    /// Starts the monitor. It connects from each server's own host, so it is unaffected by network partitions.
     pub fn start<'a>(sites: impl Iterator<Item = &'a Arc<Site>>) -> Self {
         let (stop, checks) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let mut stores: Vec<Watched> = sites.map(|site| Watched::new(&site.host, STORE_PORT)).collect();
@@ -65,7 +65,7 @@ impl Drop for Watch {
     }
 }
 
-/// A server or sentinel that is asked again and again, from its own host.
+/// A server or Sentinel that is polled from its own host.
 pub struct Watched {
     host: Host,
     port: u16,
@@ -114,7 +114,7 @@ impl Watched {
     }
 }
 
-/// Returns two masters of which one accepted a write both before and after the other one did.
+/// Describes a pair of simultaneous masters, if one accepts a write both before and after the other does.
 fn find_two_masters(stores: &mut [Watched]) -> Option<String> {
     let masters: Vec<usize> =
         stores.iter_mut().enumerate().filter_map(|(at, store)| store.is_master().then_some(at)).collect();

@@ -1,4 +1,4 @@
-//! Upgrades of whole clusters by their sidecars while clients write, with each node on a host of its own.
+//! Tests sidecars upgrading whole clusters while clients write, with each node on a separate host.
 
 mod agreement;
 mod clock;
@@ -29,8 +29,8 @@ use crate::lab::STORE_PORT;
 use limits::limit;
 use masters::Watch;
 
-/// Longest pauses of clients that connect to sidecars: on an idle machine, and under load. They are disconnected within 0.2 s after
-/// the master's role has moved.
+/// Maximum pause for clients that connect through sidecars, on an idle machine and under load. They are disconnected within 0.2 s
+/// of a switchover.
 const LED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_millis(300), Duration::from_secs(15)];
 
 /// Runs `transactions` while clients write, and checks that no write is lost and there are never two masters.
@@ -38,7 +38,7 @@ fn under_load(lab: &Cluster, transactions: impl FnOnce() -> Result<()>) -> Resul
     history_under_load(lab, lab.write()?, transactions).map(drop)
 }
 
-/// Does the same with these clients, and returns what they have written.
+/// Like [`under_load`], but with the given clients. Returns their write history.
 fn history_under_load(
     lab: &Cluster,
     writers: Writers,
@@ -63,8 +63,8 @@ fn finalize(lab: &Cluster) -> Result<()> {
     lab.await_phase("done").map(drop)
 }
 
-/// Lets the servers of intercepted links reach each other directly again, ends all sidecars, and waits until clients have written
-/// again. `acknowledged` counts their writes.
+/// Removes the interception so that the servers connect directly, stops all sidecars, and waits until clients are writing again.
+/// `acknowledged` returns their write count.
 fn leave(lab: &Cluster, acknowledged: impl Fn() -> u64) -> Result<()> {
     let connect = |node: &Node| Ok(redis::Client::open((node.host.ipv4(), STORE_PORT))?.get_connection()?);
     let earlier: Vec<_> = lab.clients.enter(|| lab.nodes.iter().map(connect).collect())?;
@@ -99,8 +99,8 @@ fn a_cluster_with_intercepted_links_is_upgraded_without_a_lost_write() -> Result
     })
 }
 
-/// Upgrades two nodes, the first of which is master. After the preflight, its server can't reach the other node any more, and keeps its
-/// role until it can.
+/// Upgrades two nodes, the first of which is master. After preflight, the master is blocked from reaching the other node, and must
+/// stay master until the block is lifted.
 fn upgrade_after_a_refused_move(lab: &Cluster) -> Result<()> {
     let (master, next) = (lab.node(0)?, lab.node(1)?);
     lab.command(&["start", "--to", lab.plan.to])?;
@@ -152,7 +152,7 @@ fn two_nodes_and_a_witness_finish_an_upgrade_after_one_node_was_cut_off() -> Res
     })
 }
 
-/// Goes up, back, up again, and finalizes, while these clients write. Returns their longest pause.
+/// Upgrades, rolls back, upgrades again and finalizes while `writers` run. Returns their longest pause.
 fn assert_upgrade_rollback_and_upgrade(
     lab: &Cluster,
     writers: Writers,

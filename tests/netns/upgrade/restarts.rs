@@ -1,4 +1,4 @@
-//! Machines that are restarted or lose a connection during an upgrade.
+//! Tests machines that restart or lose a connection during an upgrade.
 
 use std::{fs, process::Command, sync::Arc, thread::sleep, time::Duration};
 
@@ -12,15 +12,15 @@ use segue_lab::{
 use super::{confirmed::ConfirmedWriter, finalize, sentinels::Sentinels, under_load, upgrade};
 use crate::lab::STORE_PORT;
 
-/// Time within which the cluster has a master again.
+/// Timeout for the cluster to have a master again.
 const MASTER_TIME_MAX: Duration = Duration::from_secs(60);
-/// Longest pause of clients under Sentinels. By themselves, these replace a master that calls itself a replica after 25 s.
+/// Maximum client pause with Sentinels. On their own, Sentinels take 25 s to replace a master that reports itself as a replica.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(20);
-/// Longer than the servers' `repl-timeout`.
+/// A delay longer than the servers' `repl-timeout`.
 const GIVEN_UP_TIME: Duration = Duration::from_secs(16);
 
-/// Restarts the master's host. The service manager starts the server with the options of the start hook, which made it a replica
-/// of `follows`. That one follows it in turn.
+/// Restarts the master's host. The service manager reuses the options from the start hook, which make the server a replica of
+/// `follows`, so the two servers replicate from each other. Checks that a master emerges and no confirmed write is lost.
 fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: &Node) -> Result<()> {
     let master = lab.master()?.clone();
     ensure!(!Arc::ptr_eq(follows.site()?, &master), "{} must have given its role away", follows.id);
@@ -71,7 +71,7 @@ fn a_cluster_has_a_master_again_after_a_restart_when_its_upgrade_is_over() -> Re
     lab.assert_all_run("8.0.")
 }
 
-/// The server that has the last write is cut off, while the master loses it by its restart.
+/// The server that has the latest write is partitioned, while the master loses that write by restarting.
 #[test]
 fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
@@ -118,7 +118,8 @@ fn no_store_becomes_master_before_one_with_newer_data_answers() -> Result<()> {
     lab.await_in_sync().map(drop)
 }
 
-/// Sentinels replace the master whose host restarts. It comes back as the start hook has left it: as a replica of the old master.
+/// Sentinels replace the master while its host restarts. It comes back as the start hook configured it, as a replica of the old
+/// master.
 #[test]
 #[ignore = "too long for every change: takes a minute, as an upgrade under Sentinels"]
 fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
@@ -145,8 +146,8 @@ fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
     written.assert_kept(&lab)
 }
 
-/// Restarts the master's server before the Sentinels miss it, as a replica of another one, which follows it. Waits until clients are
-/// led to a master that all others follow.
+/// Restarts the master before the Sentinels notice, as a replica of one of its own replicas. Waits until clients are directed to a
+/// master that all other servers replicate from.
 fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
     let lab = sentinels.lab;
     let master = lab.master()?.clone();
@@ -166,7 +167,7 @@ fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
     led.with_context(|| format!("no server becomes master\n{}", sentinels.logs()))
 }
 
-/// A server that saved its data before its restart becomes master again, and one that crashed gives the role away.
+/// A server that saved its data before restarting becomes master again, while one that crashed is replaced.
 #[test]
 #[ignore = "too long for every change: takes a minute, as an upgrade under Sentinels"]
 fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> Result<()> {
@@ -186,8 +187,8 @@ fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> 
     Ok(())
 }
 
-/// The connection between the master and the next one stands still. The master gives it up after a while, and lists only the other
-/// replica, which has every write.
+/// The connection between the master and its successor stalls. The master eventually drops it and lists only the other replica,
+/// which has every write.
 #[test]
 fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_latest_writes() -> Result<()> {
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;

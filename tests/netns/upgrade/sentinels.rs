@@ -1,4 +1,4 @@
-//! Upgrades of a master and its replicas that are watched by three Sentinels.
+//! Tests upgrades of a master and its replicas that are monitored by three Sentinels.
 
 use std::{fs, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,16 +26,16 @@ use crate::lab::{STORE_PORT, STORE_USER};
 
 const SENTINEL_PORT: u16 = 26_379;
 const DOWN_AFTER_MS: u32 = 5000;
-/// Longest pauses of a client that asks Sentinels and waits for a replica after each write. On an idle machine it is shorter than any
-/// failover by the Sentinels.
+/// Maximum pause, idle and under load, for a client that uses Sentinel and waits for a replica after each write. The idle limit is
+/// shorter than any Sentinel failover.
 const CONFIRMED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(15)];
-/// Time in which Sentinels replace a master, with the time that a slow machine needs besides.
+/// Timeout for a Sentinel failover, with a margin for slow machines.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Actions of Sentinels that work against the sidecars.
+/// Sentinel events that indicate interference with the sidecars.
 const INTERFERENCE: [&str; 4] = ["+try-failover", "+convert-to-slave", "+fix-slave-config", "+odown"];
 
-/// Sentinels on the hosts of the first nodes, or of all.
+/// Sentinels running on the hosts of all nodes, or of only the first few.
 pub struct Sentinels<'a> {
     pub lab: &'a Cluster,
     all: Vec<Mutex<Sentinel>>,
@@ -47,7 +47,7 @@ impl<'a> Sentinels<'a> {
         Self::start_some(lab, release, lab.sites().count())
     }
 
-    /// Starts this many Sentinels.
+    /// Starts Sentinels on the hosts of the first `count` nodes.
     pub fn start_some(lab: &'a Cluster, release: &str, count: usize) -> Result<Self> {
         let store = Store::want(release)?;
         let master = lab.master()?.host.address(STORE_PORT);
@@ -77,7 +77,7 @@ impl<'a> Sentinels<'a> {
         self.pairs().map(|(site, _)| site.host.address(SENTINEL_PORT)).collect()
     }
 
-    /// Returns all Sentinels for questions that a killed one does not answer.
+    /// Returns handles for polling all Sentinels, including any that may have been killed.
     pub fn watched(&self) -> impl Iterator<Item = Watched> {
         self.pairs().map(|(site, _)| Watched::new(&site.host, SENTINEL_PORT))
     }
@@ -106,7 +106,7 @@ impl<'a> Sentinels<'a> {
         Ok(found.with_context(|| format!("{} has no Sentinel", node.id))?.1)
     }
 
-    /// Checks that all Sentinels name the server that is master.
+    /// Checks that all Sentinels report the actual master.
     pub fn assert_agree(&self) -> Result<()> {
         let master: SocketAddr = self.lab.master()?.host.address(STORE_PORT);
         let mut named = Vec::new();
@@ -118,7 +118,7 @@ impl<'a> Sentinels<'a> {
             .with_context(|| format!("{master} is master, and the Sentinels name {named:?}\n{}", self.logs()))
     }
 
-    /// Checks that the Sentinels only followed.
+    /// Checks that no Sentinel intervened on its own.
     fn assert_passive(&self) -> Result<()> {
         for sentinel in &self.all {
             let log = sentinel.lock().log_text();
@@ -135,7 +135,7 @@ impl<'a> Sentinels<'a> {
     }
 }
 
-/// Goes up, back, up again, finalizes, and leaves, while plain clients and these libraries write.
+/// Upgrades, rolls back, upgrades again, finalizes and removes Segue, while plain clients and `libraries` write.
 fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
     let (from, to) = (plan.from, plan.to);
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..plan })?;
@@ -189,21 +189,21 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
     served.assert_no_longer_than_a_failover()
 }
 
-/// Returns what the sidecars say about the pauses of writes.
+/// Returns the journal entries about write pauses.
 fn pauses(lab: &Cluster) -> Result<Vec<String>> {
     let status = lab.status()?;
     let lines = status["journal"].as_array().into_iter().flatten().filter_map(|line| line["text"].as_str());
     Ok(lines.filter(|line| line.contains("writes were paused")).map(str::to_owned).collect())
 }
 
-/// Checks that operators read how long clients could not write.
+/// Checks that the status shows the operator how long writes were paused.
 fn assert_pause_is_shown(lab: &Cluster) -> Result<()> {
     let shown = lab.leader()?.command(&["status"])?;
     ensure!(shown.contains("longest pause of writes: "), "the status does not tell the pause:\n{shown}");
     Ok(())
 }
 
-/// Checks that the hook of the new master's node was told both addresses, as Sentinel tells them to its scripts.
+/// Checks that the hook on the new master's node received both addresses, in the format that Sentinel passes to its scripts.
 fn assert_hook_ran(lab: &Cluster) -> Result<()> {
     let (old, new) = (lab.node(0)?.site()?.address(), lab.master()?);
     let told = fs::read_to_string(new.folder().join("moved")).unwrap_or_default();
@@ -213,8 +213,8 @@ fn assert_hook_ran(lab: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Kills the master with its sidecar while a replica is upgraded. The Sentinels replace it, and the upgrade goes on with
-/// their choice.
+/// Kills the master and its sidecar while a replica is being upgraded. The Sentinels fail over, and the upgrade continues with the
+/// master that they chose.
 #[test]
 fn an_upgrade_goes_on_with_the_master_that_sentinels_have_chosen() -> Result<()> {
     let lab = Cluster::start(Plan { routing: Routing::Tproxy, ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;

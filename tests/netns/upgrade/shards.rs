@@ -22,7 +22,7 @@ use crate::lab::STORE_PORT;
 
 const SHARDS: usize = 3;
 
-/// Returns the plan of a cluster whose shards are upgraded together.
+/// Returns a plan for a cluster whose shards are upgraded in parallel.
 pub fn plan(from: &'static str, to: &'static str) -> Plan {
     Plan {
         nodes: 2 * SHARDS as u8,
@@ -57,7 +57,7 @@ fn a_cluster_with_shards_goes_from_7_0_to_valkey_9_1_and_back_without_a_lost_wri
     assert_nothing_lost(["redis-7.0", "valkey-9.1"], ["7.0.", "9.1."], &Library::ALL)
 }
 
-/// Goes up, back, up again, finalizes, and leaves, while plain clients and these libraries write.
+/// Upgrades, rolls back, upgrades again, finalizes and removes Segue, while plain clients and `libraries` write.
 fn assert_nothing_lost(
     [from, to]: [&'static str; 2],
     [before, after]: [&str; 2],
@@ -93,8 +93,10 @@ fn assert_nothing_lost(
     served.assert_no_longer_than_a_failover()
 }
 
-/// A link that is made while a sidecar is down may go past it for good. That sidecar then can't tell at which offset the replica has
-/// everything. Rolls back while the link of n1 to n4 goes past the sidecar of one of them, at this hook of its host.
+/// Rolls back while the link from n1 to n4 bypasses the sidecar on `passed`, by means of a rule at the netfilter hook `hook`.
+///
+/// A link opened while a sidecar is down may bypass it permanently. That sidecar then can't tell at which offset the replica has
+/// caught up.
 fn assert_rolls_back_with_a_link_past(passed: &str, hook: &str, translating: &str) -> Result<()> {
     let lab = Cluster::start(plan("redis-6.0", "redis-8.0"))?;
     let stores = lab.sites().map(|site| site.address()).collect();

@@ -1,4 +1,4 @@
-//! Injection of a fault into a cluster, and its repair.
+//! Injects faults into a cluster, and repairs them.
 
 use std::{
     collections::BTreeSet,
@@ -19,9 +19,9 @@ use super::{
 };
 
 const DOWN_TIME: Duration = Duration::from_secs(1);
-/// Time after which Sentinels or a cluster must have replaced a master that is down, also on a slow machine.
+/// Timeout for Sentinels or a cluster to replace a master that is down, even on a slow machine.
 const REPLACED_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for which a node is cut off: longer than its last status report is valid.
+/// How long a node stays partitioned. It is long enough for the node's last status report to expire.
 const CUT_OFF_TIME: Duration = Duration::from_secs(7);
 const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// Steps at which the sidecar itself starts a server that is down.
@@ -29,28 +29,29 @@ const STARTING_STEPS: [&str; 6] = ["stop", "set-aside", "install", "start", "cat
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Kills and restarts the leading sidecar.
+    /// Kills and restarts the sidecar that is the Raft leader.
     Coordinator,
     /// Kills and restarts the sidecar of the node with the pending step.
     OwnSidecar,
-    /// Kills and restarts the server of that node. A master stays down until Sentinels or the cluster have replaced it.
+    /// Kills and restarts the server of the node with the pending step. A master stays down until Sentinels or the cluster have
+    /// replaced it.
     Store,
-    /// Kills the server of another node, a master, which in a cluster belongs to another shard. It stays down until Sentinels or the
+    /// Kills a master on another node, which in a Redis Cluster belongs to another shard. It stays down until Sentinels or the
     /// cluster have replaced it.
     Master,
-    /// Kills and restarts the Sentinel on the host of that node.
+    /// Kills and restarts the Sentinel on the host with the pending step.
     Sentinel,
-    /// Cuts that node off from all other nodes and the clients.
+    /// Partitions the node with the pending step from all other nodes and the clients.
     CutOff,
-    /// Cuts the leading sidecar off from the others, while its server stays connected.
+    /// Partitions the Raft leader from the other sidecars, while its server stays connected.
     CutMesh,
 }
 
 impl Fault {
-    /// Faults of a cluster that nobody else manages.
+    /// Faults for a cluster without automatic failover.
     pub const ALL: [Self; 5] =
         [Self::Coordinator, Self::OwnSidecar, Self::Store, Self::CutOff, Self::CutMesh];
-    /// Faults where Sentinels may replace a master. A cluster with shards has all but the last two.
+    /// Faults for a cluster in which Sentinels may replace a master. Sharded clusters use them too, except for [`Self::Sentinel`].
     pub const KILLS: [Self; 5] =
         [Self::Coordinator, Self::OwnSidecar, Self::Store, Self::Master, Self::Sentinel];
 }
@@ -66,7 +67,7 @@ pub struct Injection<'a> {
 }
 
 impl<'a> Injection<'a> {
-    /// Chooses the node of a fault. `pending` is the node with the pending step.
+    /// Chooses the node to inject `fault` into. `pending` is the node with the pending step.
     pub fn new(fault: Fault, lab: &'a Cluster, pending: &str, leader: Option<&str>) -> Result<Self> {
         let kills_store = matches!(fault, Fault::Store | Fault::Master);
         let masters = if kills_store { masters(lab) } else { BTreeSet::new() };
@@ -86,12 +87,12 @@ impl<'a> Injection<'a> {
         Ok(Self { lab, sentinels: None, fault, node, masters })
     }
 
-    /// Tells who replaces a master, unless the cluster itself does.
+    /// Sets the Sentinels that handle failover. Not needed if the cluster handles failover itself.
     pub fn under(self, sentinels: Option<&'a Sentinels<'a>>) -> Self {
         Self { sentinels, ..self }
     }
 
-    /// Injects the fault. Returns the time after it, in milliseconds since the epoch.
+    /// Injects the fault, and returns the time just afterwards, in milliseconds since the epoch.
     pub fn inject(&self) -> Result<u64> {
         match self.fault {
             Fault::Coordinator | Fault::OwnSidecar => self.node.sidecar.kill9()?,
@@ -106,7 +107,7 @@ impl<'a> Injection<'a> {
         Ok(u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?)
     }
 
-    /// Repairs the fault, except for a server that the sidecar itself has to start in this state.
+    /// Repairs the fault, but leaves a server down if the sidecar is responsible for starting it in this `state`.
     pub fn repair(&self, state: &str) -> Result<()> {
         match self.fault {
             Fault::Coordinator | Fault::OwnSidecar => {
@@ -136,7 +137,7 @@ impl<'a> Injection<'a> {
         }
     }
 
-    /// Starts the server again after a fault that came too late, if its sidecar does not have to do that any more.
+    /// Restarts the server after a fault that missed its step, unless the sidecar is still due to start it.
     pub fn restore_after_miss(&self) -> Result<()> {
         if !matches!(self.fault, Fault::Store | Fault::Master) {
             return Ok(());
@@ -160,7 +161,7 @@ impl<'a> Injection<'a> {
         self.sentinels.context("the lab has no Sentinels")
     }
 
-    /// Waits until another server has the role of a killed master, if anybody gives it away.
+    /// Waits until another server has replaced a killed master, if there is automatic failover.
     fn await_replacement(&self) -> Result<()> {
         let killed = self.node.site()?.address();
         let is_managed = self.lab.plan.cluster || self.sentinels.is_some();
@@ -174,7 +175,8 @@ impl<'a> Injection<'a> {
         replaced.with_context(|| format!("nobody replaces the master {killed}\n{}", self.lab.logs()))
     }
 
-    /// Starts the server as a replica of the current master, as a service manager would. In a cluster, it knows its role itself.
+    /// Starts the server as a replica of the current master, as a service manager would. A Redis Cluster node works out its own
+    /// role.
     fn start_store(&self) -> Result<()> {
         if self.lab.plan.cluster {
             return self.node.site()?.run("start", "", None);
@@ -191,8 +193,8 @@ impl<'a> Injection<'a> {
         )
     }
 
-    /// Waits until another sidecar leads, and checks that the isolated one knows that it does not, and accepts no
-    /// command.
+    /// Waits until another sidecar is the leader. Checks that the isolated sidecar knows it has lost leadership and accepts no
+    /// commands.
     fn await_new_leader(&self) -> Result<()> {
         let others = || self.lab.nodes.iter().filter(|node| node.id != self.node.id);
         let leads = wait_for(LEAD_TIME_MAX, || {

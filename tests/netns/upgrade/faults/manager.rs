@@ -1,4 +1,4 @@
-//! Sentinels or a cluster, which replace a master that is down.
+//! The failover manager, which is either Sentinel or the Redis Cluster itself.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use super::{
     injection::{Fault, Injection},
 };
 
-/// Times by which clients may wait longer during an upgrade than for the manager's own failover: on an idle machine, and under
-/// load.
+/// How much longer clients may wait during an upgrade than during a plain failover, on an idle machine and under load.
 const EXTRA_TIME_MAX: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(60)];
-/// Time that every failover exceeds, and no other pause, because the manager first waits whether the master comes back.
+/// Threshold that distinguishes a failover from any other pause. A failover always takes longer, because the manager first waits to
+/// see whether the master comes back.
 const FAILOVER_TIME_MIN: Duration = Duration::from_secs(3);
 
 pub struct Manager<'a> {
@@ -27,7 +27,7 @@ pub struct Manager<'a> {
 }
 
 impl<'a> Manager<'a> {
-    /// Kills a master while no upgrade is under way, and measures for how long clients can't write.
+    /// Kills a master while no upgrade is running, and measures how long clients can't write.
     pub fn measure(
         lab: &'a Cluster,
         sentinels: Option<&'a Sentinels<'a>>,

@@ -1,12 +1,13 @@
-//! Faults at each state of an upgrade: a sidecar or a server is killed, or a node is cut off.
+//! Injects faults at each state of an upgrade, by killing a sidecar or a server or partitioning a node.
 //!
-//! One cluster is upgraded and rolled back, while faults are injected at pending steps. By the journal, a fault
-//! counts only if the step had not ended by then; otherwise it is tried again.
+//! One cluster is upgraded and rolled back, while faults are injected at pending steps. A fault counts only if the journal shows
+//! that the step hadn't finished yet. Otherwise it is retried.
 //!
-//! By default the faults are [`CHOSEN`]. `SEGUE_TIER=all` tries every fault at every state, which takes minutes, in
-//! an order that `SEGUE_SEED=N` selects. A seed alone tries as many of them as fit into [`TIME_MAX`].
+//! The default faults are [`CHOSEN`]. `SEGUE_TIER=all` tries every fault at every state, which takes minutes, in an order selected
+//! by `SEGUE_SEED=N`. With only a seed, the test tries as many faults as fit into [`TIME_MAX`].
 //!
-//! Where Sentinels or a cluster replace a master by themselves, clients may wait as long as for that, and a little longer: [`manager`].
+//! Where Sentinels or a cluster fail over on their own, clients may wait slightly longer than such a failover takes. See
+//! [`manager`].
 
 mod injection;
 mod manager;
@@ -47,8 +48,8 @@ const STATES: [&str; 11] = [
     "move-master",
     "soaking",
 ];
-/// The default faults, each at another node: during the upgrade at two replicas and then the master, then likewise
-/// during the rollback, and the last one at finalize.
+/// The default faults, each on a different node. They hit two replicas and then the master during the upgrade, do the same during
+/// the rollback, and end with one fault at finalize.
 const CHOSEN: [Case; 7] = [
     Case::new(Fault::CutMesh, "set-aside"),
     Case::new(Fault::OwnSidecar, "start"),
@@ -58,7 +59,7 @@ const CHOSEN: [Case; 7] = [
     Case::new(Fault::Coordinator, "move-master"),
     Case::new(Fault::OwnSidecar, FINALIZE),
 ];
-/// The same under Sentinels, which may replace a master.
+/// The default faults with Sentinels, which may replace a master.
 const CHOSEN_WITH_SENTINELS: [Case; 5] = [
     Case::new(Fault::Master, "start"),
     Case::new(Fault::OwnSidecar, "move-master"),
@@ -66,7 +67,7 @@ const CHOSEN_WITH_SENTINELS: [Case; 5] = [
     Case::new(Fault::Coordinator, "catch-up"),
     Case::new(Fault::Sentinel, "start"),
 ];
-/// The same in a cluster, which may replace a master too.
+/// The default faults in a Redis Cluster, which may replace a master.
 const CHOSEN_IN_SHARDS: [Case; 5] = [
     Case::new(Fault::Master, "start"),
     Case::new(Fault::Master, "move-master"),
@@ -74,23 +75,23 @@ const CHOSEN_IN_SHARDS: [Case; 5] = [
     Case::new(Fault::Store, "move-master"),
     Case::new(Fault::Coordinator, "catch-up"),
 ];
-/// Lines of `[upgrade]` with which a node of each shard is upgraded at the same time.
+/// `[upgrade]` settings that upgrade one node from each shard at the same time.
 const TOGETHER: &str =
     "batch = 3\nstart_as_secondary = true\nsoak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
-/// The same with one node at a time.
+/// `[upgrade]` settings that upgrade one node at a time.
 const ONE_BY_ONE: &str =
     "batch = 1\nstart_as_secondary = true\nsoak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
-/// Store options with which a killed master restarts with every acknowledged write, as without Segue.
+/// Server options that let a killed master restart with every acknowledged write, as it would without Segue.
 const DURABLE: &str = "--appendonly yes --appendfsync always --repl-timeout 10";
 const FINALIZE: &str = "finalize";
 /// Default seed for the order of all faults.
 const SEED: u64 = 1;
-/// Time after which only the last transaction starts, if only a seed is given.
+/// Time budget when only a seed is given. Once it is used up, only the final transaction is started.
 const TIME_MAX: Duration = Duration::from_secs(45);
 const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
 const RESUME_PERIOD: Duration = Duration::from_secs(1);
 const RESUMES_MAX: u32 = 20;
-/// Upper limit for faults that came after the end of their step.
+/// Maximum number of faults that may miss their step by arriving too late.
 const MISSES_MAX: u32 = 100;
 
 #[derive(Clone, Copy)]
@@ -111,9 +112,8 @@ impl fmt::Display for Case {
     }
 }
 
-/// The selected faults.
 struct Choice {
-    /// Faults in the order of their priority. Each one at finalize needs a cluster of its own.
+    /// The faults in priority order. Each fault at finalize needs a cluster of its own.
     cases: Vec<Case>,
     time_max: Duration,
     setting: String,
@@ -168,15 +168,15 @@ fn an_upgrade_ends_without_a_lost_write_whatever_is_killed_or_cut_off() -> Resul
     Ok(())
 }
 
-/// Returns the kills for clusters in which others may replace a master.
+/// Returns the kill faults to use in clusters with automatic failover.
 fn kills(chosen: &[Case]) -> Result<Choice> {
     let mut choice = Choice::of_environment(&Fault::KILLS, chosen)?;
     choice.cases.retain(|case| case.state != FINALIZE);
     Ok(choice)
 }
 
-/// Kills processes under Sentinels, which may replace a master that is killed, and are killed themselves. Writes that a replica
-/// has confirmed survive that.
+/// Kills processes, including Sentinels, in a cluster where Sentinels may replace a killed master. Checks that replica-confirmed
+/// writes survive.
 fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<()> {
     let choice = kills(&CHOSEN_WITH_SENTINELS)?;
     let mut plan = Plan { routing: Routing::Tproxy, ..Plan::on_hosts(from, to) };
@@ -204,8 +204,8 @@ fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<(
     written.assert_kept(&lab)
 }
 
-/// Kills processes of a cluster, which replaces a master that stays down. Writes that its replica has confirmed survive that.
-/// `strategy` has the lines of `[upgrade]`.
+/// Kills processes in a Redis Cluster, which replaces any master that stays down. Checks that replica-confirmed writes survive.
+/// `strategy` contains the `[upgrade]` settings.
 fn assert_kept_in_shards(from: &'static str, to: &'static str, strategy: &'static str) -> Result<()> {
     let mut choice = kills(&CHOSEN_IN_SHARDS)?;
     choice.cases.retain(|case| match case.fault {
@@ -255,7 +255,7 @@ fn an_upgrade_of_shards_loses_no_confirmed_write_whatever_is_killed() -> Result<
     assert_kept_in_shards("redis-6.0", "redis-8.0", TOGETHER)
 }
 
-/// All other shards have a replica all the time, which takes over when their master dies.
+/// Every other shard always has a replica available to take over if its master dies.
 #[test]
 #[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn an_upgrade_of_shards_node_by_node_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
@@ -327,8 +327,7 @@ impl<'a> FaultRun<'a> {
         self.await_phase("upgraded")
     }
 
-    /// Waits for a phase, and injects faults until then. Returns false if the transaction failed before any node was
-    /// touched.
+    /// Injects faults until the transaction reaches `phase`. Returns false if the transaction failed before any node was touched.
     fn await_phase(&mut self, phase: &str) -> Result<bool> {
         let started = Instant::now();
         let mut affected = BTreeSet::new();
@@ -367,7 +366,7 @@ impl<'a> FaultRun<'a> {
         }
     }
 
-    /// Returns a fault for a pending step of a node that had none in this transaction.
+    /// Returns a fault for a pending step on a node that hasn't had a fault in this transaction yet.
     fn next_fault(&self, status: &Value, affected: &BTreeSet<String>) -> Option<(usize, PendingStep)> {
         let mut pending =
             pending_steps(status).into_iter().filter(|pending| !affected.contains(&pending.node));
@@ -376,7 +375,7 @@ impl<'a> FaultRun<'a> {
         })
     }
 
-    /// Injects a fault, and repairs it. Returns false if the step had ended before.
+    /// Injects a fault, then repairs it. Returns false if the step had already finished.
     fn inject(&mut self, at: usize, pending: &PendingStep, status: &Value) -> Result<bool> {
         self.assert_served()?;
         let case = *self.left.get(at).context("no such fault")?;
@@ -403,8 +402,7 @@ impl<'a> FaultRun<'a> {
         Ok(true)
     }
 
-    /// Finalizes the upgrade with a fault. One sidecar is stopped, so that its step is still pending when the fault
-    /// comes.
+    /// Finalizes the upgrade with a fault. One sidecar is suspended, so that its step is still pending when the fault is injected.
     fn finalize(&mut self, case: Case) -> Result<()> {
         let leader = &self.lab.leader()?.id;
         let stopped_node = self.lab.nodes.iter().rfind(|node| node.id != *leader);
@@ -429,7 +427,7 @@ impl<'a> FaultRun<'a> {
         self.manager.as_ref().and_then(|manager| manager.sentinels)
     }
 
-    /// Checks that clients could write in time since the last fault.
+    /// Checks that clients haven't been blocked for too long since the last fault.
     fn assert_served(&self) -> Result<()> {
         let Some(Manager { longest_pause, pause_time_max, .. }) = &self.manager else { return Ok(()) };
         let pause = longest_pause();
@@ -469,7 +467,7 @@ fn pending_steps(status: &Value) -> Vec<PendingStep> {
     pending.filter_map(is_pending).collect()
 }
 
-/// Returns true if, by the journal, the step ended before this time in milliseconds since the epoch.
+/// Returns true if the journal shows that the step finished before `at_ms`, in milliseconds since the epoch.
 fn had_ended_before(pending: &PendingStep, at_ms: u64, status: &Value) -> bool {
     let ends = match &pending.action {
         Some(_) => [format!("{} is done", pending.step), format!("{} failed", pending.step)],

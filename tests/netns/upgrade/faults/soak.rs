@@ -1,8 +1,8 @@
-//! Upgrades up and back without end, while clients write and something breaks every few seconds: processes are killed,
-//! hosts cut off, disks full, firewalls reloaded, and clocks jump.
+//! Soak test that repeatedly upgrades and rolls back while clients write. Every few seconds something breaks: a process is killed,
+//! a host is partitioned, a disk fills up, a firewall reloads or a clock jumps.
 //!
-//! `cargo verify --soak 1h` runs it for that time. The test fails if a write is lost, if an upgrade needs a hand or none
-//! succeeds, or if the sidecar that is never killed grows. At its end it prints how often each trouble happened.
+//! `cargo verify --soak 1h` runs it for an hour. The test fails if a write is lost, if an upgrade needs manual intervention, if no
+//! upgrade succeeds, or if the one sidecar that is never killed keeps growing. At the end, it prints how often each fault occurred.
 
 use std::{
     env, fs,
@@ -26,23 +26,23 @@ use super::{
     injection::{Fault, Injection},
 };
 
-/// Time after which no further upgrade starts, if `SEGUE_SOAK` names none.
+/// Default duration if `SEGUE_SOAK` isn't set. No new upgrade starts after it has elapsed.
 const TIME: Duration = Duration::from_secs(60);
 const SEED: u64 = 1;
-/// Number of rounds after which the sidecar has its usual size. Until then, each round is compared with the one before it.
+/// Number of rounds for the sidecar to reach its steady-state size. Until then, each round is compared with the previous one.
 const WARM_UP_ROUNDS: usize = 3;
-/// Largest number of upgrades in a row that fail before any node was touched. A trouble in the preflight lets one fail.
+/// Maximum number of consecutive upgrades that may fail before touching any node. A fault during preflight causes such a failure.
 const FAILED_IN_A_ROW_MAX: usize = 10;
-/// Number of troubles among which each kind must be.
+/// Number of faults after which every kind must have occurred at least once.
 const TROUBLES_OF_ALL_KINDS: usize = 200;
-/// Time between the end of one trouble and the next one.
+/// Range for the quiet period between faults.
 const QUIET_MS: Range<u64> = 1000..10_000;
-/// Time after which an upgrade is taken back from its middle.
+/// Range for the delay before an upgrade in progress is rolled back.
 const TURN_MS: Range<u64> = 1000..15_000;
 const DISK_FULL_TIME: Duration = Duration::from_secs(4);
 const CLOCK_JUMPS_S: [i64; 4] = [-3600, -90, 90, 3600];
 const CLOCK_WRONG_TIME: Duration = Duration::from_secs(4);
-/// Growth of the sidecar's memory after the warm-up that is still noise of its allocator.
+/// Memory growth after warm-up that is tolerated as allocator noise.
 const GROWTH_BYTES_MAX: u64 = 16 << 20;
 const DESCRIPTORS_GROWTH_MAX: usize = 50;
 
@@ -120,7 +120,7 @@ impl<'a> Soak<'a> {
         }
     }
 
-    /// Upgrades the cluster and takes it back, sometimes from the middle of the upgrade.
+    /// Upgrades the cluster and rolls it back, sometimes before the upgrade has finished.
     fn round(&mut self) -> Result<()> {
         let lab = self.lab;
         let history = history_under_load(lab, lab.write()?, || {
@@ -144,7 +144,7 @@ impl<'a> Soak<'a> {
         self.assert_flat()
     }
 
-    /// Begins upgrades until one touches a node, and waits until it is done or is to be taken back.
+    /// Starts upgrades until one touches a node, then waits until it finishes or is due to be rolled back.
     fn upgrade(&mut self) -> Result<()> {
         let turn_after = (self.rng.u8(..4) == 0).then(|| Duration::from_millis(self.rng.u64(TURN_MS)));
         let mut reason = String::new();
@@ -164,8 +164,8 @@ impl<'a> Soak<'a> {
         )
     }
 
-    /// Waits for a phase, and makes trouble until then. Returns the transaction, which is in another phase if the upgrade
-    /// failed before any node was touched, or if the nodes are being upgraded for longer than `turn_after`.
+    /// Injects faults until the transaction reaches the `wanted` phase, and returns the transaction. Returns early, in another
+    /// phase, if the upgrade fails before touching any node or has been upgrading nodes for longer than `turn_after`.
     fn await_phase(&mut self, wanted: &str, turn_after: Option<Duration>) -> Result<Value> {
         let mut started = Instant::now();
         loop {
@@ -208,7 +208,7 @@ impl<'a> Soak<'a> {
         Ok(())
     }
 
-    /// Lets the trouble happen and pass. Returns false for one that would kill the spared sidecar, which does not happen.
+    /// Injects a fault and waits for it to pass. Skips the fault and returns false if it would kill the spared sidecar.
     fn endure(&mut self, trouble: Trouble, node: &Node) -> Result<bool> {
         match trouble {
             Trouble::Fault(fault) => return self.blow(fault, node),
@@ -239,7 +239,7 @@ impl<'a> Soak<'a> {
         Ok(true)
     }
 
-    /// Returns false if nothing happened, because the fault would kill the spared sidecar.
+    /// Injects and repairs `fault`. Skips it and returns false if it would kill the spared sidecar.
     fn blow(&self, fault: Fault, node: &Node) -> Result<bool> {
         let leader = wait_for(LEAD_TIME_MAX, || Ok(self.lab.leader().ok()))?.context("no sidecar leads")?;
         let spared = &self.spared()?.id;
@@ -262,7 +262,7 @@ impl<'a> Soak<'a> {
         self.lab.nodes.last().context("no nodes")
     }
 
-    /// Compares the spared sidecar with an earlier round, from the second one on.
+    /// Checks that the spared sidecar hasn't grown since an earlier round. Does nothing in the first round.
     fn assert_flat(&self) -> Result<()> {
         let Some((last, earlier)) = self.sizes.split_last() else { return Ok(()) };
         let Some(warm) = earlier.get(WARM_UP_ROUNDS).or(earlier.last()) else { return Ok(()) };
@@ -278,7 +278,7 @@ impl<'a> Soak<'a> {
         Ok(())
     }
 
-    /// Prints how often each trouble happened. After a long run, each must have happened.
+    /// Prints how often each kind of fault occurred. After a long run, checks that every kind occurred.
     fn assert_troubled(&self) -> Result<()> {
         for trouble in TROUBLES {
             let times = self.troubles.iter().filter(|happened| **happened == trouble).count();

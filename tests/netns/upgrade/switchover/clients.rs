@@ -1,4 +1,4 @@
-//! A client on each server's own host, which keeps writing whatever the server's role, and also while the host is cut off.
+//! A client on each server's own host. It keeps writing regardless of the server's role, even while the host is partitioned.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -23,7 +23,7 @@ const CONFIRM_MS_MAX: u32 = 100;
 pub struct Write {
     /// Index of the node.
     pub server: usize,
-    /// Number of the attempt at that server.
+    /// Sequence number of the write attempt on this server.
     number: u64,
     key: String,
     sent: Instant,
@@ -85,7 +85,7 @@ impl<'a> Clients<'a> {
         self.shards.iter().all(|writes| writes.lock().last().is_some_and(|write| write.sent > time))
     }
 
-    /// Returns the longest time for which a shard accepted none of the writes that `counts`.
+    /// Returns the longest time for which a shard accepted no write that matches `counts`.
     pub fn longest_pause(&self, counts: impl Fn(&Write) -> bool) -> Duration {
         let pause = |writes: &Mutex<Vec<Write>>| {
             let mut times = vec![self.started];
@@ -96,7 +96,8 @@ impl<'a> Clients<'a> {
         self.shards.iter().filter_map(pause).max().unwrap_or_default()
     }
 
-    /// Checks that no server accepted a write between two consecutive writes of another one, among those that `counts`.
+    /// Checks that no server accepted a write between two consecutive writes on another server. Only writes that match `counts` are
+    /// considered.
     pub fn assert_one_master(&self, counts: impl Fn(&Write) -> bool) -> Result<()> {
         for writes in &self.shards {
             let writes = writes.lock();
@@ -116,7 +117,7 @@ impl<'a> Clients<'a> {
         Ok(())
     }
 
-    /// Checks that the masters have every write that `counts`.
+    /// Checks that the masters have every write that matches `counts`.
     pub fn assert_nothing_lost(&self, counts: impl Fn(&Write) -> bool) -> Result<()> {
         for (shard, writes) in self.shards.iter().enumerate() {
             let writes = writes.lock();

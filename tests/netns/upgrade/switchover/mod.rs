@@ -1,6 +1,6 @@
-//! Freezes a sidecar or cuts off a host at each command of the switchover.
+//! Freezes a sidecar or partitions a host at each command of the switchover.
 //!
-//! Each case prints a line with its name, such as `sentinel/promote/successor/cut`. `SEGUE_ONLY` selects cases by a part of it.
+//! Each case prints a line with its name, such as `sentinel/promote/successor/cut`. `SEGUE_ONLY` selects cases by substring.
 
 mod clients;
 mod faults_at;
@@ -25,9 +25,9 @@ use trap::{Step, Trap};
 
 const FROM: &str = "redis-7.0";
 const TO: &str = "redis-8.0";
-/// Longer than `pause_time_max`, and than Sentinel or a cluster needs to replace a master.
+/// Duration of each fault. It exceeds both `pause_time_max` and the time that Sentinel or a cluster needs to fail over.
 const FAULT_TIME: Duration = Duration::from_secs(12);
-/// Longest pause while the majority can restore the old master: `pause_time_max` plus 5 s on an idle machine, and more under load.
+/// Maximum pause when a majority can restore the old master: `pause_time_max` plus 5 s on an idle machine, and more under load.
 const RESUME_TIME_MAX: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(25)];
 /// Time by which the longest pause in the status may exceed the one that clients saw.
 const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
@@ -37,8 +37,8 @@ enum Setup {
     Plain,
     Sentinel,
     Cluster,
-    /// A Redis Cluster on explicit links. Its sidecars force the failover in a rollback to 6.0, which counts the translated
-    /// stream differently.
+    /// A Redis Cluster on explicit links. Its sidecars force the failover when rolling back to 6.0, because translation shifts the
+    /// offsets.
     Links,
 }
 
@@ -63,13 +63,13 @@ enum Fault {
 #[derive(Clone, Copy)]
 struct Case(Step, Victim, Fault);
 
-/// A cluster that serves for several cases. Each upgrade and each rollback moves the role once.
+/// A cluster that is reused for several cases. Each upgrade and each rollback involves one switchover.
 struct Run<'a> {
     lab: &'a Cluster,
     setup: Setup,
     sentinels: Option<Sentinels<'a>>,
     is_upgraded: bool,
-    /// Longest pause that clients saw in this upgrade and its rollback, which share the figure in the status.
+    /// Longest pause that clients saw across this upgrade and its rollback. The status reports a single figure for both.
     longest_pause: Duration,
 }
 
@@ -231,7 +231,7 @@ fn assert_cases(setup: Setup, cases: &[Case]) -> Result<()> {
     Ok(())
 }
 
-/// Tries each fault on each node at a command, or only the first of these cases in the default tier.
+/// Tries each fault on each node at the given command. The default tier runs only the first of these cases.
 fn assert_step(setup: Setup, step: Step) -> Result<()> {
     let victims = [Victim::Master, Victim::Successor, Victim::Third, Victim::Leader];
     let cases =

@@ -1,4 +1,4 @@
-//! A firewall rule that holds back one command of the old master's sidecar. TCP retransmits it when the rule is gone.
+//! A firewall rule that blocks one command from the old master's sidecar. TCP retransmits the command once the rule is removed.
 
 use std::{process::Command, thread::sleep, time::Duration};
 
@@ -8,13 +8,13 @@ use segue_lab::{
     cluster::{Node, STORE_PORT, TRANSACTION_TIME_MAX},
 };
 
-/// Well below the time after which a sidecar gives up on a command.
+/// Polling interval, well below the sidecar's command timeout.
 const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// Longest payload that one nft expression can compare.
 const MATCH_BYTES_MAX: usize = 16;
 const CLIENT_PAUSE: &str = "*4 $6 CLIENT $5 PAUSE $";
 
-/// The commands of a switchover in their order, followed by those in a Redis Cluster.
+/// The commands of a switchover in order, followed by those used in a Redis Cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     Pause,
@@ -76,8 +76,8 @@ impl<'a> Trap<'a> {
         Ok(Self { master, replicas })
     }
 
-    /// Waits until the command is held back, and returns the successor. The status does not identify it, but it is the replica
-    /// that the sidecar has queried last.
+    /// Waits until the command is blocked, and returns the successor. The status doesn't identify the successor, so it is taken to
+    /// be the replica that the sidecar queried last.
     pub fn await_command(&self) -> Result<&'a Node> {
         let (mut before, mut successor) = (vec![0; self.replicas.len()], None);
         let held = wait_for(TRANSACTION_TIME_MAX, || {
