@@ -1,7 +1,7 @@
-//! The benchmark's own server, and the client's side of its protocol.
+//! The benchmark's built-in backend server, and the client side of its protocol.
 //!
-//! A connection begins with a request of 20 bytes, `GET x` in the protocol of Redis, so that Segue takes it for a
-//! client of the server. The letter selects the service.
+//! Each connection starts with a 20-byte request, `GET x` in the Redis protocol, so that Segue treats it as an ordinary client
+//! connection. The letter `x` selects the service.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,17 +17,17 @@ const BULK_PIECE_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// Sends bytes without end.
+    /// Sends an endless stream of bytes.
     Bulk = b'b' as isize,
     /// Sends back whatever it receives.
     Echo = b'e' as isize,
     /// Sends one byte and closes the connection.
     Once = b'o' as isize,
-    /// Sends one byte and keeps the connection until the server ends.
+    /// Sends one byte and keeps the connection open until the server exits.
     Hold = b'h' as isize,
 }
 
-/// Starts the server, which runs until the process ends, and returns its port.
+/// Starts the backend server, which runs until the process exits, and returns its port.
 pub fn start() -> Result<u16> {
     let listener = TcpListener::bind(("127.0.0.1", 0))?;
     let port = listener.local_addr()?.port();
@@ -86,7 +86,7 @@ fn is_closed(stream: &TcpStream) -> bool {
     matches!(closed, Ok(0)) || closed.is_err_and(|error| error.kind() != std::io::ErrorKind::WouldBlock)
 }
 
-/// Connects to the server and asks for a service.
+/// Connects to the backend server and requests a service.
 pub fn connect(port: u16, service: Service) -> Result<TcpStream> {
     let mut stream =
         TcpStream::connect(("127.0.0.1", port)).context("cannot connect to the benchmark's server")?;

@@ -1,7 +1,8 @@
-//! The least that a proxy can do for small messages: it waits, reads and writes. It shows how much of a proxy's time is the kernel's.
+//! A minimal proxy for small messages, which only polls, reads and writes. It shows how much of a proxy's time is spent in the
+//! kernel.
 //!
-//! It has a thread for each processor, as Segue has. It is of no use otherwise: it knows no limits, counts nothing, passes no
-//! half-close on, and a receiver that does not read stops its thread.
+//! Like Segue, it runs one thread per CPU. It is only useful as a baseline: it has no limits or metrics, doesn't forward
+//! half-closes, and blocks a whole thread if a receiver stops reading.
 
 use std::{
     collections::HashMap,
@@ -23,16 +24,16 @@ use rustix::{
 const READ_BYTES: usize = 64 << 10;
 const EVENTS_MAX: usize = 256;
 
-/// The links of one thread. An event has a link's number, and in its lowest bit the end that has sent something.
+/// The links served by one thread. An epoll token holds the link's number, plus a low bit that identifies the readable end.
 struct Worker {
     events: OwnedFd,
     links: Mutex<HashMap<u64, [TcpStream; 2]>>,
 }
 
-/// Forwards connections on loopback, from the first port of each pair to the second, until the process is ended.
+/// Forwards loopback connections from the first port of each pair to the second, until the process is terminated.
 ///
 /// # Errors
-/// A port is in use, or the system refuses something.
+/// A port is in use, or a system call fails.
 pub fn run(routes: &[[u16; 2]]) -> Result<()> {
     let mut listeners = Vec::new();
     for [from, to] in routes {
@@ -56,7 +57,8 @@ pub fn run(routes: &[[u16; 2]]) -> Result<()> {
     serve(&workers, 0, &listeners)
 }
 
-/// Serves the links of one worker, and accepts those of all. The events of listeners have the numbers below those of all links.
+/// Runs one worker's event loop, which serves its own links and, if given `listeners`, accepts connections for all workers.
+/// Listeners use epoll tokens below those of all links.
 fn serve(workers: &[Worker], own: usize, listeners: &[(TcpListener, u16)]) -> Result<()> {
     let (mut events, mut bytes) = (Vec::with_capacity(EVENTS_MAX), vec![0; READ_BYTES]);
     let mut next_link = listeners.len();
@@ -88,7 +90,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Passes on what an end has sent, or closes both.
+    /// Forwards the data that one end of a link has sent, or closes both ends.
     fn copy(&self, event: u64, bytes: &mut [u8]) {
         let mut links = self.links.lock();
         let (link, from) = (event / 2, usize::from(event % 2 == 1));

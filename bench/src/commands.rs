@@ -1,4 +1,4 @@
-//! Measures with `redis-benchmark`, through each proxy to one real server.
+//! Runs `redis-benchmark` through each proxy against one real server.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -18,7 +18,7 @@ const CLIENTS: &str = "50";
 const BUSY_CLIENTS: u64 = 1000;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Measures `GET` of 64 bytes from 50 clients, with one command at a time and with pipelines of 64.
+/// Measures the throughput of 64-byte `GET`s from 50 clients, both without pipelining and with pipelines of 64 commands.
 pub fn get(proxy: &Proxy, tools: &Programs, requests: u64) -> Result<Vec<Sample>> {
     let port = proxy.ports.redis;
     let one = benchmark(tools, port, CLIENTS, 1, requests)?;
@@ -26,8 +26,7 @@ pub fn get(proxy: &Proxy, tools: &Programs, requests: u64) -> Result<Vec<Sample>
     Ok(vec![Sample(Metric::GetP1PerS, one), Sample(Metric::GetP64PerS, many)])
 }
 
-/// Measures `GET` from 1000 clients, and the proxy's highest memory for each of them. `proxy` must be freshly
-/// started.
+/// Measures `GET` throughput with 1000 clients, and the proxy's peak memory per client. `proxy` must be freshly started.
 pub fn busy(proxy: &Proxy, tools: &Programs, requests: u64) -> Result<Vec<Sample>> {
     benchmark(tools, proxy.ports.redis, "20", 1, 2000)?;
     let before_bytes = proxy.resident_bytes()?;
@@ -54,7 +53,7 @@ pub fn busy(proxy: &Proxy, tools: &Programs, requests: u64) -> Result<Vec<Sample
     Ok(samples)
 }
 
-/// Returns the commands a second that `redis-benchmark -q` prints: `GET: 90000.00 requests per second, p50=…`.
+/// Runs `redis-benchmark -q`, and returns the request rate from its output: `GET: 90000.00 requests per second, p50=…`.
 pub fn benchmark(tools: &Programs, port: u16, clients: &str, pipeline: u32, requests: u64) -> Result<f64> {
     let mut command = tools.command("redis-benchmark")?;
     command.args(["-h", "127.0.0.1", "-q", "-t", "get", "-d", "64", "-c", clients]);

@@ -1,14 +1,14 @@
-//! The figures that are measured, whose they are, and their goals.
+//! Defines the benchmark's metrics, the subjects that they are measured on, and their goals.
 
 use std::fmt;
 
 use crate::{declared::Change, proxy::Rival};
 
-/// A measured number.
+/// One measurement of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample(pub Metric, pub f64);
 
-/// Rows of the results, in their order.
+/// The measured metrics, in the order of the rows in the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Metric {
     BulkGbPerS,
@@ -25,7 +25,7 @@ pub enum Metric {
     SyncS(Compression, SyncTime),
     StreamPerS,
     MemoryMib(Moment),
-    /// Frames of this size.
+    /// Frames translated per second, for the given kind of translation and frame size.
     FramesPerS(Change, usize),
 }
 
@@ -35,7 +35,7 @@ pub enum Compression {
     Off,
 }
 
-/// The duration of a full sync, or the processor time that one process spends on it.
+/// Selects either the wall-clock duration of a full sync, or the CPU time that one process spends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SyncTime {
     Elapsed,
@@ -45,7 +45,7 @@ pub enum SyncTime {
     Replica,
 }
 
-/// Moments at which the memory of a sidecar with translated links is read.
+/// The points at which the memory usage of a sidecar with translated links is sampled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Moment {
     Unlinked,
@@ -142,20 +142,20 @@ impl Metric {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     Rival(Rival),
-    /// A link through Segue that needs no translation, with a second connection for the snapshot.
+    /// An untranslated link through Segue that uses dual-channel replication, with the snapshot on a second connection.
     DualChannel,
-    /// The same with one connection.
+    /// An untranslated link through Segue that uses a single connection.
     Untranslated,
     Translated,
-    /// A translated link with a second connection.
+    /// A translated link that uses dual-channel replication.
     TranslatedDual,
-    /// A reader of snapshots that decodes every value.
+    /// The baseline snapshot reader, which decodes every value.
     Walk,
-    /// A sidecar with this number of translated links.
+    /// A sidecar with the given number of translated links.
     Replicas(usize),
-    /// A translator made from a description.
+    /// A translator generated from a description.
     Declared,
-    /// A translator written by hand.
+    /// A hand-written translator.
     ByHand,
 }
 
@@ -185,10 +185,10 @@ pub struct Goal {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Against {
-    /// The measured number itself is compared with the limit.
+    /// The limit applies to the measured value itself, rather than to a ratio.
     Nothing,
     Subject(Subject),
-    /// The other proxy against which the ratio is worst.
+    /// The limit applies to the ratio against whichever other proxy performs best.
     BestProxy,
 }
 

@@ -1,4 +1,4 @@
-//! Measures the memory of idle connections.
+//! Measures the memory cost of idle connections.
 
 use std::{
     io::{Read, Write},
@@ -15,8 +15,8 @@ use crate::{
 
 const WARM_LINKS: u64 = 100;
 
-/// Measures the memory that the proxy needs for an idle connection. `proxy` must be freshly started, because memory
-/// that it kept from earlier connections would hide the cost.
+/// Measures the proxy's memory usage per idle connection. `proxy` must be freshly started, because memory retained from earlier
+/// connections would hide the cost.
 pub fn idle(proxy: &Proxy, links: u64) -> Result<Vec<Sample>> {
     if proxy.pid().is_none() {
         return Ok(Vec::new());
@@ -40,7 +40,7 @@ pub fn idle(proxy: &Proxy, links: u64) -> Result<Vec<Sample>> {
     Ok(vec![Sample(Metric::IdleLinkBytes, grown_bytes as f64 / links as f64)])
 }
 
-/// Opens a session with settings, as libraries do.
+/// Opens a connection and sets up session state with `SELECT` and `CLIENT SETNAME`, as client libraries do.
 fn session(port: u16) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.write_all(

@@ -1,9 +1,9 @@
-//! `cargo bench-peers`: compares Segue with HAProxy (forced splicing), nginx's stream module, Envoy and a direct connection,
-//! and measures what translation costs. It also compares a described protocol with a translator that is written by hand.
+//! `cargo bench-peers`: compares Segue with HAProxy (forced splicing), nginx's stream module, Envoy and a direct connection, and
+//! measures the cost of translation. It also compares a translator generated from a description with a hand-written one.
 //!
-//! Absolute figures drift with the machine's load. Each round therefore measures every program, in an order that
-//! rotates, and only ratios within a round are compared. The other proxies are fetched into
-//! `target/peers`. The exit status tells whether the benchmark ran, not whether the goals are met.
+//! Absolute figures drift with the machine's load, so each round measures every program in rotating order, and only ratios within a
+//! round are compared. The other proxies are fetched into `target/peers`. The exit status indicates whether the benchmark ran, not
+//! whether the goals were met.
 
 mod backend;
 mod bare;
@@ -42,11 +42,11 @@ use goals::{Compression, Metric, Sample, Subject};
 use proxy::{Proxy, Rival, Targets};
 use results::Results;
 
-/// Open files beside those of connections, most of them HAProxy's pipes.
+/// File descriptors needed in addition to those for connections, mostly for HAProxy's pipes.
 const OTHER_FILES: u64 = 1000;
-/// Open connections beside the idle ones.
+/// Connections needed in addition to the idle ones.
 const OTHER_LINKS: u64 = 150;
-/// Connections that every proxy must admit: the 1000 busy ones and some more.
+/// Minimum connection limit for every proxy: the 1000 busy clients plus some headroom.
 const LINKS_MIN: u64 = 1200;
 const IDLE_LINKS: u64 = 10_000;
 
@@ -93,7 +93,8 @@ enum Measure {
 }
 
 impl Measure {
-    /// Returns how often a round takes it. A shared machine changes its speed within seconds, so that short turns compare best.
+    /// Returns how many times this measurement is taken per round. A shared machine's speed varies within seconds, so short,
+    /// alternating turns give the fairest comparison.
     const fn turns(self) -> u32 {
         match self {
             Self::Bulk | Self::Ping | Self::Commands | Self::SetUp | Self::Rdb => 5,
@@ -102,13 +103,13 @@ impl Measure {
         }
     }
 
-    /// Returns whether it is taken in this program alone, without stores and proxies.
+    /// Returns whether this measurement runs entirely in-process, without servers or proxies.
     fn is_in_memory(self) -> bool {
         self == Self::Declared
     }
 }
 
-/// Durations and numbers of the measures.
+/// The durations and iteration counts of the measurements.
 struct Size {
     bulk_time: Duration,
     pings: usize,
@@ -177,7 +178,7 @@ fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Returns the subjects in the order of this round.
+/// Returns the subjects in rotated order, so that each round starts with a different one.
 fn rotated<T>(subjects: impl IntoIterator<Item = T>, round: u32) -> Vec<T> {
     let mut order = Vec::from_iter(subjects);
     let first = round as usize % order.len();
@@ -185,7 +186,7 @@ fn rotated<T>(subjects: impl IntoIterator<Item = T>, round: u32) -> Vec<T> {
     order
 }
 
-/// Measures a described protocol and its rival.
+/// Benchmarks the translator generated from a description against the hand-written one.
 fn declare(turns: usize, round: u32, results: &mut Results) -> Result<()> {
     for change in declared::Change::ALL {
         for bytes in declared::FRAME_BYTES {
@@ -229,12 +230,12 @@ impl Arguments {
     }
 }
 
-/// The programs that run for the whole benchmark.
+/// The processes and settings that are shared by the whole benchmark run.
 struct Bench<'a> {
     arguments: &'a Arguments,
     size: Size,
     segue: PathBuf,
-    /// Programs that came with the server, `redis-benchmark` among them.
+    /// Tools bundled with the server, including `redis-benchmark`.
     tools: Programs,
     targets: Targets,
     _store: Server,
@@ -286,8 +287,8 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Measures memory, which does not drift with the machine's load. It comes last, because thousands of closed connections keep
-    /// their ports for a minute, and new ones are slow to find a free port meanwhile.
+    /// Measures memory usage, which doesn't drift with the machine's load. This runs last because thousands of closed connections
+    /// hold their ports for a minute, which slows down port allocation for new connections.
     fn measure_memory(&self, results: &mut Results) -> Result<()> {
         if self.arguments.wants(Measure::Memory) {
             for count in memory::REPLICAS {
@@ -302,8 +303,7 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Takes one measure of one proxy. Returns nothing for a measure that was not asked for or does not involve
-    /// proxies.
+    /// Takes one measurement of one proxy. Returns no samples if the measurement wasn't requested or doesn't involve proxies.
     fn measure(&self, measure: Measure, proxy: &Proxy) -> Result<Vec<Sample>> {
         let size = &self.size;
         let applies = match proxy.rival {

@@ -13,13 +13,13 @@ use crate::goals::{Metric, Moment, Sample};
 use crate::translated::{NEWER, OLDER, SYNC_TIME_MAX, start_sidecar, start_store};
 
 pub const REPLICAS: [usize; 3] = [1, 10, 100];
-/// Keys for a snapshot that is larger than the buffers of a link and its sockets.
+/// Number of keys, chosen so that the snapshot is larger than a link's buffers and socket buffers.
 const KEYS: u32 = 10_000;
-/// Size of a value that 100 links can't hold at once within the default of `held_bytes_total_max`.
+/// Size of the large value. It is too big for 100 links to buffer at once under the default `held_bytes_total_max`.
 const VALUE_BYTES: usize = 16 << 20;
 const REST_TIME: Duration = Duration::from_secs(2);
 
-/// Lets `count` replicas sync at once, then writes a large command that each link has to hold whole.
+/// Measures the sidecar's memory while `count` replicas sync at once, and then while each link buffers a whole large command.
 pub fn replicas(segue: &Path, count: usize) -> Result<Vec<Sample>> {
     let sample = |moment, bytes: u64| Sample(Metric::MemoryMib(moment), bytes as f64 / f64::from(1 << 20));
     let master = start_store(NEWER)?;
@@ -51,7 +51,8 @@ pub fn replicas(segue: &Path, count: usize) -> Result<Vec<Sample>> {
     ])
 }
 
-/// Writes a value, and waits until all replicas have it. The master sends it with `PXAT`, which 6.0 does not know.
+/// Writes a value and waits until all replicas have it. The master replicates the write with `PXAT`, which Redis 6.0 doesn't
+/// support.
 fn write_to_all(master: &Server, replicas: usize, value_bytes: usize) -> Result<()> {
     let mut client = master.client()?;
     redis::cmd("SET").arg("expiring").arg(vec![b'v'; value_bytes]).arg("EX").arg(3600).exec(&mut client)?;

@@ -1,4 +1,4 @@
-//! Compares the time that `segue prepare` takes with the start of the server on the same volume.
+//! Compares the run time of `segue prepare` with the server's startup time on the same volume.
 
 use std::{
     fs,
@@ -97,7 +97,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Writes strings, a quarter of them with a TTL, and a small hash as every fifth key.
+/// Fills the server with keys. Every fifth key is a small hash, and the rest are strings, a quarter of which have a TTL.
 fn fill(server: &Server, keys: u64) -> Result<()> {
     let mut connection = server.client()?;
     for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
@@ -143,7 +143,7 @@ fn round(segue: &Path, store: &Store, files: Files, original: &Path, keys: u64) 
     Ok(Round { prepare, start: start(store, files, volume.path(), keys)?, peak_bytes, has_converted })
 }
 
-/// Returns the time until a server has loaded all keys.
+/// Starts a server, and returns how long it takes to load all keys.
 fn start(store: &Store, files: Files, volume: &Path, keys: u64) -> Result<Duration> {
     let port = port::free()?;
     let mut command = Command::new(&store.server);
@@ -161,7 +161,7 @@ fn start(store: &Store, files: Files, volume: &Path, keys: u64) -> Result<Durati
     bail!("{} has exited", store.name())
 }
 
-/// Prints the median of rounds that are sorted by their ratio.
+/// Prints a result row for the median round. `rounds` must be sorted by ratio.
 fn print_row(files: Files, release: &str, rounds: &[Round]) {
     let (median, files) = (&rounds[rounds.len() / 2], format!("{files:?}"));
     let range = format!("{:.1}-{:.1}", rounds[0].percent(), rounds[rounds.len() - 1].percent());

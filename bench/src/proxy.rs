@@ -1,4 +1,4 @@
-//! A connection from a client to its server: direct, or through a proxy.
+//! Sets up the path from a benchmark client to its server, either direct or through a proxy.
 
 use std::{
     fmt,
@@ -29,9 +29,9 @@ pub enum Rival {
     Haproxy,
     Nginx,
     Envoy,
-    /// The least that a proxy can do; see [`super::bare`].
+    /// The minimal baseline proxy; see [`super::bare`].
     Bare,
-    /// Segue's link to the master, which follows each session.
+    /// Segue with a `to = "master"` link, which tracks each client's session state.
     Carrying,
     /// Envoy's Redis proxy instead of its TCP proxy.
     EnvoyRedis,
@@ -70,15 +70,15 @@ impl fmt::Display for Rival {
     }
 }
 
-/// Ports on loopback to which the traffic goes.
+/// The loopback ports of the backend servers.
 #[derive(Clone, Copy, Debug)]
 pub struct Targets {
     pub redis: u16,
-    /// Port of the benchmark's own server.
+    /// Port of the benchmark's built-in backend server.
     pub tool: u16,
 }
 
-/// A running proxy, which is ended when it is dropped. For [`Rival::Direct`] there is none.
+/// A running proxy, which is stopped on drop. For [`Rival::Direct`], no process runs.
 #[derive(Debug)]
 pub struct Proxy {
     pub rival: Rival,
@@ -96,10 +96,11 @@ enum Running {
 }
 
 impl Proxy {
-    /// Starts a proxy that can hold `links_max` connections at the same time. [`Rival::Bare`] is this program with `--bare`.
+    /// Starts a proxy that supports `links_max` concurrent connections. For [`Rival::Bare`], runs the benchmark binary itself with
+    /// `--bare`.
     ///
     /// # Errors
-    /// The program does not start.
+    /// The proxy fails to start.
     pub fn start(rival: Rival, targets: Targets, links_max: u64, segue: &Path) -> Result<Self> {
         let [redis, tool] = port::free_ports()?;
         let ports = Targets { redis, tool };
@@ -154,13 +155,13 @@ impl Proxy {
     /// Returns the CPU time that the proxy has used, in seconds, or 0 without a proxy.
     ///
     /// # Errors
-    /// The proxy has ended.
+    /// The proxy has exited.
     pub fn cpu_s(&self) -> Result<f64> {
         self.pid().map_or(Ok(0.0), usage::cpu_s)
     }
 
     /// # Errors
-    /// The proxy has ended.
+    /// The proxy has exited.
     pub fn resident_bytes(&self) -> Result<u64> {
         match &self.running {
             Running::Nothing => Ok(0),
@@ -195,7 +196,7 @@ fn segue_config(rival: Rival, ports: Targets, targets: Targets, links_max: u64) 
     config.lines(format!("[limits]\nlinks_max = {links_max}")).lines("[log]").set("level", "error").finish()
 }
 
-/// Returns a configuration with forced splicing, because HAProxy never splices here with `splice-auto`.
+/// Returns an HAProxy config that forces splicing, because `splice-auto` never splices in this benchmark.
 fn haproxy_config(ports: Targets, targets: Targets, links_max: u64) -> String {
     let listen = |name: &str, from: u16, to: u16| {
         format!("listen {name}\n  bind 127.0.0.1:{from}\n  server s 127.0.0.1:{to}\n")

@@ -1,4 +1,4 @@
-//! The measured samples of all rounds, and how they compare with the goals.
+//! Collects the samples from all rounds, and compares them with the goals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ pub struct Score {
     pub metric: Metric,
     pub goal: Goal,
     pub against: Option<Subject>,
-    /// Median of the rounds' ratios. For a goal without a rival, median of the rounds' numbers.
+    /// The median of the per-round ratios or, for an absolute goal, of the per-round values.
     pub value: f64,
 }
 
@@ -45,7 +45,7 @@ impl Score {
 
 #[derive(Debug, Default)]
 pub struct Results {
-    /// Values of the turns, by the number of their round.
+    /// The value measured in each turn, keyed by metric and subject, and then by round number.
     samples: BTreeMap<(Metric, Subject), BTreeMap<u32, Vec<f64>>>,
 }
 
@@ -60,14 +60,14 @@ impl Results {
         median(self.rounds(metric, subject).into_values().collect())
     }
 
-    /// Returns the mean of each round's turns.
+    /// Returns the mean value for each round, averaged over its turns.
     fn rounds(&self, metric: Metric, subject: Subject) -> BTreeMap<u32, f64> {
         let rounds = self.samples.get(&(metric, subject)).into_iter().flatten();
         rounds.map(|(round, turns)| (*round, turns.iter().sum::<f64>() / turns.len() as f64)).collect()
     }
 
-    /// Returns the median of the rounds' ratios of two subjects. Drift of the machine cancels out, because it affects
-    /// both subjects of a round.
+    /// Returns the median of the per-round ratios between two subjects. Drift in the machine's speed cancels out, because it
+    /// affects both subjects in a round.
     pub fn ratio(&self, metric: Metric, subject: Subject, against: Subject) -> Option<f64> {
         let (own, against) = (self.rounds(metric, subject), self.rounds(metric, against));
         median(own.iter().filter_map(|(round, value)| Some(value / against.get(round)?)).collect())
@@ -109,7 +109,7 @@ impl Results {
         }
     }
 
-    /// Returns what the bare proxy reaches against the rival of a score.
+    /// Returns the minimal baseline proxy's ratio against the same competitor that `score` is measured against.
     fn of_bare(&self, score: &Score) -> Option<f64> {
         self.ratio(score.metric, Subject::Rival(Rival::Bare), score.against?)
     }
@@ -175,7 +175,7 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(if is_even { f64::midpoint(*values.get(middle.checked_sub(1)?)?, upper) } else { upper })
 }
 
-/// Formats a number with three significant digits, and never cuts off digits before the point.
+/// Formats a number with three significant digits, or more if the integer part needs them.
 pub fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,5 +1,5 @@
-//! The downtime of a server without replicas, relative to a plain restart. That restart goes back with files that the old release
-//! has written, and so without the newest data.
+//! Measures the downtime of a server without replicas, relative to a plain restart. The plain restart rolls back using files
+//! written by the old release, and so loses the newest data.
 
 use anyhow::{Result, ensure};
 use segue_lab::inited::Site;

@@ -1,5 +1,5 @@
-//! Measures translated commands. Master and replica are played by this program, because real ones would be slower
-//! than the sidecar between them.
+//! Measures the throughput of command translation. The benchmark simulates the master and the replica, because real servers would
+//! be slower than the sidecar between them.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -18,16 +18,16 @@ use crate::goals::{Metric, Sample};
 
 const PIPELINE: u64 = 64;
 const WAIT_TIME_MAX: Duration = Duration::from_secs(20);
-/// A `SET` of 64 bytes as a master sends it.
+/// A `SET` command with a 64-byte value, as a master replicates it.
 const COMMAND: &str = "*3\r\n$3\r\nSET\r\n$16\r\nkey:000000000000\r\n$64\r\nxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\r\n";
 const MARK: &str = "0123456789012345678901234567890123456789";
 
-/// A sidecar whose server is a listener of this program.
+/// A sidecar in front of a simulated master, which is a listener in the benchmark process.
 pub struct Stream {
     listener: TcpListener,
     sidecar: Sidecar,
     link_port: u16,
-    /// Snapshot of an empty Redis 8.0.
+    /// A snapshot of an empty Redis 8.0 server.
     snapshot: Vec<u8>,
 }
 
@@ -49,7 +49,7 @@ impl Stream {
         Ok(Self { listener, sidecar: Sidecar::start(segue, &config)?, link_port, snapshot })
     }
 
-    /// Measures translated commands a second, counted at the replica.
+    /// Measures translated commands per second, as counted at the replica.
     pub fn commands(&self, count: u64) -> Result<Vec<Sample>> {
         thread::scope(|scope| {
             let master = scope.spawn(|| self.play_master(count));
@@ -61,7 +61,7 @@ impl Stream {
         })
     }
 
-    /// Plays the master. Returns its connection, which has to stay open until the replica has received everything.
+    /// Simulates the master. Returns its connection, which must stay open until the replica has received everything.
     fn play_master(&self, count: u64) -> Result<TcpStream> {
         let mut received = String::new();
         let mut link = loop {
@@ -90,7 +90,7 @@ impl Stream {
         Ok(link)
     }
 
-    /// Plays the replica. Returns the seconds from the first command to the last.
+    /// Simulates the replica. Returns the time in seconds between the first and the last command.
     fn play_replica(&self, count: u64) -> Result<f64> {
         let mut link = TcpStream::connect(("127.0.0.1", self.link_port))?;
         link.set_read_timeout(Some(WAIT_TIME_MAX))?;

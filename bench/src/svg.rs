@@ -1,4 +1,4 @@
-//! Draws the goals as bars, each against its limit.
+//! Draws an SVG bar chart that shows each result relative to its goal.
 
 use crate::goals::Bound;
 use crate::results::{Score, number};
@@ -7,7 +7,7 @@ const WIDTH: u32 = 860;
 const ROW: u32 = 26;
 const TOP: u32 = 64;
 const BAR_X: u32 = 440;
-/// Length of a bar that reaches its limit exactly. Bars of up to twice this length are drawn whole.
+/// Length of the bar for a result that is exactly at its limit. Bars are truncated at twice this length.
 const LIMIT_LENGTH: f64 = 160.0;
 const LENGTH_MAX: f64 = 340.0;
 

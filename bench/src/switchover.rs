@@ -1,4 +1,4 @@
-//! Measures how long a busy client waits in a switchover, with few and with many other connections on its link.
+//! Measures how long an active client stalls during a switchover, with few and with many other connections on its link.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -25,11 +25,11 @@ use segue_lab::{
 };
 
 const FEW_CONNECTIONS: usize = 10;
-/// Pause of the busy client after each reply.
+/// How long the active client sleeps after each reply.
 const THINK_TIME: Duration = Duration::from_micros(500);
-/// Time for which it goes on after `hand-over` has exited, while idle connections follow.
+/// How long the active client keeps running after `hand-over` exits, while idle connections move to the new master.
 const AFTERMATH_TIME: Duration = Duration::from_secs(1);
-/// Files for the servers' own needs, beside those of connections.
+/// File descriptors that the servers need in addition to those for connections.
 const OTHER_FILES: usize = 1000;
 
 #[derive(Parser)]
@@ -46,7 +46,7 @@ struct Arguments {
     segue: Option<PathBuf>,
 }
 
-/// Two servers, the master first, and a sidecar with a link to the master.
+/// Two servers (the master first), and a sidecar with a client link to the master.
 struct Site {
     servers: [Server; 2],
     _sidecar: Sidecar,
@@ -78,7 +78,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Sorts the values, and returns the middle one.
+/// Sorts the values and returns their median.
 fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
@@ -102,7 +102,8 @@ impl Site {
         Ok(Self { servers, _sidecar: Sidecar::start(segue, &config.finish()?)?, link, _authority: authority })
     }
 
-    /// Moves the role, and checks that every connection was carried.
+    /// Performs a switchover, and checks that every connection survived it. Returns the active client's longest wait in
+    /// milliseconds.
     fn longest_wait_ms(&mut self, segue: &Path, connections: usize, subscribers_percent: u8) -> Result<f64> {
         let subscribers = connections * usize::from(subscribers_percent) / 100;
         let open = |number| Session::open(self.link, number < subscribers);
@@ -134,7 +135,7 @@ impl Site {
         Ok(longest.as_secs_f64() * 1000.0)
     }
 
-    /// Waits until the replica is in sync and the sidecar listens for a switchover.
+    /// Waits until the replica is in sync and the sidecar has subscribed to switchover notifications.
     fn await_rest(&self) -> Result<()> {
         self.servers[1].await_link_up()?;
         let mut master = self.servers[0].client()?;

@@ -1,4 +1,4 @@
-//! Measures single connections: bulk throughput, round trips of small messages, and how fast connections are made.
+//! Per-connection benchmarks: bulk throughput, round-trip latency of small messages, and connection setup rate.
 
 use std::{
     io::{Read, Write},
@@ -19,7 +19,7 @@ const READ_BYTES: usize = 256 << 10;
 const MESSAGE_BYTES: usize = 64;
 const CONNECTING_THREADS: u64 = 4;
 
-/// Measures the throughput of one connection for `time`, and the CPU time that it costs the proxy.
+/// Measures the throughput of one connection over `time`, and the CPU time that the proxy spends on it.
 pub fn bulk(proxy: &Proxy, time: Duration) -> Result<Vec<Sample>> {
     let mut stream = backend::connect(proxy.ports.tool, Service::Bulk)?;
     let mut piece = vec![0; READ_BYTES];
@@ -41,8 +41,8 @@ pub fn bulk(proxy: &Proxy, time: Duration) -> Result<Vec<Sample>> {
     Ok(samples)
 }
 
-/// Measures round trips of 64 bytes. Client, server and proxy run on one processor, because wake-ups between
-/// processors would otherwise hide the proxy's part.
+/// Measures the round-trip latency of 64-byte messages. The client, server and proxy are pinned to one CPU, because cross-CPU
+/// wakeups would otherwise mask the proxy's overhead.
 pub fn ping(proxy: &Proxy, count: usize) -> Result<Vec<Sample>> {
     let pids = [Some(std::process::id()), proxy.pid()].into_iter().flatten().collect();
     let _pinned = Pinned::new(pids, 0)?;
@@ -62,7 +62,7 @@ pub fn ping(proxy: &Proxy, count: usize) -> Result<Vec<Sample>> {
     Ok(vec![Sample(Metric::PingP50Us, at(50)?), Sample(Metric::PingP99Us, at(99)?)])
 }
 
-/// Measures how many connections a second are made, used for one byte and closed.
+/// Measures how many connections per second can be opened, used for one byte, and closed.
 pub fn set_up(proxy: &Proxy, count: u64) -> Result<Vec<Sample>> {
     let port = proxy.ports.tool;
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Measures the cost of translation: the rewriting of a snapshot on one processor, and whole full syncs.
+//! Measures the cost of translation, both for rewriting a snapshot on one CPU and for complete full syncs.
 
 use std::{
     fs,
@@ -27,13 +27,14 @@ pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
 pub const NEWER: &str = "redis-8.0";
 pub const OLDER: &str = "redis-6.0";
 
-/// Starts a server that syncs without its disk, whose speed would hide all else.
+/// Starts a server with diskless replication, so that disk speed doesn't dominate the measurement.
 pub fn start_store(release: &str) -> Result<Server> {
     let diskless = ["--repl-diskless-sync", "yes", "--repl-diskless-load", "swapdb"];
     Server::start(&Store::want(release)?, Options::new().arguments(&diskless))
 }
 
-/// Starts the sidecar of a master, and returns it with the port for these replicas. `translation` has the keys of that table.
+/// Starts a sidecar for `master`, and returns it with the port that the replicas should connect to. `translation` holds the lines
+/// of the `[translation]` table.
 pub fn start_sidecar<'a>(
     segue: &Path,
     master: &Server,
@@ -67,16 +68,17 @@ listen = "127.0.0.1:{metrics}"
     Ok((Sidecar::start(segue, &config)?, link_port))
 }
 
-/// A master with data and its sidecar, a replica of the same release and a replica of an older one.
+/// A populated master and its sidecar, with one replica of the same release and one of an older release.
 pub struct Translated {
     segue: PathBuf,
     keys: u32,
     master: Server,
     newer: Server,
     older: Server,
-    /// A sidecar with its port for replicas.
+    /// The master's sidecar, and the port that replicas connect to.
     sidecar: (Sidecar, u16),
-    /// The same for links that are pinned to the older release, as during an upgrade. The older server itself has no dual channel.
+    /// A second sidecar and port, whose links are pinned to the older release as they are during an upgrade. It is needed because
+    /// the older server doesn't support dual-channel replication.
     pinned: (Sidecar, u16),
 }
 
@@ -92,7 +94,7 @@ impl Translated {
         Ok(Self { segue: segue.to_owned(), keys, master, newer, older, sidecar, pinned })
     }
 
-    /// Measures how fast one processor gets through the master's compressed snapshot, by a walk or by `segue convert`.
+    /// Measures how fast one CPU processes the master's compressed snapshot, using either the baseline reader or `segue convert`.
     pub fn rdb(&self, subject: Subject) -> Result<Vec<Sample>> {
         let file = self.master.folder().join("dump.rdb");
         let file_bytes = fs::metadata(&file).context("SAVE left no dump.rdb")?.len();
@@ -118,7 +120,8 @@ impl Translated {
         Ok(vec![Sample(Metric::RdbGbPerS, file_bytes as f64 / 1e9 / start.elapsed().as_secs_f64())])
     }
 
-    /// Measures a full sync, and the processor time of each process in it. Afterwards the replica is empty and a master again.
+    /// Measures the duration of a full sync, and the CPU time that each process spends on it. Afterwards, the replica is reset to
+    /// an empty master.
     pub fn sync(&self, subject: Subject, compression: Compression) -> Result<Vec<Sample>> {
         let replica = if subject == Subject::Translated { &self.older } else { &self.newer };
         let (sidecar, link_port) =
@@ -167,8 +170,8 @@ impl Translated {
         ])
     }
 
-    /// Returns the seconds from the master's fork until the replica's link is up. Connecting is not measured, because
-    /// Redis 6.0 tries it only once a second.
+    /// Returns the time in seconds from the master's fork until the replica's link is up. Connection setup is excluded, because
+    /// Redis 6.0 only attempts it once per second.
     fn sync_s(&self, link_port: u16, replica: &Server) -> Result<f64> {
         let (mut master, mut client) = (self.master.client()?, replica.client()?);
         let mut forks =

@@ -1,4 +1,5 @@
-//! Upgrades three nodes with millions of keys under writes, rolls them back, and compares each absence with a plain restart.
+//! Upgrades and rolls back three nodes with millions of keys under write load, and compares each node's downtime with a plain
+//! restart.
 
 mod single;
 
@@ -22,7 +23,8 @@ use segue_lab::{
 
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 const STATUS_PERIOD: Duration = Duration::from_millis(500);
-/// Number of rounds, and of full syncs. A single save or load varies by more than Segue adds to it.
+/// Number of rounds, and of full syncs. Repetition is needed because the time for a single save or load varies by more than Segue's
+/// overhead.
 const REPEATS: usize = 3;
 const BATCH_KEYS: u64 = 50_000;
 
@@ -45,10 +47,10 @@ struct Arguments {
     segue: Option<PathBuf>,
 }
 
-/// The parts of the time for which a node did not serve.
+/// A node's downtime, broken down by phase.
 #[derive(Clone, Copy, Debug, Default)]
 struct Absence {
-    /// Includes the save at its exit.
+    /// Time for which the server was down, including the save on shutdown.
     down: Duration,
     loading: Duration,
     unlinked: Duration,
@@ -60,17 +62,17 @@ impl Absence {
     }
 }
 
-/// The absences of one node in one direction.
+/// One node's downtime samples for either the upgrade or the rollback.
 #[derive(Clone, Default)]
 struct Samples {
     with_segue: Vec<Duration>,
     plain: Vec<Duration>,
 }
 
-/// What was seen during one command.
+/// The measurements taken during one `segue upgrade` command.
 struct Observed {
     absences: Vec<Absence>,
-    /// The estimated and the real time that was left once the first node was done.
+    /// The estimated and the actual time remaining when the first node finished.
     left: Option<(Duration, Duration)>,
     full_syncs: usize,
 }
@@ -181,7 +183,8 @@ fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Restarts a server into the new release and back. Releases differ in how fast they save and load.
+/// Restarts a server into the new release and back without Segue, and returns both downtimes. They differ because releases save and
+/// load at different speeds.
 fn restart_by_hand(site: &Site, at: usize, from: &str, to: &str) -> Result<[Absence; 2]> {
     let node = &site.nodes[at];
     let source = node.info()?.get("master_port").map(str::to_owned);
@@ -244,7 +247,7 @@ fn observe(site: &Site, command: &str) -> Result<Observed> {
     Ok(Observed { absences, left, full_syncs: full_syncs() - before })
 }
 
-/// Runs `beside` in another thread, and tells it when `work` is over.
+/// Runs `work` while `beside` runs on another thread. The flag passed to `beside` is set once `work` finishes.
 fn during<B: Send, T>(
     beside: impl FnOnce(&AtomicBool) -> B + Send,
     work: impl FnOnce() -> Result<T>,
@@ -257,7 +260,7 @@ fn during<B: Send, T>(
     })
 }
 
-/// Returns the longest absence of each node during `work`.
+/// Runs `work`, and returns each node's longest downtime during it.
 fn watch<T>(site: &Site, work: impl FnOnce() -> Result<T>) -> Result<(Vec<Absence>, T)> {
     let probe_all = |is_over: &AtomicBool| {
         thread::scope(|scope| {
@@ -290,7 +293,7 @@ fn longest_absence(node: &Node, is_over: &AtomicBool) -> Absence {
     longest
 }
 
-/// Returns the time left that the status shows once one node is done, and when that was.
+/// Waits until one node has finished, and returns the estimated time remaining from the status, along with when it was read.
 fn first_estimate(site: &Site, old: &[String], is_over: &AtomicBool) -> Option<(Duration, Instant)> {
     while !is_over.load(Relaxed) {
         let status = site.status().ok()?;

@@ -1,6 +1,6 @@
-//! The yardstick for rewriting a snapshot: a reader that decodes every value, checks the checksum, and writes nothing.
+//! The baseline for snapshot rewriting: a reader that decodes every value and verifies the checksum, but writes nothing.
 //!
-//! It shares no code with the translator, and knows only the types that Redis 8.0 writes for `data::fill_typical`.
+//! It shares no code with the translator, and only supports the types that Redis 8.0 writes for `data::fill_typical`.
 
 use std::hint::black_box;
 use std::io::Read;
@@ -8,9 +8,9 @@ use std::io::Read;
 use anyhow::{Context, Result, bail, ensure};
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// Size of the part of the file that is in memory, and so of the largest string.
+/// Size of the in-memory window into the file, which also limits the size of a string.
 const WINDOW_BYTES: usize = 256 << 10;
-/// Bytes that the LZF decoder copies at once. Both of its buffers have as many to spare at their end.
+/// Number of bytes that the LZF decoder copies at once. Both of its buffers have this much slack at the end.
 const WIDE_BYTES: usize = 32;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -154,7 +154,7 @@ fn decompress<'a>(packed: &[u8], packed_bytes: usize, out: &'a mut [u8]) -> Opti
     out.get(..to)
 }
 
-/// Finds each element of a listpack, and returns their number.
+/// Scans the elements of a listpack, and returns how many there are.
 fn elements(listpack: &[u8]) -> Option<u64> {
     let (mut rest, mut count) = (listpack.get(6..)?, 0);
     loop {

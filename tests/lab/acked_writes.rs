@@ -1,4 +1,5 @@
-//! Clients that write all the time. Every write can be told from the others, and each acknowledged one is remembered.
+//! Clients that write continuously. Every write is unique, and each acknowledged write is recorded so that it can be verified
+//! later.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,26 +15,26 @@ use crate::dns;
 const WRITERS: usize = 4;
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
 const REPLY_TIME_MAX: Duration = Duration::from_secs(3);
-/// Pause between two searches for the current master.
+/// Delay between attempts to find the current master.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(5);
 /// Number of writes that share a hash, a sorted set or a stream.
 const WRITES_PER_KEY: u64 = 128;
 /// Number of writes that are read back in one pipeline.
 const CHECKS_PER_PAGE: usize = 500;
 
-/// Clients that write all the time, to whichever store is the master.
+/// Clients that write continuously to whichever server is currently the master.
 #[derive(Debug)]
 pub struct Writers {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Vec<Write>>>,
 }
 
-/// The way in which clients find the master.
+/// How clients discover the master.
 #[derive(Clone, Debug)]
 pub enum Finder {
-    /// The master is one of these servers.
+    /// Clients probe each of these servers to find the master.
     Stores(Vec<SocketAddr>),
-    /// The master has this name, and listens at this port.
+    /// Clients resolve the master's DNS name, and connect to the given port.
     Name(dns::Name, u16),
 }
 
@@ -53,27 +54,27 @@ struct Shared {
 pub struct Write {
     writer: usize,
     number: u64,
-    /// Start of the write, counted from the start of the writers.
+    /// When the write was issued, relative to the start of the writers.
     pub at: Duration,
 }
 
 #[derive(Debug)]
 pub struct History {
     pub writes: Vec<Write>,
-    /// Number of writes that failed, or found no master.
+    /// Number of writes that failed, including those for which no master was found.
     pub errors: u64,
     pub longest_pause: Duration,
 }
 
 impl Writers {
-    /// Starts clients that write `rate_per_s` times a second to whichever of the servers is the master. They connect
-    /// from the caller's network namespace.
+    /// Starts clients that send `rate_per_s` writes per second to whichever of the servers is the master. They connect from the
+    /// caller's network namespace.
     #[must_use]
     pub fn start(stores: Vec<SocketAddr>, rate_per_s: u32) -> Self {
         Self::start_with(Finder::Stores(stores), rate_per_s)
     }
 
-    /// Starts the same clients with another way to the master. They use it each time that they connect.
+    /// Like [`Self::start`], but the clients use `finder` to discover the master each time they connect.
     #[must_use]
     pub fn start_with(finder: Finder, rate_per_s: u32) -> Self {
         let interval = Duration::from_secs(1) * u32::try_from(WRITERS).unwrap_or(1) / rate_per_s.max(1);
@@ -111,7 +112,7 @@ impl Writers {
         Duration::from_micros(self.shared.longest_pause_us.load(Relaxed))
     }
 
-    /// Stops the writers and returns what was acknowledged.
+    /// Stops the writers and returns the history of acknowledged writes.
     ///
     /// # Errors
     /// A writer panicked.
@@ -172,7 +173,7 @@ impl Shared {
     }
 }
 
-/// Connects to this server, and returns `None` unless it is a master.
+/// Connects to a server. Returns `None` if it is unreachable or isn't a master.
 fn master(store: SocketAddr) -> Option<Connection> {
     let client = redis::Client::open(format!("redis://{store}/")).ok()?;
     let mut connection = client.get_connection_with_timeout(CONNECT_TIME_MAX).ok()?;
@@ -239,7 +240,7 @@ impl std::fmt::Display for Write {
 }
 
 impl History {
-    /// Returns the acknowledged writes that are missing in the server on this loopback port.
+    /// Returns the acknowledged writes that are missing from the server on the given loopback port.
     pub fn lost(&self, port: u16) -> Result<Vec<Write>> {
         let mut connection = crate::client::connect(port)?;
         let mut lost = Vec::new();

@@ -1,7 +1,7 @@
-//! `blockd`, a small block store in two releases that refuse each other. `translators/described/blockd.ksy` describes what its
-//! nodes say.
+//! `blockd`, a small block store with two mutually incompatible releases. `translators/described/blockd.ksy` describes its wire
+//! protocol.
 //!
-//! A master sends all blocks to its replicas, and waits for their answers.
+//! A master sends every block to all of its replicas, and waits for their replies.
 
 use std::{
     collections::BTreeMap,
@@ -26,12 +26,12 @@ pub const READ: u16 = 3;
 pub const ANSWER: u16 = 4;
 const OK: u8 = 0;
 
-/// Kind, tag and length.
+/// Size of the message header: kind, tag and length.
 const HEAD_BYTES: usize = 10;
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Time limit for a replica to answer on a busy machine.
+/// Timeout for a replica's reply, long enough for a busy machine.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-/// Priority of all blocks in 1.0.
+/// The implicit priority of every block in release 1.0.
 pub const USUAL_PRIORITY: u8 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct Block {
 
 type Blocks = BTreeMap<u64, Block>;
 
-/// A node that stores blocks. Its connections end when it is dropped.
+/// A node that stores blocks. Dropping it closes its connections.
 #[derive(Debug)]
 pub struct Replica {
     release: Release,
@@ -70,7 +70,7 @@ impl Replica {
     /// Starts a replica on loopback.
     ///
     /// # Errors
-    /// The system gives no port or no threads.
+    /// The async runtime can't be started, or no port is available.
     pub fn start(release: Release) -> Result<Self> {
         let runtime = Runtime::new()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
@@ -94,7 +94,7 @@ impl Replica {
         self.address
     }
 
-    /// Returns all blocks by their offsets.
+    /// Returns all stored blocks, keyed by offset.
     #[must_use]
     pub fn blocks(&self) -> BTreeMap<u64, Block> {
         self.blocks.lock().clone()
@@ -103,15 +103,15 @@ impl Replica {
 
 impl Master {
     /// # Errors
-    /// The system gives no threads.
+    /// The async runtime can't be started.
     pub fn new(release: Release) -> Result<Self> {
         Ok(Self { release, runtime: Runtime::new()?, replicas: Vec::new(), questions: 0 })
     }
 
-    /// Adds a replica.
+    /// Connects to a replica and performs the handshake.
     ///
     /// # Errors
-    /// No replica of this release answers at the address.
+    /// No replica of the same release responds at the address.
     pub fn add(&mut self, replica: SocketAddr) -> Result<()> {
         let linked = async {
             let mut link = TcpStream::connect(replica).await?;
@@ -124,10 +124,10 @@ impl Master {
         Ok(())
     }
 
-    /// Stores blocks one behind the other.
+    /// Writes consecutive blocks, starting at `offset`.
     ///
     /// # Errors
-    /// A replica has not stored them, or 1.0 can't address the offset.
+    /// A replica fails to store the blocks, or the offset is too large for release 1.0.
     pub fn write(&mut self, offset: u64, priority: u8, blocks: &[&[u8]]) -> Result<()> {
         let mut body = Vec::new();
         self.release.put_offset(offset, &mut body)?;
@@ -139,10 +139,10 @@ impl Master {
         self.ask(WRITE, &body).map(drop)
     }
 
-    /// Returns up to `count` blocks of each replica.
+    /// Reads up to `count` blocks from each replica.
     ///
     /// # Errors
-    /// A replica does not answer, or 1.0 can't address the offset.
+    /// A replica doesn't respond, or the offset is too large for release 1.0.
     pub fn read(&mut self, offset: u64, count: u16) -> Result<Vec<Vec<Vec<u8>>>> {
         let mut body = Vec::new();
         self.release.put_offset(offset, &mut body)?;
@@ -158,18 +158,18 @@ impl Master {
         answers.into_iter().map(blocks_of).collect()
     }
 
-    /// Asks every replica to save its blocks. These keep them in memory.
+    /// Sends a flush request to every replica. The replicas acknowledge it, but only keep their blocks in memory.
     ///
     /// # Errors
-    /// A replica does not answer.
+    /// A replica doesn't respond.
     pub fn flush(&mut self) -> Result<()> {
         self.ask(self.release.flush(), &[]).map(drop)
     }
 
-    /// Sends a message to each replica, and returns what the answers have behind their status.
+    /// Sends a request to each replica, and returns the payload that follows the status in each reply.
     ///
     /// # Errors
-    /// A replica does not answer, or has failed.
+    /// A replica doesn't respond, or reports a failure.
     pub fn ask(&mut self, kind: u16, body: &[u8]) -> Result<Vec<Vec<u8>>> {
         let Self { runtime, replicas, questions, .. } = self;
         *questions += 1;
@@ -191,7 +191,7 @@ impl Master {
     }
 }
 
-/// Answers a master until it leaves, or says something that this release does not know.
+/// Serves a master's requests until it disconnects or sends a message that this release doesn't support.
 async fn serve(release: Release, mut master: TcpStream, blocks: Arc<Mutex<Blocks>>) -> Result<()> {
     let hello = receive(&mut master).await?;
     send(&mut master, HELLO, 0, &release.hello()).await?;
@@ -231,9 +231,9 @@ fn answer(release: Release, question: &Message, blocks: &mut Blocks) -> Result<V
     Ok(answer)
 }
 
-/// Differences between the releases.
+/// Wire format details that differ between the releases.
 impl Release {
-    /// Returns the name that a config has for it.
+    /// Returns the release's name as written in a config file.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -305,7 +305,7 @@ struct Message {
     body: Vec<u8>,
 }
 
-/// Returns a whole message. Its body consists of these parts.
+/// Encodes a complete message whose body is the concatenation of the slices in `body`.
 #[must_use]
 pub fn frame(kind: u16, tag: u32, body: &[&[u8]]) -> Vec<u8> {
     let body = body.concat();

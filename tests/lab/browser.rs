@@ -1,4 +1,4 @@
-//! A headless Chromium that a test drives through chromedriver, which speaks WebDriver: JSON over HTTP.
+//! A headless Chromium that tests control through chromedriver, using the WebDriver protocol (JSON over HTTP).
 
 use std::{
     path::PathBuf,
@@ -16,9 +16,9 @@ use crate::{
     port,
 };
 
-/// Debian's packages have the names of the programs, but for `chromium-driver`.
+/// The required binaries. On Debian, they are in the packages `chromium` and `chromium-driver`.
 const PROGRAMS: [&str; 2] = ["chromium", "chromedriver"];
-/// Options that keep Chromium from calling hosts of its vendor.
+/// Command-line options that keep Chromium from contacting its vendor's servers.
 const OPTIONS: [&str; 8] = [
     "--headless",
     "--hide-scrollbars",
@@ -29,34 +29,34 @@ const OPTIONS: [&str; 8] = [
     "--disable-component-update",
     "--disable-sync",
 ];
-/// Time limit for chromedriver to start, and for the page to become what a test waits for.
+/// Timeout for chromedriver to start, and for a page to reach the state that a test expects.
 pub const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time limit for Chromium to start on a machine under load. The limit of chromedriver is a minute.
+/// Timeout for Chromium to start on a heavily loaded machine. Chromedriver's own timeout is one minute.
 const START_TIME_MAX: Duration = Duration::from_secs(240);
 const TAB: char = '\u{e004}';
-/// Largest number of elements of a page that the keyboard leads through.
+/// Maximum number of Tab key presses when searching for an element.
 const TABS_MAX: usize = 100;
-/// Name under which WebDriver sends an element.
+/// The JSON key under which WebDriver returns an element reference.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// A browser with one window. It is ended when this value is dropped.
+/// A browser with one window. Dropping it closes the browser.
 #[derive(Debug)]
 pub struct Browser {
     agent: ureq::Agent,
     /// URL of the WebDriver session.
     session: String,
     _driver: ChildProcess,
-    /// The browser's profile.
+    /// The browser's profile directory.
     _folder: TempDir,
 }
 
-/// Returns what the machine lacks for a [`Browser`].
+/// Returns the binaries that a [`Browser`] needs but that aren't installed.
 #[must_use]
 pub fn missing() -> Vec<&'static str> {
     PROGRAMS.into_iter().filter(|program| find(program).is_none()).collect()
 }
 
-/// Returns the path of an installed program.
+/// Looks up a binary in `PATH`.
 #[must_use]
 pub fn find(program: &str) -> Option<PathBuf> {
     let folders = std::env::var_os("PATH")?;
@@ -64,7 +64,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
 }
 
 impl Browser {
-    /// Starts a browser whose window has this size.
+    /// Starts a browser with the given window size.
     ///
     /// # Errors
     /// Chromium or chromedriver is missing or does not start.
@@ -102,28 +102,28 @@ impl Browser {
         Ok(Self { session: format!("{address}/session/{id}"), agent, _driver: driver, _folder: folder })
     }
 
-    /// Opens a page, and waits until it is loaded.
+    /// Opens a page and waits until it has loaded.
     ///
     /// # Errors
-    /// The browser can't load it.
+    /// The page fails to load.
     pub fn open(&self, url: &str) -> Result<()> {
         self.send("url", &json!({ "url": url })).map(drop)
     }
 
-    /// Clicks on the element that a CSS selector finds, once it can be clicked on.
+    /// Clicks the element that matches a CSS selector, as soon as it is clickable.
     ///
     /// # Errors
-    /// There is no such element, or another one covers it.
+    /// No element matches, or another element covers it.
     pub fn click(&self, selector: &str) -> Result<()> {
         self.act(selector, "click", &json!({}))
     }
 
-    /// Clicks on the button with this text.
+    /// Clicks the button with the given label.
     pub fn click_button(&self, text: &str) -> Result<()> {
         self.act_on("xpath", &format!("//button[normalize-space()='{text}']"), "click", &json!({}))
     }
 
-    /// Types a text into the element that a CSS selector finds.
+    /// Types text into the element that matches a CSS selector.
     pub fn write(&self, selector: &str, text: &str) -> Result<()> {
         self.act(selector, "value", &json!({ "text": text }))
     }
@@ -147,17 +147,17 @@ impl Browser {
         })
     }
 
-    /// Presses a key, such as `\u{e007}` for Enter, in the element that has the focus.
+    /// Sends a key press, such as `\u{e007}` for Enter, to the focused element.
     pub fn press(&self, key: char) -> Result<()> {
         let stroke = ["keyDown", "keyUp"].map(|action| json!({ "type": action, "value": key }));
         let keyboard = json!({ "type": "key", "id": "keyboard", "actions": stroke });
         self.send("actions", &json!({ "actions": [keyboard] })).map(drop)
     }
 
-    /// Presses the tabulator key until the element that shows this text has the focus.
+    /// Presses Tab until the element with the given text has focus.
     ///
     /// # Errors
-    /// The keyboard does not lead to such an element.
+    /// No such element can be reached with the keyboard.
     pub fn tab_to(&self, text: &str) -> Result<()> {
         for _ in 0..TABS_MAX {
             self.press(TAB)?;
@@ -171,7 +171,7 @@ impl Browser {
         bail!("the keyboard does not lead to {text}; the page:\n{}", self.text("body"))
     }
 
-    /// Changes the size of the page, and whether the user wants dark colours.
+    /// Sets the viewport size, and whether the browser prefers a dark color scheme.
     pub fn set_view(&self, (width, height): (u32, u32), dark: bool) -> Result<()> {
         // A window can't be as narrow as a phone.
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
@@ -183,14 +183,14 @@ impl Browser {
         self.send("goog/cdp/execute", &command).map(drop)
     }
 
-    /// Returns by how many pixels the page is wider than its window.
+    /// Returns the page's horizontal overflow in pixels.
     pub fn overflow(&self) -> Result<i64> {
         let script = "return document.documentElement.scrollWidth - document.documentElement.clientWidth";
         let overflow = self.send("execute/sync", &json!({ "script": script, "args": [] }))?;
         overflow.as_i64().context("the page has no width")
     }
 
-    /// Returns a picture of the whole page as PNG.
+    /// Takes a PNG screenshot of the whole page.
     pub fn screenshot(&self) -> Result<Vec<u8>> {
         let params = json!({ "captureBeyondViewport": true });
         let answer =
@@ -199,7 +199,7 @@ impl Browser {
         Ok(BASE64_STANDARD.decode(picture)?)
     }
 
-    /// Returns the text that the elements of a CSS selector show, or an empty one if there is none.
+    /// Returns the visible text of all elements that match a CSS selector, or an empty string if none match.
     #[must_use]
     pub fn text(&self, selector: &str) -> String {
         let script =
@@ -208,10 +208,11 @@ impl Browser {
         text.ok().and_then(|text| text.as_str().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Returns the value of a CSS property that the first element of a selector has, such as `rgb(0, 0, 0)` for `color`.
+    /// Returns the computed value of a CSS property, such as `rgb(0, 0, 0)` for `color`, for the first element that matches a
+    /// selector.
     ///
     /// # Errors
-    /// There is no such element.
+    /// No element matches.
     pub fn style(&self, selector: &str, property: &str) -> Result<String> {
         let script =
             "return getComputedStyle(document.querySelector(arguments[0])).getPropertyValue(arguments[1])";
@@ -219,10 +220,10 @@ impl Browser {
         value.as_str().map(str::to_owned).with_context(|| format!("{selector} has no {property}"))
     }
 
-    /// Waits until the elements of a CSS selector show all of these texts.
+    /// Waits until the elements that match a CSS selector contain all of the `wanted` strings.
     ///
     /// # Errors
-    /// They don't within [`PAGE_TIME_MAX`].
+    /// The text doesn't appear within [`PAGE_TIME_MAX`].
     pub fn await_text(&self, selector: &str, wanted: &[&str]) -> Result<()> {
         let mut text = String::new();
         let shown = wait_for(PAGE_TIME_MAX, || {
@@ -234,7 +235,7 @@ impl Browser {
         })
     }
 
-    /// Returns the errors that the page has caused: of scripts, of its security policy, and files that are missing.
+    /// Returns the errors in the browser's log: script errors, security policy violations and missing files.
     pub fn errors(&self) -> Result<Vec<String>> {
         let log = self.send("se/log", &json!({ "type": "browser" }))?;
         let errors = log.as_array().into_iter().flatten().filter(|entry| entry["level"] == "SEVERE");

@@ -1,4 +1,4 @@
-//! Builds the sidecar of this tree.
+//! Builds the sidecar binary from this source tree.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -21,13 +21,13 @@ pub fn test_sidecar() -> Result<PathBuf> {
     build("build", &["--bin", "segue", "--example", "demo"])
 }
 
-/// Builds a sidecar that needs no libraries with a profile of cargo, and returns its path. Only the binary itself is compiled
+/// Builds a statically linked sidecar with the given Cargo profile, and returns its path. Only the final binary is compiled
 /// differently.
 pub fn static_sidecar(profile: &str) -> Result<PathBuf> {
     build("rustc", &[&["--bin", "segue", "--profile", profile], STATIC].concat())
 }
 
-/// Same as [`static_sidecar`], from the libraries that the tests have compiled.
+/// Like [`static_sidecar`], but reuses the libraries already compiled for the tests.
 pub fn static_test_sidecar() -> Result<PathBuf> {
     build("rustc", &[&["--example", "pod-segue"], STATIC].concat())
 }

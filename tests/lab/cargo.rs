@@ -1,16 +1,14 @@
-//! Runs cargo from a program that cargo itself has started.
+//! Runs cargo from a process that was itself started by cargo.
 
 use std::{env, process::Command};
 
 use crate::workspace;
 
-/// Beginnings of the variables by which `cargo run` describes the package that it runs. They are removed because
-/// build scripts that depend on them, such as that of ring, would run again each time, and everything that needs
-/// their crates would be recompiled.
+/// Prefixes of the environment variables that `cargo run` sets to describe the running package. They are removed because build
+/// scripts that watch them, such as ring's, would otherwise rerun every time and force all dependent crates to recompile.
 const PACKAGE_VARIABLES: [&str; 4] = ["CARGO_BIN_NAME", "CARGO_CRATE_NAME", "CARGO_MANIFEST_", "CARGO_PKG_"];
 
-/// Returns a command for the cargo that started this program, or else for the one in `PATH`, in the root directory of
-/// the workspace.
+/// Returns a cargo command that runs in the workspace root. Uses the cargo that started this process, or else the one in `PATH`.
 #[must_use]
 pub fn cargo() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

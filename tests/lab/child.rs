@@ -1,4 +1,4 @@
-//! Child processes that are ended when they are dropped, so that a failing test leaves none behind.
+//! Child processes that are terminated on drop, so that a failing test doesn't leak them.
 
 use std::fs;
 use std::path::Path;
@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Time that a process has to end after SIGTERM, on a machine under load: a sidecar drains its links, and a server
-/// waits for replicas that lag behind.
+/// Timeout for a process to exit after SIGTERM. It allows for a loaded machine, on which a sidecar drains its links and a server
+/// waits for lagging replicas.
 const TERMINATE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -19,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub struct Frozen(Pid);
 
 impl Frozen {
-    /// Returns once every thread has stopped. On a busy machine, threads keep running for a while after the signal was sent.
+    /// Suspends a process, and returns once all of its threads have stopped. On a busy machine, they can keep running for a while
+    /// after the signal is sent.
     pub fn new(pid: u32) -> Result<Self> {
         let frozen = Self(Pid::from_raw(pid.cast_signed()).context("no process ID")?);
         kill_process(frozen.0, Signal::STOP)?;
@@ -39,10 +40,10 @@ impl Drop for Frozen {
     }
 }
 
-/// Replaces a file by an executable script.
+/// Writes an executable script, replacing any existing file.
 ///
-/// A shell writes it. If this process did, a child that another thread starts meanwhile would have the file open for a moment,
-/// in which the script can't be run ("Text file busy").
+/// The file is written by a shell. If this process wrote it, a child forked by another thread could briefly inherit the open
+/// descriptor, and running the script would then fail with "Text file busy".
 ///
 /// # Errors
 /// The file can't be written.
@@ -75,12 +76,12 @@ impl ChildProcess {
         self.child.id()
     }
 
-    /// Returns the exit status if the process has ended.
+    /// Returns the exit status, or `None` if the process is still running.
     pub fn exited(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
-    /// Sends SIGTERM, and SIGKILL if the process does not end within `TERMINATE_TIME_MAX`.
+    /// Sends SIGTERM, followed by SIGKILL if the process doesn't exit within `TERMINATE_TIME_MAX`.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         // A process that was waited for gets no signal, because its ID may belong to another process by now.
@@ -97,13 +98,13 @@ impl ChildProcess {
         self.kill()
     }
 
-    /// Sends SIGKILL and waits for the end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> Result<ExitStatus> {
         self.child.kill()?;
         Ok(self.child.wait()?)
     }
 
-    /// Returns the resident memory and its peak: `VmRSS` and `VmHWM` of proc(5).
+    /// Returns the current and peak resident set size (`VmRSS` and `VmHWM` in proc(5)).
     pub fn memory(&self) -> Result<Memory> {
         let path = format!("/proc/{}/status", self.pid());
         let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
@@ -132,7 +133,7 @@ impl Drop for ChildProcess {
     }
 }
 
-/// Calls `done` until it returns a value, for at most `limit`.
+/// Polls `done` until it returns a value. Returns `None` if `limit` elapses first.
 pub fn wait_for<T>(limit: Duration, mut done: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
     let deadline = Instant::now() + limit;
     loop {

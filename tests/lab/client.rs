@@ -1,4 +1,4 @@
-//! Client connections to stores on loopback.
+//! Client connections to servers on loopback.
 
 use std::{
     io,
@@ -8,17 +8,17 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use redis::{Connection, RedisError};
 
-/// Time limit for a connection and its first answers. A server under load may not answer while it forks or gets no
-/// processor.
+/// Timeout for connecting and receiving the first replies. A loaded server can be unresponsive while it forks or is starved of CPU
+/// time.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Connects to the server on this loopback port, database 0.
+/// Connects to database 0 of the server on the given loopback port.
 ///
-/// Answers have no time limit: on Linux, a read with a time limit fails with `EINTR` when the process was suspended
-/// for a moment (signal(7)), and this client could not continue it.
+/// The connection has no read timeout. On Linux, a read with a timeout fails with `EINTR` if the process is briefly suspended (see
+/// signal(7)), and the client library can't resume it.
 ///
 /// # Errors
-/// Nothing listens on the port, or the store does not answer.
+/// Nothing is listening on the port, or the server doesn't respond.
 pub fn connect(port: u16) -> Result<Connection> {
     let client = redis::Client::open(format!("redis://127.0.0.1:{port}/"))?;
     let begun = Instant::now();
@@ -38,7 +38,7 @@ fn is_interrupted(error: &RedisError) -> bool {
     error.to_string() == io::Error::from(rustix::io::Errno::INTR).to_string()
 }
 
-/// The `field:value` lines of `INFO`.
+/// A reply to `INFO`, which consists of `field:value` lines.
 #[derive(Clone, Debug)]
 pub struct Info {
     text: String,
@@ -63,7 +63,7 @@ impl Info {
         self.get("master_link_status") == Some("up")
     }
 
-    /// Returns the number of online replicas that have acknowledged everything that this master has written.
+    /// Returns the number of online replicas that have acknowledged the master's current replication offset.
     #[must_use]
     pub fn replicas_caught_up(&self) -> usize {
         let offset = format!(",offset={},", self.get("master_repl_offset").unwrap_or_default());
@@ -71,10 +71,10 @@ impl Info {
         replicas.filter(|(_, replica)| replica.contains("state=online") && replica.contains(&offset)).count()
     }
 
-    /// Tells whether the server is rewriting its append-only file or is about to.
+    /// Returns whether an AOF rewrite is in progress or scheduled.
     ///
     /// # Errors
-    /// The fields are absent.
+    /// The reply lacks the AOF rewrite fields.
     pub fn rewrites_aof(&self) -> Result<bool> {
         Ok(self.number("aof_rewrite_in_progress")? > 0 || self.number("aof_rewrite_scheduled")? > 0)
     }

@@ -1,4 +1,4 @@
-//! Clients that connect to a server again and again, to check that no connection is refused.
+//! Clients that repeatedly connect to a server, to check that no connection is refused.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,7 +15,7 @@ const CLIENTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(2);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 const ANSWERS_MIN: u64 = 100;
-/// Time limit for [`ANSWERS_MIN`] answers.
+/// Timeout for receiving [`ANSWERS_MIN`] replies.
 const ANSWERS_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -47,10 +47,10 @@ impl Clients {
         Self { stop, answered, threads }
     }
 
-    /// Stops the clients after they have received enough answers.
+    /// Stops the clients once they have received enough replies.
     ///
     /// # Errors
-    /// A client was refused, or received a wrong answer or none.
+    /// A connection was refused, or a client received a wrong reply or none at all.
     pub fn assert_none_refused(self) -> Result<()> {
         wait_for(ANSWERS_TIME_MAX, || {
             let is_enough = self.answered.load(Relaxed) > ANSWERS_MIN;
@@ -66,8 +66,8 @@ impl Clients {
     }
 }
 
-/// Connects and sends a `PING`. Returns false if the connection was closed before the answer, as a stopping sidecar
-/// does with its links.
+/// Connects and sends a `PING`. Returns false if the connection is closed before the reply, which happens when a sidecar shuts
+/// down.
 fn ping(store: SocketAddr) -> Result<bool> {
     let mut stream = TcpStream::connect(store).context("a connection was refused")?;
     stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;

@@ -1,4 +1,5 @@
-//! Compares all data of two servers on loopback. The comparison itself is the crate `segue-compare`, which `segue rehearse` uses too.
+//! Compares the full data sets of two servers on loopback. The comparison is implemented in the `segue-compare` crate, which
+//! `segue rehearse` also uses.
 
 use anyhow::{Result, ensure};
 
@@ -11,15 +12,15 @@ use crate::client;
 /// Compares the servers on two loopback ports.
 ///
 /// # Errors
-/// A server does not answer, or its answer is not understood. A difference is not an error.
+/// A server doesn't respond, or its reply can't be parsed. Differences in the data are not errors.
 pub fn compare(first_port: u16, second_port: u16) -> Result<Comparison> {
     compare_with(first_port, second_port, Options::default())
 }
 
-/// Checks that the servers on two loopback ports have the same data, in at least `keys_min` keys.
+/// Checks that the servers on two loopback ports have identical data and at least `keys_min` keys.
 ///
 /// # Errors
-/// The data differ, or a server does not answer.
+/// The data differs, there are too few keys, or a server doesn't respond.
 pub fn assert_equal(first_port: u16, second_port: u16, keys_min: u64) -> Result<Comparison> {
     let comparison = compare(first_port, second_port)?;
     ensure!(

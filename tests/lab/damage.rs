@@ -1,4 +1,4 @@
-//! Damaged files, as a failing disk or a crash of the host can leave them.
+//! Corrupts files the way a failing disk or a host crash might.
 
 use std::{fs, path::Path};
 
@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 
 pub type Damage = fn(&mut Vec<u8>);
 
-/// Cuts a file in half, fills it with zeros, and changes a bit of each byte.
+/// The ways to corrupt a file: truncate it to half its size, fill it with zeros, or flip a bit in every byte.
 pub const DAMAGES: [Damage; 3] = [
     |content| content.truncate(content.len() / 2),
     |content| content.fill(0),
     |content| content.iter_mut().for_each(|byte| *byte ^= 1),
 ];
 
-/// Damages each file in a directory and below it.
+/// Corrupts every file in a directory, recursively.
 ///
 /// # Errors
 /// A file can't be read or written.

@@ -1,4 +1,4 @@
-//! The file system of a Debian host with systemd and Redis, from which tests boot machines. Making it needs root.
+//! A Debian root file system with systemd and Redis, from which tests boot machines. Building it requires root.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 
 use crate::workspace;
 
-/// Returns a root that today's script has made before, or makes it.
+/// Returns the path of the root file system, building it unless the current version of the script has already done so.
 pub fn prepare() -> Result<PathBuf> {
     let root = workspace().join("target/packages-root");
     fs::create_dir_all(workspace().join("target"))?;

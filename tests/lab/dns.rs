@@ -1,4 +1,4 @@
-//! A DNS client that asks one server for the IPv4 addresses of a name.
+//! A minimal DNS client that queries one server for a name's IPv4 addresses.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
-/// Largest answer over UDP that a server sends without being asked for more.
+/// Maximum size of a DNS response over UDP, unless the client advertises a larger buffer.
 const ANSWER_BYTES_MAX: usize = 512;
 const HEADER_BYTES: usize = 12;
-/// Type A, class IN.
+/// The encoded query type and class: A and IN.
 const A_IN: [u8; 4] = [0, 1, 0, 1];
 
-/// A name with the server that knows its addresses.
+/// A DNS name, and the server to query for it.
 #[derive(Clone, Debug)]
 pub struct Name {
     pub name: String,
@@ -20,10 +20,10 @@ pub struct Name {
 }
 
 impl Name {
-    /// Returns the name's addresses, which may be none.
+    /// Resolves the name to a possibly empty list of addresses.
     ///
     /// # Errors
-    /// The server doesn't answer, or not in DNS.
+    /// The server doesn't respond, or its response is malformed.
     pub fn addresses(&self) -> Result<Vec<Ipv4Addr>> {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.connect(self.server)?;
@@ -46,7 +46,7 @@ impl Name {
     }
 }
 
-/// Returns the addresses in the first records of an answer.
+/// Extracts the addresses from the first `count` records of a response.
 fn parse(mut records: &[u8], count: u16) -> Result<Vec<Ipv4Addr>> {
     let mut found = Vec::new();
     for _ in 0..count {

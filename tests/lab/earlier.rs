@@ -1,4 +1,4 @@
-//! Builds the `segue` program of an earlier commit from the git history, for tests with sidecars of two releases.
+//! Builds `segue` from an earlier commit in the git history, for tests that mix sidecars of two releases.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{cargo::cargo, stores::remove_folder, workspace};
 
-/// A released version of Segue, whose samples are in `tests/compat/format-<level>`.
+/// A released version of Segue. Its compatibility samples are in `tests/compat/format-<level>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
     pub commit: &'static str,
@@ -29,17 +29,17 @@ impl Release {
     }
 }
 
-/// Tells whether the git history contains the commit. An unpacked archive or a shallow clone does not.
+/// Returns whether the commit is in the git history. It won't be in a source archive or a shallow clone.
 fn is_known(commit: &str) -> bool {
     let mut git = git();
     git.args(["cat-file", "-e", &format!("{commit}^{{commit}}")]);
     git.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
 }
 
-/// Returns the program, and builds it if it is missing. Waits while another process builds it.
+/// Returns the path of the commit's `segue` binary, building it if necessary. Blocks while another process is building it.
 ///
 /// # Errors
-/// The history does not contain the commit, or the commit does not build.
+/// The commit isn't in the git history, or fails to build.
 pub fn segue(commit: &str) -> Result<PathBuf> {
     let folder = workspace().join("target/earlier").join(commit);
     let program = folder.join("segue");
@@ -61,7 +61,7 @@ pub fn segue(commit: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Builds the program, and puts it in its place as the last step, so that an interrupted build does not count.
+/// Builds the binary and moves it into place as the last step, so that an interrupted build isn't mistaken for a finished one.
 fn build(commit: &str, folder: &Path, program: &Path) -> Result<()> {
     let (source, target) = (folder.join("src"), folder.join("target"));
     remove_folder(&source)?;

@@ -1,4 +1,4 @@
-//! Container images, written as archives that containerd, Podman and Docker load. No container engine is needed.
+//! Builds container images as archives that containerd, Podman and Docker can load, without needing a container engine.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::{programs::Programs, stores::run, workspace};
 
-/// Writes the image of Segue: a static binary, and Debian's `nft` with its libraries.
+/// Builds Segue's image, which contains a static binary, and Debian's `nft` with its libraries.
 pub fn segue(binary: &Path, name: &str, archive: &Path) -> Result<()> {
     let nft = Programs::fetch(&workspace().join("target/peers/nftables"), &["nftables"])?;
     let own = tempfile::tempdir()?;
@@ -80,7 +80,7 @@ fn pack(dir: &Path, archive: &Path) -> Result<()> {
     run("write an archive", tar.arg("-cf").arg(archive).arg("-C").arg(dir).args(names)).map(drop)
 }
 
-/// Creates symbolic links below a directory, each given by its name and its target.
+/// Creates symbolic links under `root`, each given as a `(name, target)` pair.
 pub(crate) fn link(root: &Path, links: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
     links.into_iter().try_for_each(|(name, target)| {
         let name = root.join(name);

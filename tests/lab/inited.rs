@@ -1,4 +1,4 @@
-//! Servers on loopback that run as daemons from config files of their own, with the sidecars that `segue init` writes for them.
+//! Servers that run as daemons on loopback, each from its own config file, with sidecars configured by `segue init`.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use crate::{
 
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(180);
 
-/// The servers are killed when this value is dropped.
+/// A set of daemonized servers and their sidecars. The servers are killed on drop.
 pub struct Site {
     pub nodes: Vec<Node>,
     pub sidecars: Vec<ChildProcess>,
@@ -36,12 +36,12 @@ pub struct Node {
     pub port: u16,
     pub dir: PathBuf,
     pub password: Option<&'static str>,
-    /// The config file of its sidecar.
+    /// Path of the config file for this node's sidecar.
     config: String,
 }
 
 impl Site {
-    /// Installs these releases, each in a directory of its own, and writes the config files of `count` servers.
+    /// Installs each release in its own directory, and writes config files for `count` servers.
     pub fn new(segue: &Path, releases: &[&str], count: usize) -> Result<Self> {
         let root = tempfile::tempdir()?;
         for release in releases {
@@ -92,7 +92,7 @@ impl Site {
         linked.context("the replicas do not follow their masters")
     }
 
-    /// Does what `segue init` says. `keys` are added to each `[upgrade]`.
+    /// Runs `segue init` and follows its instructions. `keys` holds extra lines for each sidecar's `[upgrade]` table.
     pub fn init(&mut self, options: &[&str], keys: &str) -> Result<()> {
         let path = |name: &str| self.root.path().join(name).display().to_string();
         let (out, program, password_file) = (path("nodes"), path("redis-VERSION/server"), path("password"));
@@ -165,12 +165,12 @@ impl Site {
         Ok(shown.into_owned())
     }
 
-    /// Runs a command on a node, and returns what it prints.
+    /// Runs a `segue` command with a node's config, and returns its output.
     pub fn segue(&self, node: usize, words: &str) -> Result<String> {
         self.run(&words.split(' ').chain(["--config", &self.nodes[node].config]).collect::<Vec<_>>())
     }
 
-    /// Runs a command of `segue upgrade` to its end.
+    /// Runs a `segue upgrade` subcommand and waits for it to complete.
     pub fn upgrade(&self, words: &str) -> Result<String> {
         self.await_sync()?;
         self.segue(0, &format!("upgrade {words} --wait --timeout 9m"))
@@ -214,7 +214,7 @@ impl Node {
         self.dir.join("server.conf")
     }
 
-    /// Adds lines to the config file.
+    /// Appends lines to the server's config file.
     pub fn configure(&self, lines: &str) -> Result<()> {
         Ok(fs::write(self.file(), fs::read_to_string(self.file())? + lines)?)
     }
@@ -233,7 +233,7 @@ impl Node {
         loaded.map(drop).with_context(|| format!("{release} does not answer: {}", self.log()))
     }
 
-    /// Stops the server as a shutdown of its host does.
+    /// Stops the server with SIGTERM, as a host shutdown would.
     pub fn stop(&self) -> Result<()> {
         let pid = self.pid().context("the server does not run")?;
         kill_process(pid, Signal::TERM)?;
@@ -255,7 +255,7 @@ impl Node {
         Ok(connection)
     }
 
-    /// Runs a command whose words are separated by spaces.
+    /// Sends the server a command, given as space-separated words.
     pub fn ask<T: FromRedisValue>(&self, command: &str) -> Result<T> {
         Ok(redis::Cmd::new().arg(command.split(' ').collect::<Vec<_>>()).query(&mut self.connect()?)?)
     }
@@ -264,7 +264,7 @@ impl Node {
         Info::ask(&mut self.connect()?, "default")
     }
 
-    /// Has the running release rewrite the append-only file, if there is one, and waits for the result.
+    /// Makes the server rewrite its append-only file, if it has one, and waits for the rewrite to finish.
     pub fn rewrite_files(&self) -> Result<()> {
         const WRITE_TIME_MAX: Duration = Duration::from_secs(300);
         let await_idle = || {

@@ -1,4 +1,4 @@
-//! The official tools of Kaitai Struct, with which a test compares what Segue reads.
+//! Fetches the official Kaitai Struct tools, which a test uses as a reference for Segue's decoder.
 
 use std::{
     env,
@@ -14,19 +14,19 @@ use crate::{
     workspace,
 };
 
-/// Names a directory with the tools, in place of the one that [`fetch`] fills.
+/// Environment variable that specifies a directory with the tools, overriding the one that [`fetch`] fills.
 const TOOLS: &str = "SEGUE_KAITAI";
-/// The compiler, what reads the descriptions for it, and what that needs.
+/// The npm packages to install: the Kaitai compiler, a YAML parser for its input, and that parser's dependency.
 const FROM_NPM: [&str; 3] = ["kaitai-struct-compiler@0.11.0", "js-yaml@4.3.3", "argparse@2.0.1"];
-/// Package that the compiled parsers import. The compiler expects its own version.
+/// The Python runtime package that the compiled parsers import. Its version must match the compiler's.
 const FROM_PYPI: &str = "kaitaistruct==0.11";
-/// File that names the packages once all are installed.
+/// Marker file that lists the packages, written once all of them are installed.
 const COMPLETE: &str = "COMPLETE";
 
-/// Installs the tools into `target/peers/kaitai`, unless they are there or `SEGUE_KAITAI` names others.
+/// Installs the tools into `target/peers/kaitai`, unless they are already installed or `SEGUE_KAITAI` is set.
 ///
 /// # Errors
-/// The machine lacks Node.js, npm or pip, or a registry can't be reached.
+/// Node.js, npm or pip is missing, or a registry is unreachable.
 pub fn fetch() -> Result<()> {
     if env::var_os(TOOLS).is_some() {
         return Ok(());
@@ -60,7 +60,7 @@ pub fn fetch() -> Result<()> {
     Ok(())
 }
 
-/// Returns what the machine lacks for the tools.
+/// Returns the prerequisites of the Kaitai tools that aren't installed.
 fn missing() -> Vec<&'static str> {
     let programs = [("node", "Node.js"), ("npm", "npm")];
     let mut missing: Vec<_> =

@@ -1,18 +1,18 @@
-//! The lab that the tests, the benchmarks and the demo share: real servers, local clusters, write loads and comparisons.
+//! Test infrastructure shared by the tests, benchmarks and demo: real servers, local clusters, write loads and data comparison.
 //!
-//! Internal. It runs the sidecar as a process and must not depend on the crates that test with it.
+//! This crate is internal. It runs the sidecar as a separate process, and must not depend on the crates that it is used to test.
 //!
 //! These environment variables control the tests:
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `SEGUE_TIER` | `all` tries every case, and `idle` also asserts pauses. |
+//! | `SEGUE_TIER` | `all` runs every case, and `idle` also asserts pause times. |
 //! | `SEGUE_SEED`, `PROPTEST_RNG_SEED` | Replay or vary randomized tests. |
 //! | `SEGUE_ONLY` | Selects servers or cases, such as `redis-8.10`. |
 //! | `CI=true` | Fails tests instead of skipping them. |
 //! | `SEGUE_ARTIFACT` | The binary or package that `packages::laptop` installs. |
 //! | `SEGUE_STORES`, `SEGUE_KAITAI`, `SEGUE_MODULES`, `SEGUE_FILES` | Directories of servers, Kaitai tools, modules, and snapshots to convert. |
-//! | `SEGUE_SCREENSHOTS` | A directory for pictures of the status page. |
+//! | `SEGUE_SCREENSHOTS` | A directory for screenshots of the status page. |
 
 pub mod acked_writes;
 pub mod blockd;
@@ -81,17 +81,17 @@ pub fn tail(log: &str) -> String {
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }
 
-/// Returns the text of a log, which is empty if the file is missing.
+/// Returns the contents of a log file, or an empty string if the file is missing.
 fn read_log(file: &Path) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
 }
 
-/// Returns the Rust files below a directory, without those of builds.
+/// Recursively lists the Rust files in a directory, skipping `target` directories.
 pub fn rust_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("rs", folder)
 }
 
-/// Returns the pages of the manual below a directory.
+/// Recursively lists the Markdown files in a directory.
 pub fn pages(folder: &Path) -> io::Result<Vec<PathBuf>> {
     files_with("md", folder)
 }
@@ -109,10 +109,10 @@ fn files_with(suffix: &str, folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Returns the rules of the user `segue` of `docs/rights.md` that a release of Redis accepts, such as `"6.2"`.
+/// Returns the ACL rules that `docs/rights.md` specifies for the `segue` user on a Redis release, such as `"6.2"`.
 ///
 /// # Errors
-/// The page can't be read, or has no such user.
+/// The page can't be read, or doesn't define the user.
 pub fn documented_user(release: &str) -> Result<String> {
     let page = fs::read_to_string(workspace().join("docs/rights.md"))?;
     let groups = page.split("\n# ").filter_map(|group| group.split_once(" and later\nACL SETUSER segue "));

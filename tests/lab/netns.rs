@@ -1,8 +1,8 @@
-//! Hosts in a private network, made of network namespaces of the kernel. Each host has its own addresses, firewall
-//! rules and loopback, and no traffic leaves the network. They need root, `ip` and `nft`.
+//! Simulated hosts on a private network, implemented with Linux network namespaces. Each host has its own addresses, firewall rules
+//! and loopback interface, and no traffic leaves the network. Requires root, `ip` and `nft`.
 //!
-//! A thread can enter a host ([`Host::enter`]). Its connections and the processes that it starts are in the host too,
-//! so the lab's servers, sidecars and clients can be used there unchanged.
+//! A thread can enter a host with [`Host::enter`]. Connections and processes that the thread creates then belong to that host, so
+//! the lab's servers, sidecars and clients work there unchanged.
 
 use std::{
     env,
@@ -26,17 +26,17 @@ use crate::{
     workspace,
 };
 
-/// Largest number of hosts in a network. Their addresses end in 1, 2, …
+/// Maximum number of hosts in a network. Their addresses end in 1, 2, and so on.
 pub const HOSTS_MAX: u8 = 9;
-/// Time limit for the kernel to bring up the links between hosts and bridge.
+/// Timeout for the kernel to bring up the interfaces that connect the hosts to the bridge.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(20);
-/// The programs that networks need, with their Debian packages.
+/// The required binaries, each with the Debian package that provides it.
 const TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const FETCHED: &str = "target/peers/bin";
-/// Name of the firewall table with which a host blocks ports.
+/// Name of the nftables table that a host uses to block ports.
 const BLOCKED: &str = "segue_lab_blocked";
 
-/// Hosts that are connected by a bridge. Everything is removed when this value is dropped.
+/// A set of hosts connected by a bridge. The whole network is torn down on drop.
 #[derive(Debug)]
 pub struct Network {
     /// Name of the namespace that contains the bridge.
@@ -48,14 +48,14 @@ pub struct Network {
 pub struct Host {
     /// Name of the host's namespace, which is empty for [`Host::LOOPBACK`].
     namespace: String,
-    /// Number of the host, beginning with 1.
+    /// The host's number, starting at 1.
     number: u8,
 }
 
-/// Fetches `ip` and `nft` unless they are installed. They are then found in [`search_path`].
+/// Fetches `ip` and `nft` if they aren't installed, and makes them available in [`search_path`].
 ///
 /// # Errors
-/// This process is not root, or the packages can't be fetched.
+/// The process isn't running as root, or the packages can't be fetched.
 pub fn prepare() -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
     for (program, package) in TOOLS.into_iter().filter(|(program, _)| find(program).is_none()) {
@@ -76,10 +76,10 @@ pub fn search_path() -> String {
     format!("{}:{}", env::var("PATH").unwrap_or_default(), workspace().join(FETCHED).display())
 }
 
-/// Returns the directory where cgroups v2 are mounted, if this process can create cgroups there.
+/// Returns the cgroup v2 mount point, if this process can create cgroups under it.
 ///
 /// # Errors
-/// No cgroup v2 is mounted, or the directory can't be written to.
+/// The cgroup v2 file system isn't mounted, or isn't writable.
 pub fn cgroups() -> Result<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mounts").context("cannot read /proc/self/mounts")?;
     let mounted = mounts.lines().find_map(|line| {
@@ -96,7 +96,8 @@ pub fn cgroups() -> Result<PathBuf> {
 
 impl Network {
     /// # Errors
-    /// Root or a tool is missing, or the kernel lacks namespaces, bridges or veth pairs.
+    /// The process isn't running as root, a required tool is missing, or the kernel doesn't support namespaces, bridges or veth
+    /// pairs.
     pub fn new(hosts: u8) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
@@ -124,7 +125,7 @@ impl Network {
         Ok(network)
     }
 
-    /// Disconnects a host from all others. Packets in both directions are lost.
+    /// Disconnects a host from the network, so that packets are dropped in both directions.
     pub fn cut_off(&self, host: &Host) -> Result<()> {
         ip(&format!("-n {} link set host{} down", self.bridge, host.number))
     }
@@ -146,28 +147,28 @@ impl Drop for Network {
 }
 
 impl Host {
-    /// The machine itself, for code that works with and without namespaces.
+    /// The real machine, outside any test namespace, for code that must work both with and without namespaces.
     pub const LOOPBACK: Self = Self { namespace: String::new(), number: 0 };
 
-    /// Returns the IPv4 address with a port.
+    /// Returns the host's IPv4 socket address for `port`.
     #[must_use]
     pub fn address(&self, port: u16) -> SocketAddr {
         (if self.namespace.is_empty() { [127, 0, 0, 1] } else { [10, 77, 0, self.number] }, port).into()
     }
 
-    /// Returns the address `10.77.0.<number>`, in a network with a prefix of 24 bits.
+    /// Returns the host's IPv4 address, `10.77.0.<number>`, which is in a /24 network.
     #[must_use]
     pub fn ipv4(&self) -> String {
         self.address(0).ip().to_string()
     }
 
-    /// Returns the address `fd77::<number>`, in a network with a prefix of 64 bits.
+    /// Returns the host's IPv6 address, `fd77::<number>`, which is in a /64 network.
     #[must_use]
     pub fn ipv6(&self) -> String {
         format!("fd77::{}", self.number)
     }
 
-    /// Drops all packets between this host and the others that come from or go to this TCP port.
+    /// Drops all TCP packets between this host and the others whose source or destination port is `port`.
     pub fn block(&self, port: u16) -> Result<()> {
         let ends = format!("tcp sport {port} drop; tcp dport {port} drop");
         let rules = ["input", "output"]
@@ -176,15 +177,15 @@ impl Host {
         self.output(Command::new("nft").arg(format!("table inet {BLOCKED} {{ {rules} }}"))).map(drop)
     }
 
-    /// Removes all blocks of ports.
+    /// Unblocks all ports.
     pub fn unblock(&self) -> Result<()> {
         self.output(Command::new("nft").args(["delete", "table", "inet", BLOCKED])).map(drop)
     }
 
-    /// Runs a function in this host, in a thread of its own.
+    /// Runs a closure on a separate thread inside this host's network namespace.
     ///
     /// # Errors
-    /// The host can't be entered, or the function fails.
+    /// The namespace can't be entered, or the closure fails.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         if self.namespace.is_empty() {
             return work();
@@ -199,10 +200,10 @@ impl Host {
         done.unwrap_or_else(|_| Err(anyhow!("the work in host {} panicked", self.number)))
     }
 
-    /// Runs a command in this host, and returns its standard output.
+    /// Runs a command on this host, and returns its standard output.
     ///
     /// # Errors
-    /// The command can't be run, or fails. The message contains its standard error.
+    /// The command can't be started, or fails. The error includes its standard error output.
     pub fn output(&self, command: &mut Command) -> Result<String> {
         self.enter(|| output(command))
     }
@@ -226,7 +227,8 @@ impl Host {
     }
 }
 
-/// Creates a namespace. They are created one at a time, because the first one also creates the directory for all.
+/// Creates a network namespace. Calls are serialized, because creating the first namespace also creates the directory that all of
+/// them share.
 fn add(namespace: &str) -> Result<()> {
     let lock = File::open("/run")?;
     lock.lock()?;

@@ -1,4 +1,4 @@
-//! The packages of Segue. cargo-deb makes the Debian package from the root package's Cargo.toml, and the RPM has the same files.
+//! Builds Segue's packages. cargo-deb builds the Debian package from the root Cargo.toml, and the RPM contains the same files.
 
 use std::{
     env, fs,
@@ -10,14 +10,14 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{cargo::cargo, workspace};
 
-/// The releases of cargo-deb that read this tree's description.
+/// Version requirement for cargo-deb, covering the releases that support this tree's package metadata.
 const CARGO_DEB: &str = "^3";
 
-/// Packs a program that was built with this profile of cargo, and returns the path of the package. `arguments` are further ones
-/// for cargo-deb.
+/// Packages a binary that was built with the given Cargo profile, and returns the path of the package. `arguments` are passed on to
+/// cargo-deb.
 ///
 /// # Errors
-/// The program can't write its man pages, or cargo-deb can't be installed, or fails.
+/// The binary fails to generate its man pages, or cargo-deb can't be installed or fails.
 pub fn make(program: &Path, profile: &str, arguments: &[&str]) -> Result<PathBuf> {
     let folder = workspace().join("target/package");
     fs::create_dir_all(&folder)?;
@@ -37,7 +37,7 @@ pub fn make(program: &Path, profile: &str, arguments: &[&str]) -> Result<PathBuf
     printed.lines().rev().find(is_package).map(PathBuf::from).context("cargo-deb named no package")
 }
 
-/// Repacks the files of a Debian package as an RPM in a directory.
+/// Repackages the files of a Debian package as an RPM, and writes it to `directory`.
 ///
 /// # Errors
 /// `rpmbuild` is missing, or fails.
@@ -52,7 +52,7 @@ pub fn rpm(deb: &Path, directory: &Path) -> Result<()> {
     run(build.args(["--quiet", "-bb"]).arg(workspace().join("config/packaging/segue.spec")))
 }
 
-/// Returns the directory of the `cargo-deb` program, which is installed into `target` once.
+/// Returns the directory that contains `cargo-deb`, installing it under `target` on first use.
 fn cargo_deb() -> Result<PathBuf> {
     let root = workspace().join("target/tools");
     let tools = root.join("bin");

@@ -1,4 +1,4 @@
-//! Free ports on loopback.
+//! Allocates free loopback ports for tests.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -14,31 +14,32 @@ use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 
-/// Range of the ports. It ends below the ports that Linux gives to outgoing connections (`ip_local_port_range`, from
-/// 32768 on), which may be taken at any time.
+/// The range that ports are allocated from. It stays below Linux's ephemeral range (`ip_local_port_range`, starting at 32768),
+/// where an outgoing connection could take a port at any time.
 const PORTS: Range<u16> = 10_000..32_700;
 /// Number of consecutive ports that a process claims at once.
 const BLOCK_PORTS: u16 = 50;
-/// Defaults within [`PORTS`] that tests in a namespace use beside free ports: those of interception, the cluster bus, Sentinel and a
-/// pod's metrics. Their blocks are never claimed.
+/// Default ports within [`PORTS`] that tests in a namespace use alongside allocated ports: for interception, the cluster bus,
+/// Sentinel and a pod's metrics. The blocks that contain them are never claimed.
 const DEFAULT_PORTS: [u16; 4] = [15_001, 16_379, 26_379, 29_464];
 
-/// The blocks that this process has claimed, by number.
+/// The port blocks that this process has claimed, keyed by block number.
 static BLOCKS: Mutex<BTreeMap<u16, Block>> = Mutex::new(BTreeMap::new());
 
-/// Ports that no other process of the lab uses, so each may wait for its listener, or be closed and opened again.
+/// A block of ports reserved for this process. No other lab process uses them, so a port can safely stay unbound for a while, or be
+/// closed and reopened.
 struct Block {
     /// An abstract socket named after the block. The kernel releases it when the process exits.
     _claim: UnixDatagram,
     returned: Vec<u16>,
 }
 
-/// Returns a port that is free now, and that no other caller gets, in this process or another.
+/// Returns a port that is currently free and won't be handed to any other caller, in this process or another.
 pub fn free() -> Result<u16> {
     free_ports().map(|[port]| port)
 }
 
-/// Returns several ports like [`free`].
+/// Like [`free`], but returns several ports.
 pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     let mut ports = [0; N];
     for port in &mut ports {
@@ -47,13 +48,12 @@ pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     Ok(ports)
 }
 
-/// Returns a port like [`free`], if the port that is higher by `offset` is free too. No other caller gets either of
-/// them.
+/// Like [`free`], but also reserves the port that is `offset` above the returned one.
 pub fn free_with_one_above(offset: u16) -> Result<u16> {
     first_free(&[0, offset])
 }
 
-/// Returns the first of `count` ports in a row that are all free. No other caller gets any of them.
+/// Reserves `count` consecutive free ports, and returns the first.
 pub fn free_row(count: u16) -> Result<u16> {
     first_free(&(0..count).collect::<Vec<_>>())
 }
@@ -70,7 +70,7 @@ fn first_free(offsets: &[u16]) -> Result<u16> {
     found.context("no free port on loopback")
 }
 
-/// Marks a port as returned, unless it is in use, was returned before, or belongs to another process.
+/// Marks a port as allocated. Returns `None` if it is in use, was allocated before, or belongs to another process.
 fn take(blocks: &mut BTreeMap<u16, Block>, port: u16) -> Option<()> {
     if DEFAULT_PORTS.iter().any(|default| default / BLOCK_PORTS == port / BLOCK_PORTS) {
         return None;
@@ -85,8 +85,8 @@ fn take(blocks: &mut BTreeMap<u16, Block>, port: u16) -> Option<()> {
     (!block.returned.contains(&port) && is_unused(port)).then(|| block.returned.push(port))
 }
 
-/// Probes a port without listening. A child that another thread forks meanwhile holds the probe until it calls `exec`, and a
-/// listener would keep the port's real user from binding it.
+/// Checks that a port is free by binding it without listening. A child forked by another thread inherits the probe socket until it
+/// calls `exec`, and a listening socket would keep the port's real user from binding it.
 fn is_unused(port: u16) -> bool {
     let probe = || {
         let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;

@@ -1,10 +1,10 @@
-//! Progress of long runs: a progress bar on a terminal, plain lines elsewhere.
+//! Reports the progress of long-running tasks, as a progress bar on a terminal and as plain lines otherwise.
 
 use std::borrow::Cow;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Shows the progress of a run with many steps. Threads can share a reference.
+/// Displays the progress of a task with many steps. It can be shared between threads.
 #[derive(Debug)]
 pub struct Progress {
     kind: Kind,
@@ -55,14 +55,14 @@ impl Progress {
         }
     }
 
-    /// Counts steps as done.
+    /// Marks `steps` more steps as completed.
     pub fn advance(&self, steps: u64) {
         if let Kind::Bar(bar) = &self.kind {
             bar.inc(steps);
         }
     }
 
-    /// Prints a line that stays on the screen.
+    /// Prints a message that the progress bar won't overwrite.
     pub fn note(&self, text: &str) {
         match &self.kind {
             Kind::Quiet => {}

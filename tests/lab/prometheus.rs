@@ -1,4 +1,4 @@
-//! A Prometheus on loopback that scrapes sidecars, with the files in `config/`.
+//! Runs Prometheus on loopback to scrape sidecars, using the example files in `config/`.
 
 use std::{
     fs::{self, File},
@@ -19,10 +19,10 @@ use crate::{
 
 const READY_TIME_MAX: Duration = Duration::from_secs(60);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
-/// Period of scrapes and of the evaluation of alerts, in place of the one in the file.
+/// Scrape and alert evaluation interval, which overrides the one in the example config.
 const PERIOD: &str = "1s";
 
-/// A running Prometheus. It is ended, and its data are removed, when this value is dropped.
+/// A running Prometheus server. Dropping it stops the server and deletes its data.
 #[derive(Debug)]
 pub struct Prometheus {
     process: ChildProcess,
@@ -32,11 +32,10 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts a Prometheus that scrapes these ports on loopback, and waits until it is ready. Fetches the program if it is
-    /// missing.
+    /// Starts Prometheus to scrape the given loopback ports, and waits until it is ready. Fetches the binary if necessary.
     ///
     /// # Errors
-    /// The program can't be fetched or started, or refuses the files. The message contains its log.
+    /// Prometheus can't be fetched or started, or rejects its config. The error includes its log.
     pub fn start(sidecars: &[u16]) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-prometheus-").tempdir()?;
         let (config, log) = (folder.path().join("prometheus.yml"), folder.path().join("log"));
@@ -68,10 +67,10 @@ impl Prometheus {
         Ok(started)
     }
 
-    /// Returns the series that a query has now.
+    /// Runs an instant query and returns the resulting series.
     ///
     /// # Errors
-    /// Prometheus does not answer, or refuses the query.
+    /// Prometheus doesn't respond, or rejects the query.
     pub fn query(&self, query: &str) -> Result<Vec<Value>> {
         let mut data = self.get("query", Some(query))?;
         match data["result"].take() {
@@ -80,10 +79,10 @@ impl Prometheus {
         }
     }
 
-    /// Returns the alerts with their state and the error of their last evaluation.
+    /// Returns the alerting rules, each with its state and any error from its last evaluation.
     ///
     /// # Errors
-    /// Prometheus does not answer.
+    /// Prometheus doesn't respond.
     pub fn alerts(&self) -> Result<Vec<Value>> {
         let data = self.get("rules", None)?;
         let groups = data["groups"].as_array().context("no groups of rules")?;
@@ -104,7 +103,7 @@ impl Prometheus {
     }
 }
 
-/// Returns the example file with the addresses of these sidecars and a short period.
+/// Rewrites the example config to scrape the given sidecars at a short interval.
 fn for_lab(example: &str, sidecars: &[u16]) -> Result<String> {
     let mut text = String::new();
     for line in example.lines() {

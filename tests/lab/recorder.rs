@@ -1,4 +1,4 @@
-//! A proxy between a sidecar and a replica, which records the commands that the replica is sent.
+//! A proxy between a sidecar and a replica that records the commands sent to the replica.
 
 use std::{
     io::{Read, Write},
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 /// A command with its arguments.
 pub type Command = Vec<Vec<u8>>;
 
-/// A running proxy. When this value is dropped, its connections are closed.
+/// A running recording proxy. Dropping it closes its connections.
 #[derive(Debug)]
 pub struct Recorder {
     port: u16,
@@ -27,22 +27,22 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Shared {
     is_ending: AtomicBool,
-    /// The two ends of every connection.
+    /// Both sockets of every proxied connection.
     streams: Mutex<Vec<TcpStream>>,
-    /// Bytes that the replica was sent, by connection.
+    /// The bytes sent to the replica, with one entry per connection.
     sent: Mutex<Vec<Sent>>,
 }
 
 #[derive(Debug, Default)]
 struct Sent {
-    /// Bytes that were not returned yet.
+    /// Recorded bytes that haven't been returned as commands yet.
     bytes: Vec<u8>,
-    /// True once the handshake and the snapshot are over.
+    /// Whether the handshake and the snapshot have been skipped, so that the remaining bytes are the command stream.
     is_stream: bool,
 }
 
 impl Recorder {
-    /// Listens on a free loopback port, and connects each replica there to the server on the port `to`.
+    /// Listens on a free loopback port, and forwards each replica that connects to the server on port `to`.
     pub fn start(to: u16) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
@@ -62,16 +62,16 @@ impl Recorder {
         Ok(Self { port, shared, accepting: Some(accepting) })
     }
 
-    /// Returns the port that the replica has to follow.
+    /// Returns the port that the replica should replicate from.
     #[must_use]
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// Returns the commands that the replica was sent since the last call, without snapshots.
+    /// Returns the commands sent to the replica since the last call, excluding snapshots.
     ///
     /// # Errors
-    /// The bytes are not a replication stream.
+    /// The recorded bytes aren't a valid replication stream.
     pub fn take(&self) -> Result<Vec<Command>> {
         let mut commands = Vec::new();
         for (number, sent) in self.shared.sent.lock().iter_mut().enumerate() {
@@ -120,7 +120,7 @@ impl Shared {
     }
 }
 
-/// Copies bytes in a thread of its own, and shows them to `record` before they are sent on.
+/// Spawns a thread that copies bytes between two sockets, passing them to `record` before forwarding them.
 fn forward(mut from: TcpStream, mut to: TcpStream, mut record: impl FnMut(&[u8]) + Send + 'static) {
     thread::spawn(move || {
         let mut buffer = vec![0; 1 << 16];
@@ -137,7 +137,8 @@ fn forward(mut from: TcpStream, mut to: TcpStream, mut record: impl FnMut(&[u8])
 }
 
 impl Sent {
-    /// Takes the complete commands. What a closed connection cut off stays, because the replica requests it again.
+    /// Removes and returns the complete commands. A command truncated by a disconnect is never returned, because the replica
+    /// requests it again.
     fn take(&mut self) -> Result<Vec<Command>> {
         let mut rest = self.bytes.as_slice();
         let mut commands = Vec::new();
@@ -164,7 +165,7 @@ impl Sent {
     }
 }
 
-/// Drops a transaction without its end, because a replica that loses its link requests the whole transaction again.
+/// Drops a trailing unterminated transaction, because a replica that reconnects requests the whole transaction again.
 fn drop_open_transaction(commands: &mut Vec<Command>) {
     let is = |command: &Command, name: &[u8]| {
         command.first().is_some_and(|first| first.eq_ignore_ascii_case(name))
@@ -177,7 +178,7 @@ fn drop_open_transaction(commands: &mut Vec<Command>) {
     }
 }
 
-/// Skips the answers of the handshake and the snapshot. Returns false if they are not complete.
+/// Skips the handshake replies and the snapshot. Returns false if they are incomplete.
 fn skip_to_stream(bytes: &mut &[u8]) -> bool {
     while let Some(line) = take_line(bytes) {
         if line.starts_with(b"+CONTINUE") {
@@ -197,7 +198,7 @@ fn take_line<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(line.strip_suffix(b"\r").unwrap_or(line))
 }
 
-/// Skips `$<length>` or `$EOF:<mark>` with the snapshot that follows.
+/// Skips a `$<length>` or `$EOF:<mark>` header and the snapshot that follows it.
 fn skip_snapshot(bytes: &mut &[u8]) -> Option<()> {
     let mut header = take_line(bytes)?;
     while header.is_empty() {
@@ -211,7 +212,7 @@ fn skip_snapshot(bytes: &mut &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Takes a command from the front; `None` if it is not complete.
+/// Parses and consumes the first command in `bytes`. Returns `None` if it is incomplete.
 fn take_command(bytes: &mut &[u8]) -> Result<Option<Command>> {
     let mut rest = *bytes;
     let Some(header) = take_line(&mut rest) else { return Ok(None) };

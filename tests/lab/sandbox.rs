@@ -1,6 +1,7 @@
-//! A machine for a container engine: namespaces of every kind, and no route out. It needs root and cgroup v2.
+//! An isolated machine for running a container engine, with its own namespaces of every kind and no outbound route. Requires root
+//! and cgroup v2.
 //!
-//! Its root is an unprivileged user of the host, so the daemons in it can't change the host's settings.
+//! Root in the sandbox maps to an unprivileged user on the host, so the daemons inside can't change the host's settings.
 
 use std::{
     fs::{self, File},
@@ -19,21 +20,21 @@ use crate::{
     netns, read_log, tail,
 };
 
-/// The host's ID of the machine's root.
+/// The host UID that the sandbox's root user maps to.
 pub const ROOT: u32 = 3_000_000;
 const START_TIME_MAX: Duration = Duration::from_secs(240);
 
-/// A running machine. Dropping it kills all of its processes.
+/// A running sandbox. Dropping it kills all of its processes.
 pub struct Sandbox {
-    /// Parent of the first process, which is in all of its namespaces except that for PIDs.
+    /// The parent of the sandbox's init process. It is in all of the sandbox's namespaces except the PID namespace.
     parent: ChildProcess,
     cgroup: PathBuf,
     dir: TempDir,
 }
 
 impl Sandbox {
-    /// Runs `node.sh` in `dir` as the first process, with `tools` mounted below that directory. The script creates the file `ready`, or
-    /// lists the daemons that have exited in `failed`.
+    /// Starts a sandbox that runs `node.sh` in `dir` as its init process, with `tools` mounted under that directory. The script
+    /// creates the file `ready` on success, or lists the daemons that exited in the file `failed`.
     pub fn start(dir: TempDir, tools: &Path, variables: &[(&str, &str)]) -> Result<Self> {
         let at = dir.path();
         let own = fs::read_to_string("/proc/self/cgroup")?;
@@ -83,7 +84,7 @@ impl Sandbox {
         self.parent.pid()
     }
 
-    /// Returns the end of each daemon's log.
+    /// Returns the last lines of each daemon's log.
     fn logs(&self) -> String {
         let files = fs::read_dir(self.dir()).into_iter().flatten().flatten().map(|entry| entry.path());
         let logs = files.filter(|file| file.extension().is_some_and(|extension| extension == "log"));

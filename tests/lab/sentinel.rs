@@ -1,4 +1,4 @@
-//! Sentinels of Redis or Valkey, which watch a master and its replicas, and replace a master that is down.
+//! Runs Redis or Valkey Sentinels, which monitor a master and its replicas and fail over when the master is down.
 
 use std::{
     fs,
@@ -14,15 +14,15 @@ use tempfile::TempDir;
 
 use crate::{child::ChildProcess, client, stores::Store};
 
-/// Name by which the lab's Sentinels know the master and its replicas.
+/// The master name that the lab's Sentinels monitor.
 pub const GROUP: &str = "set";
 /// Number of Sentinels that must agree that a master is down.
 const QUORUM: u32 = 2;
 const FAILOVER_TIMEOUT_MS: u32 = 20_000;
 const CONFIG: &str = "sentinel.conf";
 
-/// A Sentinel with the directory of its config, which it rewrites itself. It runs in the caller's network namespace, and the
-/// methods must be called in the same one.
+/// A running Sentinel and the directory with its config file, which the Sentinel rewrites. It runs in the caller's network
+/// namespace, and its methods must be called from that namespace.
 #[derive(Debug)]
 pub struct Sentinel {
     process: ChildProcess,
@@ -32,27 +32,26 @@ pub struct Sentinel {
     folder: TempDir,
 }
 
-/// Settings of a Sentinel.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub port: u16,
-    /// An address besides loopback that the Sentinel listens at.
+    /// An address to listen on in addition to loopback.
     pub bind: Option<IpAddr>,
     pub master: SocketAddr,
-    /// Time without an answer after which a server counts as down.
+    /// How long a server must be unresponsive before the Sentinel considers it down.
     pub down_after_ms: u32,
-    /// User of the process. `None` is the user of this one.
+    /// UID to run the Sentinel as. If `None`, it runs as the current user.
     pub user: Option<u32>,
 }
 
 impl Sentinel {
     /// # Errors
-    /// The program can't be started, or its directory can't be written.
+    /// The Sentinel can't be started, or its directory isn't writable.
     pub fn start(store: &Store, options: &Options) -> Result<Self> {
         Self::start_with(store, options, "")
     }
 
-    /// Starts a Sentinel with more lines in its config.
+    /// Like [`Self::start`], with extra lines in the Sentinel's config file.
     pub fn start_with(store: &Store, options: &Options, lines: &str) -> Result<Self> {
         let Options { port, bind, master, down_after_ms, user } = options;
         let folder = tempfile::Builder::new().prefix("segue-sentinel-").tempdir()?;
@@ -91,18 +90,18 @@ impl Sentinel {
     /// Kills the Sentinel with SIGKILL.
     ///
     /// # Errors
-    /// The process has ended already.
+    /// The process has already exited.
     pub fn kill9(&mut self) -> Result<()> {
         self.process.kill().map(drop)
     }
 
-    /// Starts the Sentinel again after [`Self::kill9`].
+    /// Restarts the Sentinel after [`Self::kill9`].
     pub fn restart(&mut self) -> Result<()> {
         self.process = ChildProcess::spawn(&mut self.command)?;
         Ok(())
     }
 
-    /// Starts the Sentinel again after [`Self::kill9`], by the program of another release.
+    /// Restarts the Sentinel after [`Self::kill9`], using the binary of another release.
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.command = command(store, &self.config(), self.user);
         self.restart()
@@ -114,13 +113,13 @@ impl Sentinel {
         self.folder.path().join(CONFIG)
     }
 
-    /// Returns a field of `SENTINEL MASTER`.
+    /// Returns a field from the reply to `SENTINEL MASTER`.
     pub fn field(&self, name: &str) -> Result<Option<String>> {
         let fields: Vec<String> = cmd("SENTINEL").arg("MASTER").arg(GROUP).query(&mut self.client()?)?;
         Ok(fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone()))
     }
 
-    /// Returns the master that the Sentinel names to clients.
+    /// Returns the master address that the Sentinel reports to clients.
     pub fn master(&self) -> Result<SocketAddr> {
         let ask = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(GROUP).take();
         let (host, port): (String, u16) = ask.query(&mut self.client()?)?;
@@ -136,7 +135,7 @@ impl Sentinel {
         Ok(set.exec(&mut self.client()?)?)
     }
 
-    /// Returns true if the Sentinel knows this many other Sentinels and replicas, and its master is up.
+    /// Returns whether the Sentinel has discovered the given numbers of other Sentinels and replicas, and considers its master up.
     pub fn knows(&self, sentinels: usize, replicas: usize) -> bool {
         let wanted = [
             ("num-other-sentinels", sentinels.to_string()),

@@ -1,4 +1,4 @@
-//! Real servers that run on loopback.
+//! Runs real servers on loopback.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,25 +17,24 @@ use crate::client::{self, Info};
 use crate::port;
 use crate::stores::{Family, Store, Version, module_libraries};
 
-/// Time limit for a server to start and answer a `PING`, which includes loading a large file.
+/// Timeout for a server to start and respond to `PING`, including the time to load a large data file.
 pub const START_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time limit for a sync. A full sync of the tests' data takes a second or two, and longer on a busy machine.
+/// Timeout for a replica to sync. A full sync of the test data takes a second or two, or longer on a busy machine.
 pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
-/// Number of ports that are tried if other processes take them first.
+/// Maximum number of ports to try, in case another process binds one first.
 const PORT_TRIES_MAX: u32 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Further `--option value` words for the server. They take precedence over the lab's own.
+    /// Extra `--option value` arguments for the server, which override the lab's defaults.
     pub arguments: Vec<String>,
-    /// Port to listen on, instead of any free one.
+    /// Port to listen on. If `None`, a free port is chosen.
     pub port: Option<u16>,
     /// Snapshot to start from. It is copied into the data directory as `dump.rdb`.
     pub snapshot: Option<PathBuf>,
-    /// Append-only file to start from, a file or a directory. It is copied into the data directory, and the server appends
-    /// to the copy.
+    /// Append-only file or directory to start from. It is copied into the data directory, and the server appends to the copy.
     pub aof: Option<PathBuf>,
-    /// ID of the user to run as, which only root can choose. Without it, the server runs as the caller.
+    /// UID to run the server as, which requires root. If `None`, the server runs as the current user.
     pub user: Option<u32>,
 }
 
@@ -45,7 +44,7 @@ impl Options {
         Self::default()
     }
 
-    /// Adds words to the server's command line.
+    /// Appends arguments to the server's command line.
     #[must_use]
     pub fn arguments(mut self, words: &[&str]) -> Self {
         self.arguments.extend(words.iter().map(|word| (*word).to_owned()));
@@ -53,22 +52,22 @@ impl Options {
     }
 }
 
-/// A running store. When this value is dropped, the server is ended and its data directory removed.
+/// A running server. Dropping it stops the server and deletes its data directory.
 #[derive(Debug)]
 pub struct Server {
     store: Store,
     options: Options,
-    /// Declared before `folder`, so that the process has ended when the directory is removed.
+    /// The server process. Declared before `folder`, so that it exits before the directory is removed.
     child: ChildProcess,
     folder: TempDir,
     port: u16,
 }
 
 impl Server {
-    /// Starts the server and waits until it answers.
+    /// Starts the server and waits until it responds.
     ///
     /// # Errors
-    /// The server exits, or does not answer within [`START_TIME_MAX`]. The message contains the end of its log.
+    /// The server exits, or doesn't respond within [`START_TIME_MAX`]. The error includes the last lines of its log.
     pub fn start(store: &Store, options: Options) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix(&format!("segue-{}-", store.name())).tempdir()?;
         if let Some(snapshot) = &options.snapshot {
@@ -125,15 +124,15 @@ impl Server {
         Info::ask(&mut self.client()?, section)
     }
 
-    /// Tells whether the server is rewriting its append-only file or is about to.
+    /// Returns whether an AOF rewrite is in progress or scheduled.
     pub fn rewrites_aof(&self) -> Result<bool> {
         self.info("persistence")?.rewrites_aof()
     }
 
-    /// Makes the server a replica of the server on this loopback port.
+    /// Makes this server replicate from the server on the given loopback port.
     ///
     /// # Errors
-    /// The server refuses the command.
+    /// The server rejects the command.
     pub fn replicate_from(&self, port: u16) -> Result<()> {
         Ok(redis::cmd("REPLICAOF").arg("127.0.0.1").arg(port).exec(&mut self.client()?)?)
     }
@@ -141,13 +140,13 @@ impl Server {
     /// Waits until the link to the server's master is up.
     ///
     /// # Errors
-    /// The link stays down.
+    /// The link doesn't come up in time.
     pub fn await_link_up(&self) -> Result<()> {
         let up = wait_for(SYNC_TIME_MAX, || Ok(self.info("replication")?.is_link_up().then_some(())))?;
         up.with_context(|| format!("the replica's link does not come up\n{}", self.log_tail()))
     }
 
-    /// Returns the server's log, which continues over restarts.
+    /// Returns the server's log, including output from before any restarts.
     #[must_use]
     pub fn log_text(&self) -> String {
         log_text(self.folder.path())
@@ -166,23 +165,23 @@ impl Server {
         self.child.memory()
     }
 
-    /// Ends the server with SIGTERM. It keeps its data directory and its port.
+    /// Stops the server with SIGTERM, keeping its data directory and port for a restart.
     pub fn stop(&mut self) -> Result<()> {
         self.child.terminate().map(drop)
     }
 
-    /// Ends the server with SIGKILL.
+    /// Kills the server with SIGKILL.
     pub fn kill9(&mut self) -> Result<()> {
         self.child.kill().map(drop)
     }
 
-    /// Starts the server again with the same port and data directory. A server that still runs is ended first.
+    /// Restarts the server with the same port and data directory, stopping it first if it is still running.
     pub fn restart(&mut self) -> Result<()> {
         let store = self.store.clone();
         self.restart_as(&store)
     }
 
-    /// Restarts the server with the programs of another release: an upgrade or a rollback in place.
+    /// Restarts the server with another release's binary, as in an in-place upgrade or rollback.
     pub fn restart_as(&mut self, store: &Store) -> Result<()> {
         self.stop()?;
         self.store = store.clone();
@@ -190,7 +189,7 @@ impl Server {
         Ok(())
     }
 
-    /// Ends the server but keeps its data directory and log. Returns the directory.
+    /// Stops the server without deleting its data directory and log, and returns the directory.
     #[must_use]
     pub fn keep_folder(mut self) -> PathBuf {
         self.folder.disable_cleanup(true);
@@ -202,7 +201,7 @@ impl Server {
     }
 }
 
-/// Error of a server whose port was taken by another process before it could listen.
+/// The error returned when another process binds a server's port first.
 #[derive(Debug)]
 struct PortTaken(u16);
 
@@ -256,8 +255,7 @@ fn launch(store: &Store, options: &Options, folder: &Path, port: u16) -> Result<
     Ok(child)
 }
 
-/// Tells whether the server answers `PING`, if only with an error such as `NOAUTH` or `MASTERDOWN`. While it loads its
-/// file, it is not ready.
+/// Returns whether the server responds to `PING`. Errors such as `NOAUTH` or `MASTERDOWN` count as ready, but `LOADING` doesn't.
 fn is_ready(connection: &mut Connection) -> bool {
     match redis::cmd("PING").query::<String>(connection) {
         Ok(_) => true,

@@ -1,4 +1,4 @@
-//! Clients of a Redis Cluster that write all the time, one for each of three shards that share the slots evenly.
+//! Redis Cluster clients that write continuously, one for each of three shards that split the slots evenly.
 
 use std::{
     net::SocketAddr,
@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
 
-/// Time between two writes of a client.
+/// Interval between a client's writes.
 const WRITE_PERIOD: Duration = Duration::from_millis(2);
 const RETRY_PERIOD: Duration = Duration::from_millis(10);
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ const REPLY_TIME_MAX: Duration = Duration::from_secs(3);
 const CONFIRM_MS_MAX: u32 = 500;
 /// Number of writes that are read back with one command.
 const CHECKS_PER_PAGE: usize = 500;
-/// Hash tags whose slots are in the first, second and third part of three equal ones.
+/// Hash tags that map to the first, second and last third of the slot range.
 pub const TAGS: [&str; 3] = ["b", "c", "a"];
 
 #[derive(Debug)]
@@ -33,30 +33,30 @@ pub struct Writers {
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// True if only writes count that a replica has confirmed, too.
+    /// Whether a write only counts as acknowledged once a replica has also confirmed it.
     needs_replica: bool,
     stop: AtomicBool,
     acknowledged: AtomicU64,
     longest_pause_us: AtomicU64,
 }
 
-/// The writes of a client.
+/// The record of one client's writes.
 #[derive(Debug)]
 struct Written {
     tag: &'static str,
-    /// Numbers of the writes that count as acknowledged.
+    /// Sequence numbers of the acknowledged writes.
     acknowledged: Vec<u64>,
     longest_pause: Duration,
 }
 
 impl Writers {
-    /// Starts the clients. They look for the masters among these servers, from the caller's network namespace.
+    /// Starts the clients, which discover the masters among the given servers. They connect from the caller's network namespace.
     #[must_use]
     pub fn start(stores: Vec<SocketAddr>) -> Self {
         Self::start_with(stores, Shared::default())
     }
 
-    /// Starts clients that only count writes that a replica has confirmed. These survive the death of a master.
+    /// Starts clients that only count a write once a replica has confirmed it. Such writes survive the failure of a master.
     #[must_use]
     pub fn start_confirmed(stores: Vec<SocketAddr>) -> Self {
         Self::start_with(stores, Shared { needs_replica: true, ..Shared::default() })
@@ -77,16 +77,16 @@ impl Writers {
         self.shared.acknowledged.load(Relaxed)
     }
 
-    /// Returns the longest pause of any client so far.
+    /// Returns the longest pause that any client has seen so far.
     #[must_use]
     pub fn longest_pause(&self) -> Duration {
         Duration::from_micros(self.shared.longest_pause_us.load(Relaxed))
     }
 
-    /// Stops the clients, and checks that every acknowledged write exists. Returns the longest pause of a client.
+    /// Stops the clients and checks that no acknowledged write was lost. Returns the longest pause that any client saw.
     ///
     /// # Errors
-    /// A write is lost, or hardly any was acknowledged.
+    /// A write was lost, or too few writes were acknowledged.
     pub fn assert_nothing_lost(self) -> Result<Duration> {
         self.shared.stop.store(true, Relaxed);
         let mut longest_pause = Duration::ZERO;

@@ -1,4 +1,4 @@
-//! A `segue` program that runs on loopback, with methods for its admin API.
+//! Runs a `segue` sidecar on loopback, and wraps its admin API.
 
 use std::env;
 use std::fmt::Display;
@@ -16,13 +16,13 @@ use tempfile::TempDir;
 
 use crate::child::{ChildProcess, Frozen, Memory, wait_for};
 
-/// Time limit for the sidecar to start and answer `/readyz` with 200.
+/// Timeout for the sidecar to start and return 200 from `/readyz`.
 pub const READY_TIME_MAX: Duration = Duration::from_secs(60);
-/// Log line of a sidecar that has been replaced, and has ended the links between servers.
+/// The message that a sidecar logs once it has been replaced and has closed its server-to-server links.
 const SERVES_CLIENTS: &str = "serving the connected clients";
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the `segue` that cargo built together with the running test or example.
+/// Returns the path of the `segue` binary that cargo built along with the running test or example.
 #[must_use]
 pub fn binary() -> &'static str {
     static BINARY: LazyLock<String> = LazyLock::new(|| {
@@ -39,7 +39,7 @@ pub fn binary() -> &'static str {
 pub struct Config(pub String);
 
 impl Config {
-    /// Begins with `[node]` for a Redis server.
+    /// Starts a config with a `[node]` table for a Redis server.
     pub fn node(id: &str, store: impl Display) -> Self {
         Self(format!("[node]\nid = \"{id}\"\nprotocol = \"redis\"\nstore = \"{store}\"\n"))
     }
@@ -53,12 +53,12 @@ impl Config {
         self.lines("[[link]]").set("listen", format!("127.0.0.1:{port}")).set("to", to)
     }
 
-    /// Adds a string to the last table.
+    /// Adds a key with a string value to the last table.
     pub fn set(self, key: &str, value: impl Display) -> Self {
         self.lines(format!("{key} = \"{value}\""))
     }
 
-    /// Adds keys of the last table, or further tables.
+    /// Appends raw lines, which can be keys for the last table or new tables.
     pub fn lines(self, lines: impl Display) -> Self {
         Self(format!("{}{lines}\n", self.0))
     }
@@ -70,17 +70,17 @@ impl Config {
         Ok(self.lines("[admin]").lines(admin).lines("[metrics]").lines(metrics).0)
     }
 
-    /// Finishes the config, and starts the sidecar of this build with it.
+    /// Finishes the config, and uses it to start the sidecar from the current build.
     pub fn start(self) -> Result<Sidecar> {
         Sidecar::start(Path::new(binary()), &self.finish()?)
     }
 }
 
-/// A running sidecar. When this value is dropped, the sidecar is ended and its directory removed.
+/// A running sidecar. Dropping it stops the sidecar and deletes its directory.
 #[derive(Debug)]
 pub struct Sidecar {
     binary: Mutex<PathBuf>,
-    /// Declared before `folder`, so that the process has ended when the directory is removed.
+    /// The sidecar process. Declared before `folder`, so that it exits before the directory is removed.
     child: Mutex<ChildProcess>,
     folder: TempDir,
     admin: String,
@@ -92,8 +92,8 @@ impl Sidecar {
     /// Writes the config to a temporary directory, starts `segue run --config FILE` and waits until it is ready.
     ///
     /// # Errors
-    /// The config has no `[admin] listen`, or the sidecar exits or is not ready within [`READY_TIME_MAX`]. The
-    /// message contains the end of its log.
+    /// The config has no `[admin] listen`, or the sidecar exits or isn't ready within [`READY_TIME_MAX`]. The error includes the
+    /// last lines of its log.
     pub fn start(binary: &Path, config: &str) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-sidecar-").tempdir()?;
         fs::write(folder.path().join("segue.toml"), config)?;
@@ -109,7 +109,7 @@ impl Sidecar {
         Ok(Self { binary: binary.to_owned().into(), folder, admin, metrics, agent, child: child.into() })
     }
 
-    /// Starts a sidecar with the files of a directory that `segue init` has written. They are copied.
+    /// Starts a sidecar from a copy of the files that `segue init` wrote to the directory `written`.
     pub fn start_from(binary: &Path, written: &Path) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-sidecar-").tempdir()?;
         for file in fs::read_dir(written)? {
@@ -122,7 +122,7 @@ impl Sidecar {
     /// Sends `GET /v1/status`.
     ///
     /// # Errors
-    /// The admin API does not answer with JSON.
+    /// The admin API doesn't return JSON.
     pub fn status(&self) -> Result<Value> {
         self.get_json("/v1/status")
     }
@@ -162,7 +162,7 @@ impl Sidecar {
     /// Sends `PUT /v1/translation`, and returns the HTTP status and the body, even if the change is refused.
     ///
     /// # Errors
-    /// The admin API does not answer.
+    /// The admin API doesn't respond.
     pub fn put_translation(&self, change: &Value) -> Result<(u16, String)> {
         let url = format!("http://{}/v1/translation", self.admin);
         let request = self.agent.put(&url).header("content-type", "application/json");
@@ -170,10 +170,10 @@ impl Sidecar {
         Ok((response.status().as_u16(), response.body_mut().read_to_string()?))
     }
 
-    /// Sends `GET /metrics`, which answers with Prometheus text.
+    /// Sends `GET /metrics`, and returns the response in the Prometheus text format.
     ///
     /// # Errors
-    /// The config has no `[metrics]`, or the address does not answer.
+    /// The config has no `[metrics]` table, or the endpoint doesn't respond.
     pub fn metrics(&self) -> Result<String> {
         let address = self.metrics.as_ref().ok_or_else(|| anyhow!("the config has no [metrics] listen"))?;
         get(&self.agent, &format!("http://{address}/metrics")).with_context(|| self.log_tail())
@@ -186,7 +186,7 @@ impl Sidecar {
         Ok(value.and_then(|value| value.trim().parse().ok()))
     }
 
-    /// Returns the standard output and error of the sidecar, which continue over restarts.
+    /// Returns the sidecar's stdout and stderr, including output from before any restarts.
     #[must_use]
     pub fn log_text(&self) -> String {
         crate::read_log(&self.folder.path().join("log"))
@@ -198,7 +198,7 @@ impl Sidecar {
         self.folder.path()
     }
 
-    /// Returns a `segue` command of this build with the sidecar's config, which runs in the sidecar's directory.
+    /// Returns a command that runs the current build of `segue` in the sidecar's directory, using the sidecar's config.
     #[must_use]
     pub fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(binary());
@@ -219,39 +219,39 @@ impl Sidecar {
         Ok(self.child.lock().exited()?.is_none())
     }
 
-    /// Ends the sidecar with SIGTERM, as a service manager does.
+    /// Stops the sidecar with SIGTERM, as a service manager would.
     pub fn stop(&self) -> Result<()> {
         self.child.lock().terminate().map(drop)
     }
 
-    /// Ends the sidecar with SIGKILL.
+    /// Kills the sidecar with SIGKILL.
     pub fn kill9(&self) -> Result<()> {
         self.child.lock().kill().map(drop)
     }
 
-    /// Suspends the sidecar with SIGSTOP until the result is dropped.
+    /// Suspends the sidecar with SIGSTOP until the returned guard is dropped.
     pub fn freeze(&self) -> Result<Frozen> {
         Frozen::new(self.pid())
     }
 
-    /// Starts the sidecar again with the same config and directory. One that still runs is ended first.
+    /// Restarts the sidecar with the same config and directory, stopping it first if it is still running.
     pub fn restart(&self) -> Result<()> {
         self.stop()?;
         *self.child.lock() = launch(&self.binary.lock(), self.folder.path(), &self.admin, &self.agent)?;
         Ok(())
     }
 
-    /// Replaces the sidecar by another `segue` program, with the same config and directory.
+    /// Restarts the sidecar with a different `segue` binary, keeping its config and directory.
     pub fn replace(&self, binary: &Path) -> Result<()> {
         *self.binary.lock() = binary.to_owned();
         self.restart()
     }
 
-    /// Replaces the sidecar by another `segue` program, which takes over the listening sockets while it still runs.
-    /// The old process may still serve clients, and is then ended.
+    /// Starts another `segue` binary, which takes over the listening sockets from the running sidecar. The old process is then
+    /// stopped, even if it is still serving clients.
     ///
     /// # Errors
-    /// The successor ends, the old process does not end within [`READY_TIME_MAX`], or the sidecar is not ready then.
+    /// The new process exits or doesn't become ready, or the old process doesn't hand over within [`READY_TIME_MAX`].
     pub fn take_over(&self, binary: &Path) -> Result<()> {
         let replacements = || self.log_text().matches(SERVES_CLIENTS).count();
         let before = replacements();
@@ -268,7 +268,8 @@ impl Sidecar {
         await_ready(&mut self.child.lock(), self.folder.path(), &self.admin, &self.agent)
     }
 
-    /// Lets the sidecar start its successor. Returns once it serves nothing but the clients that were connected.
+    /// Sends SIGUSR2 to make the sidecar start its successor. Returns once the old process only serves its existing client
+    /// connections.
     pub fn replace_by_signal(&self) -> Result<Successor> {
         kill_process(Pid::from_raw(self.pid().cast_signed()).context("no process ID")?, Signal::USR2)?;
         let replaced =
@@ -278,7 +279,7 @@ impl Sidecar {
         Successor::newest_of(self)
     }
 
-    /// Ends the sidecar but keeps its config and log. Returns their directory.
+    /// Stops the sidecar without deleting its config and log, and returns their directory.
     #[must_use]
     pub fn keep_folder(mut self) -> PathBuf {
         self.folder.disable_cleanup(true);
@@ -296,7 +297,7 @@ impl Sidecar {
     }
 }
 
-/// A sidecar that was started by another one. Only its process ID is known, from the log.
+/// A sidecar started by the process that it replaced. Only its process ID is known, which is read from the log.
 #[derive(Debug)]
 pub struct Successor {
     pub pid: i32,
@@ -304,7 +305,7 @@ pub struct Successor {
 
 impl Successor {
     /// # Errors
-    /// The log names no successor.
+    /// The log doesn't mention a successor.
     pub fn newest_of(sidecar: &Sidecar) -> Result<Self> {
         let log = sidecar.log_text();
         let line =
@@ -331,7 +332,7 @@ fn launch(binary: &Path, folder: &Path, admin: &str, agent: &ureq::Agent) -> Res
     Ok(child)
 }
 
-/// Returns the variables that the systemd unit sets, so that sidecars are tested and measured as they are shipped.
+/// Returns the environment variables that the systemd unit sets, so that tests and benchmarks run sidecars as they are shipped.
 fn service_environment() -> impl Iterator<Item = (&'static str, &'static str)> {
     let lines = include_str!("../../config/systemd/segue.service")
         .lines()
@@ -376,8 +377,8 @@ fn get(agent: &ureq::Agent, url: &str) -> Result<String> {
     Ok(text)
 }
 
-/// Returns the `listen` of one table of the config. Table and key must begin their lines, as in the configs of the
-/// tests.
+/// Returns the `listen` address from the given config table. The table header and the key must each start a line, as they do in the
+/// test configs.
 fn listen_address(config: &str, table: &str) -> Option<String> {
     let header = format!("[{table}]");
     let after = config.lines().map(str::trim).skip_while(|line| *line != header).skip(1);

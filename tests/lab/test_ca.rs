@@ -1,4 +1,4 @@
-//! Certificate authorities for tests with TLS.
+//! Certificate authorities for TLS tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,15 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-/// A certificate authority. Its certificates are valid for clients and servers, and for `127.0.0.1` and `localhost`.
+/// A test certificate authority. Its certificates are valid for both client and server authentication, for `127.0.0.1` and
+/// `localhost`.
 #[derive(Debug)]
 pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
 }
 
-/// Files of a certificate and of the authority that signed it, in PEM.
+/// Paths of the PEM files for a certificate, its private key, and the CA that signed it.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub certificate: PathBuf,
@@ -38,8 +39,7 @@ impl TestCa {
         Ok(Self { issuer, folder })
     }
 
-    /// Issues a certificate with the files `<name>.crt` and `<name>.key`. Files of an earlier certificate with this
-    /// name are replaced.
+    /// Issues a certificate, and writes it to `<name>.crt` and `<name>.key`, overwriting any earlier files with those names.
     pub fn issue(&self, name: &str) -> Result<Certificate> {
         self.sign(name, params(name, &["127.0.0.1", "localhost"])?)
     }
@@ -58,12 +58,12 @@ impl TestCa {
         self.sign(name, params)
     }
 
-    /// Issues a certificate for another host.
+    /// Issues a certificate that is only valid for `host`.
     pub fn issue_for_host(&self, name: &str, host: &str) -> Result<Certificate> {
         self.sign(name, params(name, &[host])?)
     }
 
-    /// Issues a certificate that no client may use.
+    /// Issues a certificate that is only valid for server authentication.
     pub fn issue_for_servers(&self, name: &str) -> Result<Certificate> {
         let mut params = params(name, &["127.0.0.1", "localhost"])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -94,7 +94,7 @@ impl TestCa {
 }
 
 impl Certificate {
-    /// Returns the options with which a server uses this certificate, and requires certificates of the same authority.
+    /// Returns the arguments that make a server use this certificate, and require peer certificates from the same CA.
     #[must_use]
     pub fn store_arguments(&self) -> [String; 6] {
         let path = |path: &Path| path.display().to_string();
@@ -102,7 +102,7 @@ impl Certificate {
         [cert, path(&self.certificate), key, path(&self.key), ca, path(&self.ca)]
     }
 
-    /// Returns the `[tls]` table of a sidecar's config.
+    /// Returns a `[tls]` config table that makes a sidecar use this certificate.
     #[must_use]
     pub fn sidecar_table(&self) -> String {
         let Self { certificate, key, ca } = self;

@@ -1,13 +1,14 @@
-//! The environment variables that control how many cases a test tries, and which.
+//! Environment variables that control which cases a test runs, and how many.
 
 use std::env;
 
 use anyhow::{Context, Result};
 
-/// `all` makes tests try every case instead of a sample. `idle` also makes them assert the pauses promised for an idle machine.
+/// The environment variable that selects the test tier. `all` runs every case instead of a sample, and `idle` also asserts the
+/// pause times that are promised for an idle machine.
 pub const VARIABLE: &str = "SEGUE_TIER";
 
-/// Returns whether a test should try every case instead of a sample.
+/// Returns whether a test should run every case instead of a sample.
 #[must_use]
 pub fn is_all() -> bool {
     is_idle() || env::var_os(VARIABLE).is_some_and(|tier| tier == "all")
@@ -19,7 +20,7 @@ pub fn is_idle() -> bool {
     env::var_os(VARIABLE).is_some_and(|tier| tier == "idle")
 }
 
-/// Returns `SEGUE_SEED`, which replays or varies a randomized test.
+/// Returns the value of `SEGUE_SEED`, which is used to reproduce or vary a randomized test.
 ///
 /// # Errors
 /// The value is not a number.
@@ -27,7 +28,7 @@ pub fn seed() -> Result<Option<u64>> {
     env::var("SEGUE_SEED").ok().map(|seed| seed.parse()).transpose().context("SEGUE_SEED is not a number")
 }
 
-/// Returns `SEGUE_ONLY`, which restricts a table-driven test to some servers.
+/// Returns the value of `SEGUE_ONLY`, which restricts a table-driven test to certain servers.
 #[must_use]
 pub fn only() -> Option<String> {
     env::var("SEGUE_ONLY").ok()

@@ -1,4 +1,4 @@
-//! CPU time, processors and file limits of processes.
+//! Helpers for process CPU time, CPU affinity and open file limits.
 
 use std::fs;
 
@@ -7,8 +7,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// Returns the user and system time that a process has used, in seconds: fields 14 and 15 of `/proc/<pid>/stat`,
-/// proc(5).
+/// Returns a process's total user and system CPU time in seconds, from fields 14 and 15 of `/proc/<pid>/stat` (see proc(5)).
 pub fn cpu_s(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/stat");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
@@ -21,7 +20,7 @@ pub fn cpu_s(pid: u32) -> Result<f64> {
     Ok((ticks(14)? + ticks(15)?) / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// Keeps all threads of some processes on one processor, until this value is dropped.
+/// A guard that pins all threads of a set of processes to one CPU until it is dropped.
 #[derive(Debug)]
 pub struct Pinned {
     pids: Vec<u32>,
@@ -30,7 +29,7 @@ pub struct Pinned {
 
 impl Pinned {
     /// # Errors
-    /// A process has ended, or may not run on this processor.
+    /// A process has exited, or isn't allowed to run on `cpu`.
     pub fn new(pids: Vec<u32>, cpu: usize) -> Result<Self> {
         let pinned = Self { pids, before: sched_getaffinity(None)? };
         let mut only = CpuSet::new();
@@ -61,8 +60,8 @@ impl Drop for Pinned {
     }
 }
 
-/// Raises the limit of open files up to `wanted`, as far as the system permits, and returns the new limit. It is
-/// never lowered. Child processes inherit it.
+/// Raises the open file limit to `wanted`, or as far as the system permits, and returns the new limit. The limit is never lowered,
+/// and child processes inherit it.
 ///
 /// # Errors
 /// The limit can't be changed.

@@ -1,7 +1,7 @@
-//! A translator of `blockd` between its releases 1.0 and 2.0, written by hand.
+//! A hand-written translator between `blockd` releases 1.0 and 2.0.
 //!
-//! It does what `translators/described/blockd.ksy` says, keeps the same limits, and finds questions by the same fast hashes as a
-//! described translator, which is measured against it.
+//! It is the baseline for the translator generated from `translators/described/blockd.ksy`. It applies the same rules, enforces the
+//! same limits, and looks up outstanding requests with the same fast hash function.
 
 use std::collections::HashMap;
 
@@ -25,12 +25,12 @@ const FAILED: u8 = 1;
 const BUSY: u8 = 2;
 
 const DEFAULT_PRIORITY: u8 = 5;
-/// Kind, tag and length.
+/// Size of the message header: kind, tag and length.
 const HEAD_BYTES: usize = 10;
 const CHECKSUM_BYTES: usize = 4;
-/// Unchanged bytes up to this number are copied to what else is sent.
+/// Unchanged data up to this size is copied into the shared output buffer.
 const COPIED_BYTES_MAX: usize = 4 << 10;
-/// Most questions of one side that wait for their answers.
+/// Maximum number of outstanding requests per side.
 const QUESTIONS_MAX: usize = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -46,7 +46,7 @@ pub struct BlockdSession {
     limits: Limits,
     state: State,
     releases: [Option<Release>; 2],
-    /// True for each end whose server has release 2.0.
+    /// For each end of the link, whether its server runs release 2.0.
     is_new: [bool; 2],
     directions: [Direction; 2],
 }
@@ -54,11 +54,11 @@ pub struct BlockdSession {
 #[derive(Default)]
 struct Direction {
     taken: u64,
-    /// The rest of an unchanged message.
+    /// Remaining bytes of a message that is being forwarded unchanged.
     passing: usize,
-    /// The rest of a message that is omitted.
+    /// Remaining bytes of a message that is being dropped.
     leaving_out: usize,
-    /// The kinds of the questions that wait for an answer, by their tags.
+    /// The message kind of each outstanding request, keyed by its tag.
     questions: HashMap<u64, u16, KeySeed>,
 }
 
@@ -66,15 +66,15 @@ struct Direction {
 struct Head {
     kind: u16,
     tag: u32,
-    /// Bytes of the whole message.
+    /// Total size of the message in bytes.
     total: usize,
 }
 
-/// The treatment of a message.
+/// What the translator does with a message.
 enum Fate {
     Unchanged,
     LeftOut,
-    /// Holds the kind of the question if the message is an answer.
+    /// The message must be rewritten. For a reply, holds the kind of the request that it answers.
     Rewritten(Option<u16>),
 }
 
@@ -181,7 +181,7 @@ impl BlockdSession {
         })
     }
 
-    /// Remembers a question, or forgets the one that was answered.
+    /// Records an outstanding request or, for a reply, removes the request that it answers.
     fn settle(&mut self, from: Side, kind: u16, tag: u32) -> Result<(), FaultKind> {
         if kind == ANSWER {
             self.directions[from.other() as usize].questions.remove(&u64::from(tag));
@@ -199,7 +199,7 @@ impl BlockdSession {
         Ok(())
     }
 
-    /// Writes the next message in the receiver's form. Returns false if it is not complete.
+    /// Rewrites the next message in the receiver's format. Returns false if the message is incomplete.
     fn rewrite(
         &mut self,
         from: Side,
@@ -305,12 +305,12 @@ impl Session for BlockdSession {
     }
 }
 
-/// A body that is being written.
+/// State for rewriting one message body.
 struct Body<'a> {
     rest: &'a [u8],
     to_new: bool,
     out: &'a mut BytesMut,
-    /// Most bytes that the output may grow to.
+    /// Maximum size of the output, in bytes.
     max: usize,
 }
 
@@ -326,7 +326,7 @@ impl<'a> Body<'a> {
         Ok(bytes)
     }
 
-    /// Writes what is left as it is.
+    /// Copies the rest of the body to the output unchanged.
     fn keep(self) -> Result<Lost, FaultKind> {
         self.out.extend_from_slice(self.rest);
         Ok(None)
@@ -426,7 +426,7 @@ fn malformed(detail: String) -> FaultKind {
     FaultKind::Malformed { what: "message", detail }
 }
 
-/// Sends the next bytes of the input on as they are.
+/// Forwards the next `bytes` bytes of input unchanged.
 fn pass(from: Side, bytes: usize, input: &mut BytesMut, out: &mut Effects) {
     if bytes <= COPIED_BYTES_MAX {
         out.send_slice(from.other(), &input[..bytes]);

@@ -1,7 +1,7 @@
-//! Measures the translation of a described protocol against one that is written by hand, in memory.
+//! Benchmarks a translator generated from a description against a hand-written one, in memory.
 //!
-//! Both translate `blockd` between its releases 1.0 and 2.0. They take turns, a few milliseconds each, so that the machine's
-//! load affects both.
+//! Both translate `blockd` between releases 1.0 and 2.0. They alternate every few milliseconds, so that background load on the
+//! machine affects both equally.
 
 mod by_hand;
 
@@ -18,23 +18,23 @@ use segue_lab::blockd::{ANSWER, HELLO, READ, WRITE, frame};
 use by_hand::BlockdSession;
 
 const BLOCKD: &str = include_str!("../../../translators/described/blockd.ksy");
-/// Sizes of frames, as their sender writes them.
+/// The frame sizes to benchmark, in bytes before translation.
 pub const FRAME_BYTES: [usize; 3] = [64, 4 << 10, 64 << 10];
-/// Most bytes that a session gets at once. Frames don't end where these pieces do.
+/// Maximum number of bytes fed to a session at once. These chunks don't line up with frame boundaries.
 const READ_BYTES: usize = 60_000;
-/// Frames in a turn, which are that many questions without an answer.
+/// Maximum number of frames per turn, which is also the number of outstanding requests.
 const FRAMES_MAX: usize = 1024;
 const FRAMES_MIN: usize = 16;
 const TURN_BYTES: usize = 256 << 10;
 
-/// The treatment of the frames.
+/// The kind of translation that the benchmarked frames need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// Frames that pass as they are: answers to `flush`.
+    /// Replies to `flush`, which pass through unchanged.
     None,
-    /// 2.0 gets the writes of 1.0, with a wider offset, a priority and the origin of the block.
+    /// Writes from 1.0 to 2.0, which gain a wider offset, a priority and the block's origin.
     ToNewer,
-    /// 1.0 gets the blocks of 2.0, without their origin.
+    /// Blocks sent from 2.0 to 1.0, which lose their origin field.
     ToOlder,
 }
 
@@ -50,14 +50,14 @@ impl Change {
     }
 }
 
-/// Frames a second.
+/// The throughput of each translator, in frames per second.
 #[derive(Clone, Copy, Debug)]
 pub struct Rates {
     pub declared: f64,
     pub by_hand: f64,
 }
 
-/// Measures both translators in turns.
+/// Benchmarks both translators, alternating between them.
 pub fn measure(change: Change, frame_bytes: usize, turns: usize) -> Result<Rates> {
     let turn = Turn::new(change, frame_bytes)?;
     let described = Described::read("blockd.ksy", BLOCKD).map_err(|mistakes| anyhow!("{mistakes:?}"))?;
@@ -100,7 +100,7 @@ fn hints() -> Hints {
     }
 }
 
-/// Questions of a dialer with release 1.0, and the answers of a listener with release 2.0.
+/// The traffic for one turn: requests from a 1.0 dialer, and the replies from a 2.0 listener.
 struct Turn {
     questions: Vec<u8>,
     answers: Vec<u8>,
@@ -145,7 +145,7 @@ impl Turn {
         Ok(Self { questions, answers, measured, frames })
     }
 
-    /// Returns the time that the session took for the frames of the measured side.
+    /// Runs the turn, and returns the time that the session spent on the measured side's frames.
     fn run(&self, link: &mut Link) -> Result<Duration> {
         let questions = link.send(Side::Dialer, &self.questions)?;
         let answers = link.send(Side::Listener, &self.answers)?;
@@ -153,12 +153,12 @@ impl Turn {
     }
 }
 
-/// A session with what the relay does around it, apart from the network.
+/// Drives a session the way the relay does, but without network I/O.
 struct Link {
     session: Box<dyn Session>,
     inputs: [BytesMut; 2],
     effects: Effects,
-    /// Bytes that the session has sent, if they are to be kept.
+    /// The session's output, or `None` if it isn't being recorded.
     received: Option<Vec<Bytes>>,
 }
 
@@ -170,7 +170,7 @@ impl Link {
         Ok(link)
     }
 
-    /// Returns the time that the session took for these bytes.
+    /// Feeds bytes to the session, and returns the time that it spent processing them.
     fn send(&mut self, from: Side, bytes: &[u8]) -> Result<Duration> {
         let mut elapsed = Duration::ZERO;
         for piece in bytes.chunks(READ_BYTES) {
@@ -183,7 +183,7 @@ impl Link {
         Ok(elapsed)
     }
 
-    /// Returns whether the session did anything.
+    /// Feeds the buffered input to the session once, and returns whether it made progress.
     fn feed(&mut self, from: Side) -> Result<bool> {
         let input = &mut self.inputs[from as usize];
         let before = input.len();

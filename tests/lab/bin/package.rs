@@ -1,4 +1,4 @@
-//! Makes the Debian package of Segue, and a second one with the debug symbols.
+//! Builds Segue's Debian package, and a separate package with the debug symbols.
 
 use anyhow::Result;
 use segue_lab::{build, package};

@@ -1,4 +1,4 @@
-//! The `segue` command, for the image that the Kubernetes tests run.
+//! The `segue` binary for the container image used in the Kubernetes tests.
 
 fn main() -> std::process::ExitCode {
     segue::main()

@@ -1,4 +1,5 @@
-//! `cargo release`: writes the static binary, its debug symbols, the packages, the image and their checksums for this architecture to `target/dist`.
+//! `cargo release`: builds the release artifacts for this architecture in `target/dist`: the static binary, its debug symbols, the
+//! packages, the image and their checksums.
 
 use std::{env::consts::ARCH, fs, process::Command};
 
@@ -10,7 +11,8 @@ use segue_lab::{
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The profile that has symbols. They go into a file of their own, which debuggers match to the binary by its build ID.
+/// The Cargo profile that includes debug symbols. They are split into a separate file, which debuggers match to the binary by its
+/// build ID.
 const PROFILE: &str = "profiling";
 
 fn main() -> Result<()> {

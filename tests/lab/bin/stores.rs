@@ -1,5 +1,5 @@
-//! `cargo run -p segue-bench --bin stores -- redis-8.0 redis-6.0`: fetches the named stores. Prints a line for each:
-//! name, version, path of the server.
+//! `cargo run -p segue-bench --bin stores -- redis-8.0 redis-6.0`: fetches the specified servers, and prints the name, version and
+//! binary path of each.
 
 use std::process::ExitCode;
 

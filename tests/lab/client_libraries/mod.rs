@@ -1,9 +1,9 @@
-//! Client libraries that applications use. Each runs in a process of its own and writes all the time.
+//! Test clients built on real client libraries. Each runs in its own process and writes continuously.
 //!
-//! The programs beside this file are called with `sentinels GROUP HOST:PORT …` or `cluster - HOST:PORT …`. They write one key
-//! after the other, and repeat a write until it is acknowledged. After SIGTERM they read all keys back, and print how many they
-//! have written, how many are missing, and the longest time between two acknowledged writes, as JSON. With
-//! `link - HOST:PORT`, they repeat nothing and fail at the first error.
+//! The programs in this directory take the arguments `sentinels GROUP HOST:PORT …` or `cluster - HOST:PORT …`. They write keys
+//! sequentially, retrying each write until it is acknowledged. On SIGTERM, they read all keys back and print a JSON summary: how
+//! many were written, how many are missing, and the longest gap between two acknowledged writes. With `link - HOST:PORT`, they
+//! never retry, and fail on the first error.
 
 use std::{
     fs::{self, File},
@@ -24,22 +24,22 @@ const FROM_NPM: [&str; 2] = ["ioredis@5", "bullmq@5"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
-    /// Library for Python. Comes from Debian.
+    /// The Python client redis-py, installed from Debian.
     RedisPy,
-    /// Library for Node.js. Comes from npm, which has to be installed.
+    /// The Node.js client ioredis, installed with npm, which must be available.
     Ioredis,
-    /// Library for Go, with the packages for Sentinels and clusters. Comes from Debian, with the compiler.
+    /// The Go client redigo with its Sentinel and cluster packages, installed from Debian along with the compiler.
     Redigo,
-    /// redis-py, Celery and RQ from PyPI, only through a link.
+    /// redis-py, Celery and RQ from PyPI. They can only connect through a link.
     PythonJobs,
-    /// ioredis and BullMQ from npm, only through a link.
+    /// ioredis and BullMQ from npm. They can only connect through a link.
     NodeJobs,
 }
 
 impl Library {
     pub const ALL: [Self; 3] = [Self::RedisPy, Self::Ioredis, Self::Redigo];
 
-    /// Returns the command that runs the program, and fetches what it needs.
+    /// Fetches the test client's dependencies, and returns the command that runs it.
     fn command(self, folder: &Path) -> Result<Command> {
         let sources = workspace().join("tests/lab/client_libraries");
         match self {
@@ -87,18 +87,18 @@ impl Library {
     }
 }
 
-/// The way in which a library finds the master of a key.
+/// How a client library finds the master for a key.
 #[derive(Clone, Debug)]
 pub enum Access<'a> {
-    /// The Sentinels at these addresses, which know the master by this name.
+    /// The client queries Sentinels. Holds the master's name and the Sentinels' addresses.
     Sentinels(&'a str, Vec<SocketAddr>),
-    /// The nodes of a Redis Cluster.
+    /// The client connects to these nodes of a Redis Cluster.
     Cluster(Vec<SocketAddr>),
-    /// A link with `to = "master"`.
+    /// The client connects to a link configured with `to = "master"`.
     Link(SocketAddr),
 }
 
-/// A library that writes until [`LibraryWriter::stop`].
+/// A running test client, which writes until [`LibraryWriter::stop`] is called.
 #[derive(Debug)]
 pub struct LibraryWriter {
     pub library: Library,
@@ -106,7 +106,7 @@ pub struct LibraryWriter {
     folder: TempDir,
 }
 
-/// The writes of a library.
+/// The summary that a test client reports about its writes.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Written {
     pub written: u64,
@@ -123,10 +123,10 @@ impl Written {
 }
 
 impl LibraryWriter {
-    /// Starts the program on a host. It is fetched from the caller's network.
+    /// Starts the test client on `host`. The library is fetched from the caller's network namespace.
     ///
     /// # Errors
-    /// The library can't be fetched, or its program does not start.
+    /// The library can't be fetched, or the client fails to start.
     pub fn start(library: Library, access: &Access<'_>, host: &Host) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("segue-library-").tempdir()?;
         let mut command = library.command(folder.path())?;
@@ -142,20 +142,20 @@ impl LibraryWriter {
         Ok(Self { library, process, folder })
     }
 
-    /// Checks that the program still runs.
+    /// Checks that the test client is still running.
     ///
     /// # Errors
-    /// It has ended by itself. The error has its output.
+    /// The client has exited. The error includes its output.
     pub fn check_runs(&mut self) -> Result<()> {
         let Some(status) = self.process.exited()? else { return Ok(()) };
         let errors = fs::read_to_string(self.folder.path().join("errors")).unwrap_or_default();
         bail!("{:?} ended with {status}: {errors}", self.library)
     }
 
-    /// Ends the writes, and returns what the program has found.
+    /// Stops the test client and returns its summary.
     ///
     /// # Errors
-    /// The program has failed. The error has its output.
+    /// The client failed. The error includes its output.
     pub fn stop(mut self) -> Result<Written> {
         let status = self.process.terminate()?;
         let read = |name| fs::read_to_string(self.folder.path().join(name)).unwrap_or_default();
@@ -171,7 +171,7 @@ fn install(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Compiles the program for redigo into a directory, and returns its path.
+/// Compiles the redigo test client into a directory, and returns the path of the binary.
 fn build_redigo(source: &Path, folder: &Path) -> Result<PathBuf> {
     let root = Programs::redigo()?.root().to_owned();
     let program = folder.join("redigo");

@@ -1,4 +1,4 @@
-//! Disks that can fill up and clocks that can jump, each for a single node.
+//! Per-node fault injection: disks that can fill up, and clocks that can jump.
 
 use std::{
     fs::{self, File},
@@ -16,7 +16,7 @@ use crate::{child::write_script, workspace};
 const DISK_BYTES: u64 = 64 << 20;
 const BALLAST: &str = "ballast";
 
-/// A small file system in memory, mounted on a directory. It is unmounted when this value is dropped.
+/// A small in-memory file system mounted on a directory. It is unmounted on drop.
 pub struct Disk {
     pub folder: PathBuf,
 }
@@ -62,11 +62,11 @@ impl Drop for Disk {
     }
 }
 
-/// The disks of a node, for its server's data and its sidecar's state.
+/// A node's two disks: one for the server's data and one for the sidecar's state.
 pub struct Disks {
     pub data: Disk,
     pub state: Disk,
-    /// The mount point of the state's disk, which must be removed after it.
+    /// The mount point of the state disk, which must be removed after the disk is unmounted.
     _state: TempDir,
 }
 
@@ -77,14 +77,14 @@ impl Disks {
     }
 }
 
-/// A time of day that belongs to one sidecar.
+/// An adjustable wall clock for a single sidecar.
 pub struct Clock {
-    /// Has the library, the file that moves the time, and the program.
+    /// Directory with the clock library, the file that holds the clock offset, and the executable that uses them.
     folder: TempDir,
 }
 
 impl Clock {
-    /// Makes a clock for the program at `segue`.
+    /// Creates a clock for the binary at `segue`.
     pub fn new(segue: &Path) -> Result<Self> {
         let clock = Self { folder: tempfile::Builder::new().prefix("segue-clock-").tempdir()? };
         let library = clock.folder.path().join("clock.so");
@@ -100,12 +100,12 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Returns the program that runs with this clock.
+    /// Returns the path of an executable that runs the sidecar with this clock.
     pub fn program(&self) -> PathBuf {
         self.folder.path().join("segue")
     }
 
-    /// Sets how many seconds the clock is ahead of the kernel's.
+    /// Sets the clock `seconds` ahead of the system clock.
     pub fn set_ahead(&self, seconds: i64) -> Result<()> {
         let file = File::options().create(true).truncate(false).write(true).open(self.file())?;
         Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)

@@ -1,4 +1,4 @@
-//! Builds a few servers on loopback for tests that need no mesh, along with the configs of sidecars between them.
+//! Starts a few servers on loopback for tests that need no mesh, and builds the configs for sidecars between them.
 
 use anyhow::{Result, anyhow};
 
@@ -10,10 +10,10 @@ use crate::{
     test_ca::Certificate,
 };
 
-/// Running servers, all of which start as masters. The arrays have the order of [`Group::of`].
+/// Running servers, all of which start as masters. The arrays are in the order passed to [`Group::of`].
 pub struct Group<const N: usize> {
     pub servers: [Server; N],
-    /// A free port for each server, for a link that leads to it.
+    /// For each server, a free port reserved for a link to it.
     pub links: [u16; N],
     /// The servers' TLS ports, or zeros without [`GroupBuilder::with_tls`].
     pub tls_ports: [u16; N],
@@ -29,13 +29,13 @@ pub struct GroupBuilder<const N: usize> {
 }
 
 impl<const N: usize> Group<N> {
-    /// Describes a group by the node ID and the release of each server.
+    /// Returns a builder for a group, given the node ID and release of each server.
     pub fn of(members: [(&'static str, Store); N]) -> GroupBuilder<N> {
         let options = std::array::from_fn(|_| Options::new());
         GroupBuilder { members, options, announces_links: false, has_tls: false }
     }
 
-    /// Returns the config of a sidecar beside the server at index `own`, with all other servers as peers and no links.
+    /// Returns the sidecar config for the server at index `own`, with all other servers as peers and no links.
     pub fn config(&self, own: usize) -> Config {
         self.config_with(own, "")
     }
@@ -83,7 +83,7 @@ impl<const N: usize> GroupBuilder<N> {
         Self { announces_links, ..self }
     }
 
-    /// Makes every server listen for TLS in addition to its plain port.
+    /// Makes every server listen on a TLS port in addition to its plaintext port.
     pub fn with_tls(self, certificate: &Certificate) -> Self {
         let files = certificate.store_arguments();
         Self { has_tls: true, ..self.arguments(&files.each_ref().map(String::as_str)) }

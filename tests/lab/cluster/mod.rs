@@ -40,31 +40,31 @@ use plan::Member;
 pub use plan::{Plan, Routing};
 pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};
 
-/// Time limit for a transaction of three nodes under load on a slow machine.
+/// Timeout for an upgrade transaction on three nodes, under load on a slow machine.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(240);
-/// Port of every server that has a host of its own.
+/// Server port used when each node has its own host.
 pub const STORE_PORT: u16 = 6379;
-/// User of the servers whose links are intercepted. It must not be root, because the sidecar's own connections are root's.
+/// UID of servers whose connections are intercepted. It can't be root, because the sidecar makes its own connections as root.
 pub const STORE_USER: u32 = 64_321;
-/// Port of the mesh on hosts.
+/// Mesh port used when each node has its own host.
 pub const MESH_PORT: u16 = 9902;
-/// Port of the links that lead clients to the master, on hosts.
+/// Port of the client links to the master, used when each node has its own host.
 pub const CLIENT_PORT: u16 = 7402;
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
 const LOST_SHOWN_MAX: usize = 10;
 const WRITES_PER_S: u32 = 300;
 
-/// A running cluster. The fields are dropped in this order, so that sidecars exit before servers, and those before their hosts.
+/// A running cluster. Fields are dropped in declaration order: first the sidecars, then the servers, then their hosts.
 pub struct Cluster {
     pub plan: Plan,
-    /// The nodes n1, n2, …, witnesses last.
+    /// The nodes in order (n1, n2, …), with any witness last.
     pub nodes: Vec<Node>,
     /// The servers, in the order of their nodes.
     pub stores: Vec<Arc<Site>>,
-    /// Host of the clients.
+    /// The host that clients connect from.
     pub clients: Host,
     network: Option<Network>,
-    /// Time of the newest journal line that any node has shown, in milliseconds since the epoch.
+    /// Timestamp of the newest journal entry that any node has reported, in milliseconds since the epoch.
     newest_ms: AtomicU64,
     _authority: TestCa,
 }
@@ -76,18 +76,20 @@ pub struct Node {
     pub sidecar: Sidecar,
     /// The node's server. A witness has none.
     pub site: Option<Arc<Site>>,
-    /// The sidecar's time of day, if it has one of its own.
+    /// The sidecar's adjustable clock, if it has one.
     pub clock: Option<Clock>,
     is_intercepted: bool,
 }
 
 impl Cluster {
-    /// Starts all nodes, and waits until they are in sync. n1 is master, or the first half of the nodes if there are shards.
+    /// Starts all nodes and waits until they are in sync. The master is n1; in a sharded cluster, the first half of the nodes are
+    /// masters.
     pub fn start(plan: Plan) -> Result<Self> {
         Self::start_behind(plan, Ok)
     }
 
-    /// Starts a cluster whose sidecars query other nodes' servers through proxies. `proxy` returns one for a server's port.
+    /// Starts a cluster whose sidecars query other nodes' servers through proxies. `proxy` maps a server's port to its proxy's
+    /// port.
     pub fn start_behind(plan: Plan, mut proxy: impl FnMut(u16) -> Result<u16>) -> Result<Self> {
         let count = plan.nodes + u8::from(plan.witness);
         let network = plan.on_hosts.then(|| Network::new(count + 1)).transpose()?;
@@ -138,7 +140,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Waits until the agreed state has every server, in sync. Reports from before the replicas were linked don't count.
+    /// Waits until the cluster state lists every server as in sync. Reports made before the replicas connected are ignored.
     pub fn await_registered(&self) -> Result<()> {
         let mut last = Value::Null;
         let is_registered = |status: &Value| {
@@ -177,7 +179,7 @@ impl Cluster {
         write(&self.stores, &self.clients)
     }
 
-    /// Returns the status of the upgrade from the leader, because the other sidecars may lag behind it.
+    /// Returns the upgrade status from the Raft leader, because the other sidecars may lag behind.
     pub fn status(&self) -> Result<Value> {
         for node in &self.nodes {
             let leader =
@@ -193,8 +195,8 @@ impl Cluster {
         bail!("no sidecar leads")
     }
 
-    /// Returns false for a status that is older than one seen before. A new leader may not have read the latest state
-    /// yet.
+    /// Returns false if `status` is older than one seen earlier, which can happen when a new Raft leader hasn't read the latest
+    /// state yet.
     fn is_newest(&self, status: &Value) -> bool {
         let journal = status["journal"].as_array().into_iter().flatten();
         let newest_ms = journal.filter_map(|line| line["at_ms"].as_u64()).max().unwrap_or_default();
@@ -207,12 +209,12 @@ impl Cluster {
         self.named(&leader.with_context(|| format!("no sidecar leads\n{}", self.logs()))?)
     }
 
-    /// Runs `segue upgrade …` on the nodes in turn, until one accepts the command.
+    /// Runs `segue upgrade …` on each node in turn, until one accepts the command.
     pub fn command(&self, words: &[&str]) -> Result<String> {
         self.command_at(&self.nodes, words)
     }
 
-    /// Runs `segue upgrade …` like [`Self::command`], on these nodes only.
+    /// Like [`Self::command`], but only tries the given nodes.
     pub fn command_at(&self, nodes: &[Node], words: &[&str]) -> Result<String> {
         let number = |status: &Value| status["transaction"]["id"].as_u64();
         let before = self.status().ok().and_then(|status| number(&status));
@@ -242,12 +244,12 @@ impl Cluster {
         output.with_context(|| format!("segue upgrade {words:?}: {last_error}\n{}", self.logs()))
     }
 
-    /// Waits until the transaction is in this phase.
+    /// Waits until the transaction reaches `phase`.
     pub fn await_phase(&self, phase: &str) -> Result<Value> {
         self.await_status(phase, |status| status["transaction"]["phase"] == phase)
     }
 
-    /// Waits for a status, and fails if the transaction pauses or ends before that.
+    /// Waits until the status satisfies `wanted`. Fails if the transaction pauses or finishes first.
     pub fn await_status(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
         let met = wait_for(TRANSACTION_TIME_MAX, || {
@@ -271,17 +273,17 @@ impl Cluster {
         master(&self.stores)
     }
 
-    /// Waits until all servers have the master's data, and returns the master. No client may write meanwhile.
+    /// Waits until all servers have caught up with the master, and returns the master. Clients must not be writing.
     pub fn await_in_sync(&self) -> Result<&Arc<Site>> {
         await_in_sync(&self.stores).with_context(|| self.logs())
     }
 
-    /// Checks that all servers report a version with this prefix.
+    /// Checks that every server reports a version that starts with `version`.
     pub fn assert_all_run(&self, version: &str) -> Result<()> {
         assert_all_run(&self.stores, version)
     }
 
-    /// Checks that the master has every acknowledged write, and every other server the same data.
+    /// Checks that the master has every acknowledged write, and that all other servers have the same data as the master.
     pub fn assert_nothing_lost(&self, history: &History) -> Result<()> {
         let master = self.await_in_sync()?;
         let lost = master.host.enter(|| history.lost(master.port))?;
@@ -315,13 +317,13 @@ impl Node {
         self.host.enter(|| self.sidecar.upgrade())
     }
 
-    /// Runs `segue upgrade …` once.
+    /// Runs `segue upgrade …` on this node, without retrying.
     pub fn command(&self, words: &[&str]) -> Result<String> {
         let mut command = Command::new(sidecar::binary());
         self.host.output(command.arg("upgrade").args(words).args(["--admin", self.sidecar.admin()]))
     }
 
-    /// Starts the sidecar again, and restores its interception rules, as its unit does.
+    /// Restarts the sidecar and restores its interception rules, as its systemd unit would.
     pub fn restart_sidecar(&self) -> Result<()> {
         self.host.enter(|| self.sidecar.restart())?;
         self.intercept()
@@ -344,12 +346,12 @@ pub fn write(sites: &[Arc<Site>], clients: &Host) -> Result<Writers> {
     write_to(Finder::Stores(sites.iter().map(|site| site.address()).collect()), clients)
 }
 
-/// Starts clients that find the master this way.
+/// Starts writing clients that use `finder` to discover the master.
 pub fn write_to(finder: Finder, clients: &Host) -> Result<Writers> {
     clients.enter(|| Ok(Writers::start_with(finder, WRITES_PER_S)))
 }
 
-/// Returns true if a command has nothing left to do.
+/// Returns whether the transaction is already in the state that `command` would put it in.
 fn has_taken_effect(command: &str, transaction: &Value) -> bool {
     let is_in = |phases: &[&str]| transaction["phase"].as_str().is_some_and(|phase| phases.contains(&phase));
     match command {

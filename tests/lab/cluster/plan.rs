@@ -1,4 +1,4 @@
-//! The settings of a cluster, and the sidecar configs that follow from them.
+//! The settings of a test cluster, and the sidecar configs generated from them.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -12,25 +12,26 @@ use crate::{
     workspace,
 };
 
-/// Shell command of every hook. It runs the script, and before it a file in the sidecar's directory that has the hook's name.
+/// The shell command used for every hook. It sources the file named after the hook in the sidecar's directory, if there is one, and
+/// then runs the script.
 const HOOK_COMMAND: &str = r#"[ ! -e "./$0" ] || . "./$0"; exec "$@""#;
-/// The arguments of a `client-reconfig-script`, as `docs/master.md` lists them.
+/// The arguments of a `client-reconfig-script`, as documented in `docs/master.md`.
 const RECONFIG_ARGUMENTS: &str =
     "mymaster leader start {old_master_host} {old_master_port} {new_master_host} {new_master_port}";
 
-/// Ways for the servers' connections to reach the sidecars.
+/// How the servers' connections are routed to the sidecars.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Routing {
-    /// Each server connects to the other nodes' sidecars. On hosts, clients can connect to any sidecar too.
+    /// Each server connects directly to the other nodes' sidecars. On separate hosts, clients can also connect to any sidecar.
     #[default]
     Inbound,
-    /// The kernel redirects them, by `[intercept]`.
+    /// The kernel redirects the connections to the sidecars, as configured in `[intercept]`.
     Redirect,
-    /// The same, and the servers see each other's addresses.
+    /// Like [`Self::Redirect`], but the servers see each other's real addresses.
     Tproxy,
 }
 
-/// Settings that differ from test to test.
+/// The cluster settings that vary between tests.
 #[derive(Clone, Default)]
 pub struct Plan {
     /// Short name of the old release, such as `redis-6.0`.
@@ -39,36 +40,37 @@ pub struct Plan {
     /// Number of servers.
     pub nodes: u8,
     pub witness: bool,
-    /// True if each node has a network namespace of its own, and the mesh uses TLS.
+    /// Whether each node runs in its own network namespace, with TLS on the mesh.
     pub on_hosts: bool,
     pub routing: Routing,
-    /// True if the servers form a Redis Cluster, with one replica for each master.
+    /// Whether the servers form a Redis Cluster, with one replica per master.
     pub cluster: bool,
-    /// True if its nodes announce links for the bus too. On loopback, releases before 7.0 need that beside newer ones.
+    /// Whether the nodes also announce links for the cluster bus. On loopback, this is needed to mix releases before 7.0 with newer
+    /// ones.
     pub bus_links: bool,
-    /// More options of the servers.
+    /// Extra command-line options for the servers.
     pub options: &'static str,
-    /// More lines of `[upgrade]`.
+    /// Extra lines for the `[upgrade]` table.
     pub upgrade: &'static str,
-    /// More hooks, followed by more tables.
+    /// Extra config text: additional hooks, followed by additional tables.
     pub tables: &'static str,
-    /// Lines of `[mesh]` that specify an etcd. Without them, the sidecars use the built-in Raft.
+    /// Lines for the `[mesh]` table that configure etcd. If empty, the sidecars use the built-in Raft.
     pub etcd: &'static str,
-    /// The `segue` of the first three nodes.
+    /// Paths of the `segue` binaries for the first three nodes.
     pub programs: [&'static str; 3],
-    /// A replacement for one hook of one node: node, hook and command.
+    /// Overrides one hook on one node, as `(node, hook, command)`.
     pub hook: Option<(&'static str, &'static str, &'static str)>,
-    /// Command of the hook `master_moved`. On hosts, the default records the move in the node's directory.
+    /// The command for the `master_moved` hook. On separate hosts, the default command records the move in the node's directory.
     pub master_moved: Option<Vec<String>>,
     /// A node that lacks the binary of the new release.
     pub without_program: Option<&'static str>,
-    /// A node, and a peer whose `dial` in that node's config is a closed port.
+    /// A `(node, peer)` pair. In that node's config, the peer's `dial` address points to a closed port.
     pub dead_dial: Option<(&'static str, &'static str)>,
-    /// True if the sidecars log in as the user that the manual describes.
+    /// Whether the sidecars authenticate as the ACL user that the manual describes.
     pub documented_user: bool,
-    /// True if each node's directories are on small disks of their own.
+    /// Whether each node's directories are on small dedicated disks.
     pub small_disks: bool,
-    /// True if the time of day of each sidecar can be moved.
+    /// Whether each sidecar has its own adjustable clock.
     pub own_clocks: bool,
 }
 
@@ -84,12 +86,12 @@ pub struct Member {
 }
 
 impl Plan {
-    /// Returns the plan of a master and two replicas on loopback.
+    /// Returns the settings for a master and two replicas on loopback.
     pub fn new(from: &'static str, to: &'static str) -> Self {
         Self { from, to, nodes: 3, programs: [sidecar::binary(); 3], ..Self::default() }
     }
 
-    /// Returns the same plan for hosts in network namespaces.
+    /// Like [`Self::new`], but each node runs in its own network namespace.
     pub fn on_hosts(from: &'static str, to: &'static str) -> Self {
         Self { on_hosts: true, ..Self::new(from, to) }
     }

@@ -1,4 +1,4 @@
-//! A node's server with its directory, and operations on several of them.
+//! Manages a node's server and its directory, with helpers that operate on several servers.
 
 use std::{
     fs,
@@ -24,25 +24,25 @@ use crate::{
     stores::Store,
 };
 
-/// Distance from a server's port to its bus port, which is fixed before 7.0.
+/// Offset from a server's port to its cluster bus port. It can't be configured before Redis 7.0.
 pub const BUS_OFFSET: u16 = 10_000;
 const SLOTS: usize = 16_384;
 
-/// The server of a node, which `store.sh` installs, starts and stops. It is killed when this value is dropped.
+/// A node's server, which `store.sh` installs, starts and stops. The server is killed on drop.
 pub struct Site {
     pub host: Host,
     pub port: u16,
     /// Port that other servers connect to: the sidecar's link, or `port` if links are intercepted.
     pub link: u16,
-    /// Port that other servers reach the cluster bus at.
+    /// Port that other servers connect to for the cluster bus.
     pub bus: u16,
-    /// The node's disks. They are dropped before the directory on which one is mounted.
+    /// The node's disks. They are dropped before the directory that serves as a mount point.
     pub disks: Option<Disks>,
     folder: TempDir,
 }
 
 impl Site {
-    /// Starts a server of the old release as a master, on the usual ports of a host or on free ones of loopback.
+    /// Starts a master that runs the old release. It uses the standard ports on a separate host, and free ports on loopback.
     pub fn start(plan: &Plan, host: &Host) -> Result<Arc<Self>> {
         let (port, link) = match plan.routing {
             _ if !plan.on_hosts => (port::free_with_one_above(BUS_OFFSET)?, port::free()?),
@@ -102,13 +102,13 @@ impl Site {
         write_script(&self.folder().join("bin").join(release), &script)
     }
 
-    /// Appends to the server's command line, from its next start on.
+    /// Appends options to the server's command line. They take effect at its next start.
     pub fn add_options(&self, options: &str) -> Result<()> {
         let file = self.folder().join("options");
         Ok(fs::write(&file, format!("{} {options}", crate::read_log(&file)))?)
     }
 
-    /// Runs `store.sh` as a hook does.
+    /// Runs `store.sh` the way a hook would.
     pub fn run(&self, what: &str, release: &str, master: Option<SocketAddr>) -> Result<()> {
         let mut command = Command::new(script());
         command.arg(what).arg(self.folder()).arg(release).arg(self.port.to_string());
@@ -126,7 +126,7 @@ impl Site {
         Ok(fs::remove_file(self.folder().join(format!("hold-{hook}")))?)
     }
 
-    /// Kills the server with SIGKILL, and waits until it is gone. Returns false if it was not running.
+    /// Kills the server with SIGKILL and waits for it to exit. Returns false if it wasn't running.
     pub fn kill(&self) -> bool {
         let pid = crate::read_log(&self.folder().join("pid")).trim().parse().unwrap_or(0);
         // The process ID may have been reused, but no other process works in this directory.
@@ -149,7 +149,7 @@ impl Site {
         self.host.enter(|| client::connect(self.port))
     }
 
-    /// Connects once the server listens, because the start hook does not wait for that.
+    /// Waits until the server accepts a connection, and returns it. The start hook can return before the server is listening.
     pub fn await_connection(&self) -> Result<Connection> {
         let connected = wait_for(SYNC_TIME_MAX, || Ok(self.connect().ok()))?;
         connected.with_context(|| format!("{} does not answer\n{}", self.address(), crate::tail(&self.log())))
@@ -166,14 +166,14 @@ impl Site {
         answer.with_context(|| format!("CLUSTER {words:?} at {}", self.address()))
     }
 
-    /// Returns what the server has refused to the sidecars.
+    /// Returns the server's `ACL LOG` entries, which show what the sidecars were denied.
     pub fn denied(&self) -> Result<Vec<String>> {
         let log: Vec<redis::Value> = redis::cmd("ACL").arg("LOG").query(&mut self.connect()?)?;
         Ok(log.iter().map(|entry| format!("{entry:?}")).collect())
     }
 
-    /// Waits until the append-only file of a running store has every acknowledged write. After a full sync, the server
-    /// first has to write the file anew.
+    /// Waits until a running server's append-only file contains every acknowledged write. After a full sync, the server must first
+    /// rewrite the file.
     pub fn await_file(&self) -> Result<()> {
         let is_whole = wait_for(SYNC_TIME_MAX, || {
             let Ok(info) = self.info("persistence") else { return Ok(Some(())) };
@@ -231,7 +231,7 @@ pub fn master<'a>(sites: impl IntoIterator<Item = &'a Arc<Site>>) -> Result<&'a 
     }
 }
 
-/// Waits until all replicas have acknowledged the master's data, and returns the master. No client may write meanwhile.
+/// Waits until all replicas have caught up with the master, and returns the master. Clients must not be writing.
 pub fn await_in_sync(sites: &[Arc<Site>]) -> Result<&Arc<Site>> {
     let mut last = Ok(0);
     let in_sync = wait_for(SYNC_TIME_MAX, || {
@@ -245,7 +245,7 @@ pub fn await_in_sync(sites: &[Arc<Site>]) -> Result<&Arc<Site>> {
     in_sync.with_context(|| format!("the servers are not in sync; replicas that have caught up: {last:?}"))
 }
 
-/// Checks that all servers report a version with this prefix.
+/// Checks that every server reports a version that starts with `version`.
 pub fn assert_all_run(sites: &[Arc<Site>], version: &str) -> Result<()> {
     for site in sites {
         let found = site.version()?;
@@ -254,8 +254,8 @@ pub fn assert_all_run(sites: &[Arc<Site>], version: &str) -> Result<()> {
     Ok(())
 }
 
-/// Joins servers into a Redis Cluster. Each comes with a connection, its address and its bus port. The first `masters` share the
-/// slots evenly, and each of the others replicates the master at its index.
+/// Forms a Redis Cluster from servers, each given as a connection, an address and a bus port. The first `masters` servers split the
+/// slots evenly, and the remaining servers become their replicas, in the same order.
 pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usize) -> Result<()> {
     let mut ids: Vec<String> = Vec::new();
     for (at, (server, ..)) in servers.iter_mut().enumerate() {
@@ -285,7 +285,7 @@ pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usi
     Ok(())
 }
 
-/// Waits until gossip has brought every server's `CLUSTER NODES` up to date.
+/// Waits until gossip has propagated, so that every server's `CLUSTER NODES` output satisfies `is_new`.
 fn await_views(servers: &mut [(Connection, SocketAddr, u16)], is_new: impl Fn(&str) -> bool) -> Result<()> {
     for (server, address, _) in servers {
         let mut nodes = String::new();

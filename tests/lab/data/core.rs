@@ -1,5 +1,5 @@
-//! Data that every release from 5.0 on can hold: lists, sets, hashes, sorted sets, expiries, bitmaps, HyperLogLogs
-//! and positions. Strings and streams have their own files.
+//! Test data that every release since 5.0 supports: lists, sets, hashes, sorted sets, expiring keys, bitmaps, HyperLogLogs and
+//! geospatial indexes. Strings and streams are in separate modules.
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -7,7 +7,7 @@ use fastrand::Rng;
 use super::writer::Writer;
 use crate::command;
 
-/// Length above which newer releases store a list element outside the packed nodes.
+/// Size above which newer releases store a list element in a plain node instead of a packed one.
 const PLAIN_ELEMENT_BYTES: usize = 64 * 1024;
 
 pub struct Fill {
@@ -168,7 +168,7 @@ impl Fill {
         Ok(())
     }
 
-    /// Adds keys of every type that expire: within the hour, after years, and at a full second.
+    /// Adds expiring keys of every type. Most expire within an hour, and one expires decades from now, on a whole second.
     fn expiries(&mut self, writer: &mut Writer<'_>) -> Result<()> {
         /// 2100-01-01, in seconds since the epoch.
         const YEAR_2100_S: u64 = 4_102_444_800;
@@ -202,7 +202,7 @@ impl Fill {
         bytes
     }
 
-    /// Returns a repeated random word, which compresses well.
+    /// Returns compressible text made by repeating a random word.
     pub fn text(&mut self, length: usize) -> String {
         let word = self.word(20) + " ";
         word.chars().cycle().take(length).collect()

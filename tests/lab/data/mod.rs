@@ -1,4 +1,4 @@
-//! Data sets to fill stores with.
+//! Test data sets for populating servers.
 
 mod core;
 mod newer;
@@ -16,9 +16,9 @@ pub use typical::fill_typical;
 /// Databases that [`fill_core`] writes to.
 pub const DATABASES: [u64; 3] = [0, 3, 9];
 
-/// Fills databases 0, 3 and 9 with every type and every encoding that all releases from 5.0 on know, using only
-/// commands of 5.0. The same `scale` gives the same data. A scale of 1 makes about a thousand keys and 12 MB; the
-/// number of keys and the length of the longest values grow with it. Returns the number of commands.
+/// Fills databases 0, 3 and 9 with every type and encoding that all releases since 5.0 support, using only 5.0 commands. The data
+/// is deterministic for a given `scale`. Scale 1 produces about a thousand keys and 12 MB; larger scales add keys and make the
+/// longest values longer. Returns the number of commands sent.
 pub fn fill_core(connection: &mut Connection, scale: u32) -> Result<u64> {
     let mut writer = writer::Writer::new(connection);
     for db in DATABASES {

@@ -1,4 +1,4 @@
-//! Content that older releases can't hold, one kind at a time, for tests of losses.
+//! Generates data that older releases can't represent, one feature at a time, for testing loss handling.
 
 use anyhow::Result;
 use redis::{Connection, Value};
@@ -10,13 +10,13 @@ use crate::command;
 pub enum Newer {
     /// A function library (7.0).
     Functions,
-    /// Hash fields with expiries, in a small hash (a listpack) and in a large one (7.4).
+    /// Hash fields with TTLs, in both a small (listpack) hash and a large one (7.4).
     FieldTtls,
     /// Vector sets (8.0).
     VectorSets,
-    /// Streams that remember the message IDs of their producers (8.6).
+    /// Streams that track their producers' message IDs (8.6).
     Producers,
-    /// Pending entries without a consumer, which any consumer may take (8.8).
+    /// Pending stream entries that have no owner, so that any consumer can claim them (8.8).
     Nacked,
     /// Arrays: dense, sparse, and with a cursor (8.8).
     Arrays,
@@ -35,7 +35,7 @@ impl Newer {
         Self::Imported,
     ];
 
-    /// Returns the kinds that this server can hold.
+    /// Returns the kinds of data that the connected server supports.
     pub fn known_to(connection: &mut Connection) -> Result<Vec<Self>> {
         let mut known = Vec::new();
         for newer in Self::ALL {
@@ -48,7 +48,7 @@ impl Newer {
         Ok(known)
     }
 
-    /// Returns a command that was introduced with this kind.
+    /// Returns a command that was introduced together with this kind of data.
     const fn command(self) -> &'static str {
         match self {
             Self::Functions => "FUNCTION",
@@ -61,7 +61,7 @@ impl Newer {
         }
     }
 
-    /// Returns the keys that [`fill_newer`] writes. A function library is not a key.
+    /// Returns the keys that [`fill_newer`] writes for this kind of data. Function libraries have no keys.
     #[must_use]
     pub const fn keys(self) -> &'static [&'static str] {
         match self {
@@ -79,10 +79,10 @@ impl Newer {
 /// Name of the function library that [`fill_newer`] loads.
 pub const LIBRARY: &str = "segue_lab";
 
-/// Adds content of one newer kind to database 0.
+/// Adds one kind of newer data to database 0.
 ///
 /// # Errors
-/// The server does not answer, or is too old for this kind.
+/// The server doesn't respond, or is too old to support the data.
 pub fn fill_newer(connection: &mut Connection, what: Newer) -> Result<()> {
     let mut writer = Writer::new(connection);
     match what {
@@ -128,8 +128,8 @@ pub fn fill_newer(connection: &mut Connection, what: Newer) -> Result<()> {
     writer.finish().map(drop)
 }
 
-/// Adds a stream with two groups. In one, both consumers keep a pending entry. In the other, the only consumer has
-/// been deleted.
+/// Adds a stream with two consumer groups that have entries released by `XNACK`. In one group, both consumers still own a pending
+/// entry. In the other, the only consumer has been deleted.
 fn nacked(writer: &mut Writer<'_>) -> Result<()> {
     let key = "newer:nacked";
     for n in 1..=6 {

@@ -1,4 +1,4 @@
-//! Streams with entries of all shapes, deleted and trimmed entries, groups, consumers and pending entries.
+//! Test data for streams: entries of all shapes, deleted and trimmed entries, consumer groups, consumers and pending entries.
 
 use anyhow::Result;
 

@@ -1,4 +1,4 @@
-//! Strings in all their encodings: integers, embedded, raw and compressed.
+//! Test data for strings in every encoding: integer, embedded, raw and compressed.
 
 use anyhow::Result;
 

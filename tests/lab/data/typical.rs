@@ -1,4 +1,4 @@
-//! Data for measurements: many small collections and texts, most of which compress to half their size.
+//! Realistic data for benchmarks: many small collections and strings, most of which compress to half their size.
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -7,14 +7,13 @@ use redis::Connection;
 use super::writer::Writer;
 use crate::command;
 
-/// Size of the groups in which types repeat: of ten keys, one is a list, one a set, one a sorted set, two are hashes
-/// and five are strings.
+/// Period of the repeating mix of types. Every ten keys consist of one list, one set, one sorted set, two hashes and five strings.
 const MIX: u32 = 10;
-/// Number of different words. Words repeat as in real texts; with more of them, the data would compress less.
+/// Size of the vocabulary. Words repeat as they do in real text, and a larger vocabulary would compress less.
 const WORDS: usize = 2000;
 
-/// Fills the server with `keys` keys of 40 elements on average, about 2 KB each in a snapshot. The same number gives
-/// the same data. Returns the number of commands.
+/// Fills the server with `keys` keys that average 40 elements, or about 2 KB in a snapshot. The data is deterministic for a given
+/// number of keys. Returns the number of commands sent.
 pub fn fill_typical(connection: &mut Connection, keys: u32) -> Result<u64> {
     let mut rng = Rng::with_seed(1);
     let word = |rng: &mut Rng| (0..rng.usize(3..12)).map(|_| rng.lowercase()).collect::<String>();
@@ -39,7 +38,7 @@ struct Text {
 }
 
 impl Text {
-    /// Returns a text of at most `words_max` words.
+    /// Returns a random string of at most `words_max` words.
     fn piece(&mut self, words_max: usize) -> String {
         let words = (0..self.rng.usize(1..=words_max)).filter_map(|_| self.rng.choice(&self.words));
         words.map(String::as_str).collect::<Vec<_>>().join(" ")

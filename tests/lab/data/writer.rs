@@ -1,4 +1,4 @@
-//! Sends many commands in pipelines of limited size, and fails if the server refuses one.
+//! Sends commands in bounded pipelines, and fails if the server rejects any of them.
 
 use anyhow::{Result, bail};
 use redis::{Cmd, Connection, ConnectionLike, Value};
@@ -27,7 +27,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Sends the remaining commands, and returns the number of all commands.
+    /// Flushes the remaining commands, and returns the total number sent.
     pub fn finish(mut self) -> Result<u64> {
         self.flush()?;
         Ok(self.sent)

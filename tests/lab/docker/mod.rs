@@ -18,14 +18,14 @@ use crate::{
     workspace,
 };
 
-/// The runc of Debian 13 would need a newer glibc.
+/// The Debian packages to fetch, by suite. runc comes from Debian 12 because the Debian 13 build needs a newer glibc.
 const DEBIAN: [(&str, &[&str]); 2] = [
     ("bookworm", &["runc", "gosu"]),
     ("trixie", &["containerd", "docker.io", "docker-cli", "docker-compose"]),
 ];
 const PLUGINS: &str = "usr/libexec/docker/cli-plugins";
 
-/// Fetches the engine's binaries, unless that was done before.
+/// Fetches the Docker engine's binaries, unless they are already cached.
 pub fn fetch() -> Result<Programs> {
     let dir = workspace().join("target/peers/docker");
     Programs::unpack_once(&dir, |downloads, root| {
@@ -53,17 +53,17 @@ impl Docker {
         Ok(Self { node: Sandbox::start(dir, &tools, &[("DOCKER_HOST", &socket)])?, tools })
     }
 
-    /// Returns the directory in which commands run. The engine can mount its files.
+    /// Returns the working directory for commands. The engine can mount files from it.
     pub fn dir(&self) -> &Path {
         self.node.dir()
     }
 
-    /// Runs `docker` with arguments that are separated by spaces, and returns its output.
+    /// Runs `docker` with space-separated arguments, and returns its output.
     pub fn docker(&self, arguments: &str) -> Result<String> {
         run("run docker", self.command().args(arguments.split(' ')))
     }
 
-    /// Adds the image of a server, with an entrypoint and a working directory like those of the official ones.
+    /// Adds a server image whose entrypoint and working directory mimic the official images.
     pub fn add_server(&self, image: &str, build: &str) -> Result<()> {
         let archive = kubernetes::fetch()?.root().join(format!("images/{}.tar", Store::want(build)?.name()));
         let loaded = run("load an image", self.command().args(["load", "--input"]).arg(archive))?;

@@ -1,14 +1,14 @@
-//! Every form of every write command that a client can send to a master, and so everything that a master can send to
-//! its replicas.
+//! Every form (syntax variant) of every write command that a client can send to a master. Together they cover everything that a
+//! master can send to its replicas.
 //!
-//! The text files in this directory hold a form in each line: `name | set-up | command`. Steps are separated by ` ; `
-//! and words by blanks. A word in double quotes may contain blanks, and `\n` in it is a line end. In a word,
+//! The text files in this directory list one form per line, as `name | set-up | command`. Steps are separated by ` ; ` and words by
+//! spaces. A double-quoted word may contain spaces, and `\n` for a newline. Within a word:
 //!
-//! - `@` at the beginning is the form's own key, `f:<name>:`, and `@1` is the same key with a `1` at its end;
-//! - `dump(@)` is the answer of `DUMP` for that key, and `functions()` is the answer of `FUNCTION DUMP`.
+//! - a leading `@` expands to the form's own key, `f:<name>:`, so `@1` is that key with `1` appended;
+//! - `dump(@)` expands to the `DUMP` payload of that key, and `functions()` to the reply to `FUNCTION DUMP`.
 //!
-//! A step that begins with `&` is a blocking command: the next steps run while it blocks, and `& join` waits for its
-//! answer. `~ 30` waits for 30 ms. `gone COMMAND …` waits until the command answers 0 or nil.
+//! A step that starts with `&` is a blocking command. The following steps run while it blocks, and `& join` waits for its reply.
+//! `~ 30` sleeps for 30 ms. `gone COMMAND …` polls until the command returns 0 or nil.
 
 mod step;
 
@@ -17,22 +17,22 @@ use anyhow::{Context, Result, ensure};
 use crate::client;
 use step::{Runner, Step};
 
-/// A form of a write command.
+/// One syntax variant of a write command, with the steps that set it up and run it.
 #[derive(Debug)]
 pub struct Form {
     pub name: &'static str,
     steps: Vec<Step>,
 }
 
-/// Outcome of a form: whether the server has it.
+/// Whether the server accepted a form of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Taken {
     Yes,
-    /// The server refused a command with this error.
+    /// The server rejected a command with the given error.
     No(String),
 }
 
-/// The forms of the first file empty the server, so it has to stay first.
+/// The files that list the forms. The first file's commands flush the server, so it must stay first.
 const FILES: [&str; 8] = [
     include_str!("whole.txt"),
     include_str!("strings.txt"),
@@ -44,10 +44,10 @@ const FILES: [&str; 8] = [
     include_str!("newer.txt"),
 ];
 
-/// Returns all forms, in the order in which they have to run.
+/// Returns all command forms, in the order in which they must run.
 ///
 /// # Errors
-/// A line of the files is not a valid form.
+/// One of the files contains an invalid line.
 pub fn all() -> Result<Vec<Form>> {
     let lines = FILES.iter().flat_map(|file| file.lines());
     lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(Form::parse).collect()
@@ -61,10 +61,10 @@ impl Form {
         std::str::from_utf8(name).ok()
     }
 
-    /// Runs the form on the server on this loopback port.
+    /// Runs the form against the server on the given loopback port.
     ///
     /// # Errors
-    /// The server does not answer. A refused command is not an error.
+    /// The server doesn't respond. A rejected command is not an error.
     pub fn run(&self, port: u16) -> Result<Taken> {
         let mut runner = Runner::new(client::connect(port)?, port);
         for step in &self.steps {

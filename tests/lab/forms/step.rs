@@ -9,17 +9,17 @@ use redis::{Cmd, Connection, ConnectionLike, Value};
 use crate::child::wait_for;
 use crate::client::{self, Info};
 
-/// Time limit for a command to block, and for a key to expire.
+/// Timeout when waiting for a command to block or for a key to expire.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Run(Vec<Word>),
-    /// Runs a command on another connection, and goes on when it blocks or answers.
+    /// Runs a command on a separate connection, and continues once it blocks or returns.
     Background(Vec<Word>),
     Join,
     Wait(Duration),
-    /// Repeats a command until it answers 0 or nil.
+    /// Repeats a command until it returns 0 or nil.
     Gone(Vec<Word>),
 }
 
@@ -31,7 +31,7 @@ pub enum Word {
 }
 
 impl Step {
-    /// Parses a step. The keys in it belong to the form with the name `form`.
+    /// Parses a step, expanding its key placeholders with the form name `form`.
     pub fn parse(text: &str, form: &str) -> Result<Self> {
         let words = words(text)?;
         let parse = |words: &[String]| words.iter().map(|word| Word::parse(word, form)).collect();
@@ -58,7 +58,7 @@ impl Word {
     }
 }
 
-/// Splits a text at blanks. Words in double quotes may contain blanks.
+/// Splits text into space-separated words. Double-quoted words may contain spaces.
 fn words(text: &str) -> Result<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = text.trim();
@@ -84,7 +84,7 @@ impl Runner {
         Self { connection, port, background: None }
     }
 
-    /// Runs a step. Returns the server's error if it refused the command.
+    /// Runs a step. Returns the server's error message if it rejected the command.
     pub fn run(&mut self, step: &Step) -> Result<Option<String>> {
         match step {
             Step::Run(words) => {
@@ -153,7 +153,7 @@ impl Runner {
     }
 }
 
-/// Returns the answer or the server's error, even if the error is inside the answer to a transaction.
+/// Sends a command, and returns its reply or the server's error, including an error nested in a transaction's reply.
 fn ask(connection: &mut Connection, command: &Cmd) -> Result<Result<Value, String>> {
     let answers = connection.req_packed_commands(&command.get_packed_command(), 0, 1)?;
     let answer = answers.into_iter().next().context("no answer")?;

@@ -1,4 +1,4 @@
-//! Short sequences of commands on keys of their own.
+//! Generates episodes: short command sequences that each use their own keys.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use super::{
     writer::Writer,
 };
 
-/// An episode that depends only on the grammar and on its seed.
+/// A short command sequence, fully determined by the grammar and a seed.
 #[derive(Clone, Debug)]
 pub struct Episode {
     pub seed: u64,
@@ -20,28 +20,28 @@ pub struct Episode {
 #[derive(Clone, Debug)]
 pub struct Step {
     pub words: Vec<Word>,
-    /// True for a generated command; false for one that prepares or encloses it.
+    /// Whether the command was generated from the grammar, as opposed to setting up or wrapping such a command.
     pub is_generated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Word {
     Text(Vec<u8>),
-    /// The answer of `DUMP` for this key.
+    /// A placeholder for the `DUMP` payload of the given key.
     Dump(String),
 }
 
-/// Runs any command that its arguments name.
+/// A Lua script that runs the command passed in its arguments.
 const SCRIPT: &str = "return redis.call(unpack(ARGV))";
 
-/// Commands that need others before and behind them.
+/// Commands that need setup and cleanup, as `(command, setup, cleanup)`.
 const AROUND: &[(&str, &str, &str)] = &[
     ("FLUSHDB", "SELECT 9", "SELECT 0"),
     ("HIMPORT", "HIMPORT PREPARE fields a b", "HIMPORT DISCARD fields"),
 ];
 
 impl Grammar {
-    /// Generates the episode with this seed.
+    /// Generates the episode for the given seed.
     #[must_use]
     pub fn episode(&self, seed: u64) -> Episode {
         let mut random = Rng::with_seed(seed);
@@ -70,7 +70,7 @@ impl Grammar {
         Episode { seed, steps }
     }
 
-    /// Chooses a command, more often if it has many words.
+    /// Picks a random command, favoring those with many keywords.
     fn choose(&self, random: &mut Rng) -> Option<&Documented> {
         let weight = |command: &Documented| 2 + command.arguments.iter().map(Argument::words).sum::<usize>();
         let mut at = random.usize(..self.commands.iter().map(weight).sum::<usize>().max(1));
@@ -92,7 +92,7 @@ impl Episode {
 }
 
 impl Step {
-    /// Returns the name of the command in capitals, also if a script calls it.
+    /// Returns the command's name in uppercase. For a command wrapped in `EVAL`, returns the name of the wrapped command.
     #[must_use]
     pub fn name(&self) -> String {
         let in_script = self.words.first() == Some(&text("EVAL"));
@@ -117,7 +117,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// Formats a word as a client would type it.
+/// Formats an argument as a user would type it, quoting and escaping it if necessary.
 #[must_use]
 pub fn quoted(word: &[u8]) -> String {
     let is_plain = !word.is_empty() && word.iter().all(|byte| byte.is_ascii_graphic() && *byte != b'"');

@@ -1,4 +1,4 @@
-//! The grammar of write commands, as a server tells it by `COMMAND DOCS`, and commands generated from it.
+//! Reads the grammar of write commands from a server's `COMMAND DOCS`, and generates random commands from it.
 
 mod episode;
 mod values;
@@ -13,7 +13,7 @@ use crate::stores::Version;
 
 pub use episode::{Episode, Step, Word, quoted};
 
-/// Commands that are not generated, with the reasons.
+/// Commands that are excluded from generation, each with the reason.
 const LEFT_OUT: &[(&str, &str)] = &[
     ("CLUSTER", "needs a cluster"),
     ("EVAL", "wraps other commands"),
@@ -28,7 +28,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
     ("TRIMSLOTS", "needs a cluster"),
 ];
 
-/// The write commands of a release.
+/// The syntax of a release's write commands.
 #[derive(Debug)]
 pub struct Grammar {
     commands: Vec<Documented>,
@@ -36,7 +36,7 @@ pub struct Grammar {
 
 #[derive(Debug)]
 struct Documented {
-    /// Name in capitals, with the subcommand if it is one.
+    /// The command's name in uppercase, followed by the subcommand, if any.
     name: Vec<String>,
     group: String,
     arguments: Vec<Argument>,
@@ -45,7 +45,7 @@ struct Documented {
 #[derive(Debug, Default)]
 struct Argument {
     name: String,
-    /// Type such as `key`, `integer`, `oneof` or `block`.
+    /// The argument's type, such as `key`, `integer`, `oneof` or `block`.
     kind: String,
     token: Option<String>,
     is_optional: bool,
@@ -55,15 +55,15 @@ struct Argument {
 }
 
 impl Argument {
-    /// Returns the number of words such as `GET` that the argument can have.
+    /// Returns the number of keywords, such as `GET`, in this argument and its nested arguments.
     fn words(&self) -> usize {
         usize::from(self.token.is_some()) + self.inside.iter().map(Self::words).sum::<usize>()
     }
 }
 
 impl Grammar {
-    /// Asks a server of 7.0 or later. Words that are newer than `newest` are omitted, which tells the grammar of
-    /// older releases.
+    /// Queries the grammar from a server running 7.0 or later. Syntax introduced after `newest` is omitted, which yields the
+    /// grammar of an older release.
     pub fn ask(store: &mut Connection, newest: Version) -> Result<Self> {
         let commands: Vec<Value> = redis::cmd("COMMAND").query(store)?;
         let mut writing = BTreeSet::new();
@@ -103,8 +103,8 @@ impl Grammar {
     }
 }
 
-/// Adds a command and its subcommands to `names` if they write. In an entry of `COMMAND`, the name comes first, the
-/// flags third and the subcommands tenth.
+/// Adds the write commands among a command and its subcommands to `names`. In an entry of the `COMMAND` reply, the name is the
+/// first element, the flags are the third and the subcommands are the tenth.
 fn note_writing(command: Value, names: &mut BTreeSet<String>) -> Result<()> {
     let mut parts = from_redis_value::<Vec<Value>>(command)?.into_iter();
     let name: String = from_redis_value(parts.next().context("a command without a name")?)?;

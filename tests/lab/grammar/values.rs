@@ -1,10 +1,10 @@
-//! Plausible values for arguments, and keys with data of the right type.
+//! Generates plausible argument values, and keys that hold data of the right type.
 
 use fastrand::Rng;
 
 use super::{Argument, Documented, Word};
 
-/// A type of data that a command needs in its key.
+/// The data type that a command expects its key to hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Data {
     String,
@@ -30,20 +30,20 @@ const COMMON: [Data; 8] = [
     Data::Stream,
 ];
 
-/// The keys of an episode.
+/// The keys used by one episode.
 pub struct Keys {
     prefix: String,
     known: Vec<(String, Data)>,
-    /// Commands that fill the keys, for all servers from 5.0 on.
+    /// Setup commands that populate the keys. They work on every release since 5.0.
     pub filling: Vec<Vec<Word>>,
 }
 
-/// Percentage of the keys that exist before the command.
+/// Percentage of keys that are populated before the command runs.
 const EXISTING_PERCENT: u8 = 80;
 const EXPIRING_PERCENT: u8 = 25;
-/// The year 2029, in seconds.
+/// A Unix timestamp in 2029, in seconds.
 const LATER_S: u64 = 1_866_440_000;
-/// Names of options, which are also names of members and values.
+/// Option keywords that are also used as members and values, where a parser could mistake them for options.
 const MISLEADING: [&str; 12] =
     ["GT", "KEEPTTL", "FIELDS", "store", "COUNT", "ANY", "PXAT", "get", "LIMIT", "IDS", "MAXLEN", "ACKED"];
 
@@ -103,7 +103,7 @@ pub fn text(word: &str) -> Word {
     Word::Text(word.into())
 }
 
-/// Returns a value for an argument that is neither a block nor a choice.
+/// Generates a value for a leaf argument, meaning one that is neither a `block` nor a `oneof`.
 pub fn value(argument: &Argument, of: &Documented, random: &mut Rng, keys: &mut Keys) -> Word {
     let name = of.name.first().map_or("", String::as_str);
     if argument.kind == "key" {
@@ -194,7 +194,7 @@ pub fn value(argument: &Argument, of: &Documented, random: &mut Rng, keys: &mut 
     })
 }
 
-/// Returns the type of data for a key. A destination may also hold another type, which is replaced.
+/// Picks the data type for a key. A destination key may be given a different type, which the command then overwrites.
 fn data(key: &str, command: &str, group: &str, random: &mut Rng) -> Data {
     let is_destination =
         matches!(key, "destination" | "dst" | "destkey" | "storekey" | "storedistkey" | "newkey");

@@ -1,4 +1,4 @@
-//! Writes a documented command with random options, order and letter case.
+//! Generates a command from its documented syntax, with random options, argument order and letter case.
 
 use fastrand::Rng;
 
@@ -7,16 +7,16 @@ use super::{
     values::{Keys, text, value},
 };
 
-/// Percentage of the optional arguments that are written.
+/// Probability, in percent, that an optional argument is included.
 const OPTIONS_PERCENT: u8 = 45;
 
-/// The state of one command.
+/// State for generating one command.
 pub struct Writer<'a> {
     random: &'a mut Rng,
     keys: &'a mut Keys,
     command: &'a Documented,
     letters: Letters,
-    /// The number that a count such as `numkeys` has announced for the next repeated argument.
+    /// The number of repetitions that a count argument such as `numkeys` specified for the next repeated argument.
     announced: Option<usize>,
     /// The number of keys written by the last repeated argument.
     keys_count: usize,
@@ -29,7 +29,7 @@ enum Letters {
     Mixed,
 }
 
-/// Words that stay together.
+/// A run of words that stay together when arguments are reordered.
 #[derive(Clone)]
 struct Part {
     words: Vec<Word>,
@@ -51,7 +51,7 @@ impl<'a> Writer<'a> {
         words
     }
 
-    /// Puts options in other places in half of all commands. Newer parsers accept many orders that are not documented.
+    /// Reorders the options in half of all commands, because newer servers accept many undocumented orders.
     fn reorder(&mut self, parts: &mut Vec<Part>) {
         let movable: Vec<_> =
             (0..parts.len()).filter(|at| parts.get(*at).is_some_and(|part| part.can_move)).collect();
@@ -122,7 +122,7 @@ impl<'a> Writer<'a> {
         parts
     }
 
-    /// Writes an argument without its own token.
+    /// Generates an argument's content, without its leading keyword.
     fn content(&mut self, argument: &Argument) -> Vec<Part> {
         match &*argument.kind {
             "pure-token" => Vec::new(),
@@ -154,7 +154,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Writes a block. Its options may move, and all other words stay with the word before them.
+    /// Generates a `block` argument. Its options may be reordered, but every other word stays attached to the preceding word.
     fn block(&mut self, block: &Argument) -> Vec<Part> {
         let mut parts: Vec<Part> = Vec::new();
         for argument in &block.inside {

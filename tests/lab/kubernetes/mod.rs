@@ -1,4 +1,4 @@
-//! A real Kubernetes of one node, with containerd, kube-proxy and CoreDNS, in a [`Sandbox`].
+//! A real single-node Kubernetes cluster with containerd, kube-proxy and CoreDNS, running in a [`Sandbox`].
 
 mod tools;
 
@@ -23,7 +23,7 @@ use crate::sandbox::{ROOT, Sandbox};
 const NODE: &str = "10.201.0.1";
 const PODS: &str = "10.202.0.0/24";
 const SERVICES: &str = "10.203.0.0/24";
-/// Number of volumes that claims can bind.
+/// Number of persistent volumes available for claims to bind to.
 const VOLUMES: usize = 12;
 
 /// A running cluster. Dropping it kills all of its processes.
@@ -57,7 +57,7 @@ impl Kubernetes {
         Ok(json!({ "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": format!("volume-{number}") }, "spec": spec }).to_string())
     }
 
-    /// Runs kubectl with arguments that are separated by spaces, and returns its output.
+    /// Runs `kubectl` with space-separated arguments, and returns its output.
     pub fn kubectl(&self, arguments: &str) -> Result<String> {
         self.kubectl_with(arguments, "")
     }
@@ -75,7 +75,7 @@ impl Kubernetes {
         self.enter(|| Ok(command.output()?))
     }
 
-    /// Kills a container by its ID in a pod's status.
+    /// Kills a container, given its ID from the pod's status.
     pub fn kill(&self, container: &str) -> Result<()> {
         let mut ctr = Command::new(self.tools.join("usr/bin/ctr"));
         ctr.arg("--address").arg(format!("/proc/{}/root/run/containerd/containerd.sock", self.node.pid()));
@@ -93,7 +93,7 @@ impl Kubernetes {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Runs a function in the node's network, from which pods and services can be reached.
+    /// Runs a closure in the node's network namespace, from which pods and services are reachable.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         let network = File::open(format!("/proc/{}/ns/net", self.node.pid()))?;
         let entered = || {
@@ -106,7 +106,7 @@ impl Kubernetes {
     }
 }
 
-/// Returns an address of a fully qualified name. The caller has to be in the node's network.
+/// Resolves a fully qualified name to an IPv4 address. The caller must be in the node's network namespace.
 pub fn resolve(name: &str) -> Result<Ipv4Addr> {
     if let Ok(address) = name.parse() {
         return Ok(address);

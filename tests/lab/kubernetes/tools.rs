@@ -17,9 +17,9 @@ use crate::{
     workspace,
 };
 
-/// Name of the image with the binary of this tree.
+/// Name of the image that contains the `segue` binary built from this tree.
 pub const IMAGE: &str = concat!("segue:", env!("CARGO_PKG_VERSION"));
-/// Images of servers, each with the build that it contains.
+/// The server images, each paired with the server build that it contains.
 const SERVERS: [(&str, &str); 3] =
     [("redis:7.0", "redis-7.0.15"), ("redis:8.0", "redis-8.0.2"), ("valkey:8.1", "valkey-8.1.1")];
 const CONDA: [(&str, &str); 4] = [
@@ -34,7 +34,7 @@ const CONDA: [(&str, &str); 4] = [
     ),
     ("coredns-1.8.4-ha8f183a_0.tar.bz2", "c08a38880c25d4e5ac2be81f308530d3be55a25b7ee6cbeea67552a449273c7e"),
 ];
-/// The runc of Debian 13 would need a newer glibc.
+/// The Debian packages to fetch, by suite. runc comes from Debian 12 because the Debian 13 build needs a newer glibc.
 const DEBIAN: [(&str, &[&str]); 2] = [
     ("bookworm", &["runc", "busybox-static"]),
     ("trixie", &["containerd", "containernetworking-plugins", "etcd-server", "catatonit"]),
@@ -44,7 +44,7 @@ fn directory() -> PathBuf {
     workspace().join("target/peers/kubernetes")
 }
 
-/// Fetches the binaries of a node and writes the images of the servers, unless that was done before.
+/// Fetches the node's binaries and builds the server images, unless they are already cached.
 pub fn fetch() -> Result<Programs> {
     let dir = directory();
     Programs::unpack_once(&dir, |downloads, root| {
@@ -62,7 +62,7 @@ pub fn fetch() -> Result<Programs> {
     })
 }
 
-/// Returns a directory with the binaries in `usr`, and with the images in `images`. That of Segue is made anew.
+/// Returns a directory with the node's binaries in `usr` and the container images in `images`. Segue's image is always rebuilt.
 pub(super) fn prepare() -> Result<PathBuf> {
     let (tools, dir) = (fetch()?, directory());
     let lock = File::create(dir.join(".lock"))?;
@@ -73,7 +73,7 @@ pub(super) fn prepare() -> Result<PathBuf> {
     Ok(tools.root().to_owned())
 }
 
-/// Unpacks `ip` and `nft` with their libraries, and writes scripts that run them wherever the directory is mounted.
+/// Unpacks `ip` and `nft` with their libraries, and writes wrapper scripts that work wherever the directory is mounted.
 fn write_network_tools(dir: &Path, downloads: &Path, root: &Path) -> Result<()> {
     let (apt, names) = (Apt::open(&dir.join("apt"), &["bookworm"])?, ["iproute2", "nftables"]);
     let mut packages = apt.libraries(&names)?;
@@ -90,7 +90,8 @@ fn write_network_tools(dir: &Path, downloads: &Path, root: &Path) -> Result<()> 
     Ok(())
 }
 
-/// Writes an image with a server and BusyBox. As in the official images, Valkey also has the names of Redis.
+/// Builds an image with a server and BusyBox. As in the official images, Valkey's binaries are also available under their Redis
+/// names.
 fn write_server(name: &str, server: &Store, tools: &Path) -> Result<()> {
     let (layer, server_root) = (tempfile::tempdir()?, server.folder.join("root"));
     let busybox = tools.join("bin/busybox");

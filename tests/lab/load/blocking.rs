@@ -1,4 +1,4 @@
-//! The load's second client. It sends blocking commands, which wait for elements that the first client writes.
+//! The load's second client, which sends blocking commands that wait for elements written by the first client.
 
 use std::thread;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::generator::Generator;
 use super::{Options, Shared, connected};
 use crate::command;
 
-/// Seconds that a command waits for an element.
+/// Timeout of each blocking command, in seconds.
 const WAIT_S: f64 = 0.05;
 /// Pause between commands. Without it, lists and sorted sets would be emptied as fast as they fill.
 const PAUSE: Duration = Duration::from_millis(5);

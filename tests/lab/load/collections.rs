@@ -1,4 +1,4 @@
-//! Steps on lists, sets, hashes, sorted sets, positions and HyperLogLogs.
+//! Generates load on lists, sets, hashes, sorted sets, geospatial indexes and HyperLogLogs.
 
 use redis::Cmd;
 
@@ -40,7 +40,7 @@ impl Generator {
         }
     }
 
-    /// Writes to sets of words (`u`) or of integers (`n`).
+    /// Generates commands that write to sets of words (key kind `u`) or of integers (`n`).
     pub(super) fn set_step(&mut self) -> Vec<Cmd> {
         let kind = self.one_of(&["u", "n"], "u");
         let (key, other) = self.two_keys(kind);

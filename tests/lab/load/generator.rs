@@ -1,9 +1,9 @@
-//! The seeded choice of the next commands.
+//! Generates the load's commands pseudorandomly from a seed.
 
 use fastrand::Rng;
 use redis::Cmd;
 
-/// A kind of step and its weight. The probability is the weight divided by the sum of all weights.
+/// A step generator and its relative weight. It is chosen with a probability of its weight divided by the sum of all weights.
 type Family = (u32, fn(&mut Generator) -> Vec<Cmd>);
 
 const FAMILIES: &[Family] = &[
@@ -24,12 +24,12 @@ const FAMILIES: &[Family] = &[
     (4, Generator::database_step),
 ];
 
-/// An endless sequence of commands, which depends only on the seed and never on the server's answers.
+/// An endless sequence of commands that depends only on the seed, never on the server's replies.
 #[derive(Debug)]
 pub struct Generator {
     pub(super) rng: Rng,
     pub(super) keys_per_type: u32,
-    /// Time part of the last stream ID. IDs only grow.
+    /// The timestamp part of the last generated stream ID. It never decreases.
     pub(super) stream_clock: u64,
 }
 
@@ -39,7 +39,7 @@ impl Generator {
         Self { rng: Rng::with_seed(seed), keys_per_type: keys_per_type.max(2), stream_clock: 0 }
     }
 
-    /// Returns the commands of one step, which belong together. They begin and end in database 0.
+    /// Returns the next group of related commands. Each group starts and ends with database 0 selected.
     pub fn step(&mut self) -> Vec<Cmd> {
         let total: u32 = FAMILIES.iter().map(|(weight, _)| weight).sum();
         let mut pick = self.rng.u32(0..total);
@@ -52,21 +52,20 @@ impl Generator {
         Vec::new()
     }
 
-    /// Returns a key of one type, such as `l:s:17`. Low numbers are more frequent, because real keys are not used
-    /// evenly either.
+    /// Returns a random key of the given type, such as `l:s:17`. Low numbers are more likely, to mimic the skew of real workloads.
     pub(super) fn key(&mut self, kind: &str) -> String {
         let limit = self.rng.u32(1..=self.keys_per_type);
         format!("l:{kind}:{}", self.rng.u32(0..limit))
     }
 
-    /// Returns two different keys of one type.
+    /// Returns two distinct keys of the given type.
     pub(super) fn two_keys(&mut self, kind: &str) -> (String, String) {
         let first = self.rng.u32(0..self.keys_per_type);
         let second = (first + self.rng.u32(1..self.keys_per_type)) % self.keys_per_type;
         (format!("l:{kind}:{first}"), format!("l:{kind}:{second}"))
     }
 
-    /// Returns a value: mostly a short word, sometimes a number, rarely something long or binary.
+    /// Returns a random value: usually a short word, sometimes a number, and occasionally long or binary data.
     pub(super) fn value(&mut self) -> Vec<u8> {
         match self.rng.u32(0..20) {
             0 => self.rng.i64(..).to_string().into_bytes(),
@@ -85,7 +84,7 @@ impl Generator {
         (0..length).map(|_| self.rng.lowercase()).collect()
     }
 
-    /// Returns one of 40 members, so that commands often find theirs.
+    /// Returns a random member from a pool of only 40, so that commands often hit an existing member.
     pub(super) fn member(&mut self) -> String {
         format!("m{}", self.rng.u32(0..40))
     }
@@ -94,7 +93,7 @@ impl Generator {
         self.rng.choice(choices).copied().unwrap_or(otherwise)
     }
 
-    /// Returns a time to live in seconds. Most outlast a test, and some end during it.
+    /// Returns a random TTL in seconds. Most TTLs outlast a test, but some expire during it.
     pub(super) fn ttl_s(&mut self) -> u32 {
         if self.rng.u32(0..8) == 0 { self.rng.u32(1..3) } else { self.rng.u32(600..7200) }
     }

@@ -1,8 +1,8 @@
-//! Write load like that of applications, from a seeded generator: the same seed gives the same commands.
+//! A realistic write load from a seeded generator. The same seed always produces the same commands.
 //!
-//! The load uses commands up to Redis 8.0, but writes nothing that 5.0 can't represent: no functions, field expiries,
-//! vector sets or searches by box. Every key begins with `l:`, so the load can run on a filled store. It uses
-//! databases 0, 3, 5, 6 and 7, and flushes 7 now and then. Its streams are created once and never removed.
+//! The load uses commands from releases up to Redis 8.0, but writes nothing that 5.0 can't represent: no functions, field TTLs,
+//! vector sets or bounding-box searches. Every key starts with `l:`, so the load can run on a server that already has data. It uses
+//! databases 0, 3, 5, 6 and 7, and occasionally flushes database 7. Its streams are created once and never deleted.
 
 mod blocking;
 mod collections;
@@ -28,14 +28,14 @@ use crate::{client, compare::show};
 pub use generator::Generator;
 pub use streams::prepare;
 
-/// Number of commands sent before their answers are read.
+/// Number of commands per pipeline.
 const PIPELINE_COMMANDS: usize = 32;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub seed: u64,
-    /// Approximate number of commands a second. Without it, the load is as fast as the server.
+    /// Approximate number of commands per second. If `None`, the load runs as fast as the server allows.
     pub rate_per_s: Option<u32>,
     /// Number of keys of each type.
     pub keys_per_type: u32,
@@ -47,7 +47,7 @@ impl Default for Options {
     }
 }
 
-/// A running load, which stops when it is dropped. If that happens during a panic, it prints the seed.
+/// A running load, which stops on drop. If it is dropped during a panic, it prints its seed.
 #[derive(Debug)]
 pub struct Load {
     seed: u64,
@@ -55,14 +55,14 @@ pub struct Load {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// Numbers of commands since the start of the load.
+/// Command counters since the load started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Commands that the server answered without an error.
+    /// Number of commands that succeeded.
     pub acknowledged: u64,
-    /// Commands that the server answered with an error.
+    /// Number of commands that returned an error.
     pub errors: u64,
-    /// Lost connections. Nobody knows whether the commands under way on them were carried out.
+    /// Number of lost connections. Commands that were in flight on them may or may not have been executed.
     pub disconnects: u64,
     /// The latest error.
     pub last_error: Option<String>,
@@ -78,11 +78,11 @@ struct Shared {
 }
 
 impl Load {
-    /// Creates the load's streams, and starts writing to the server on this loopback port. One connection sends
-    /// ordinary commands, another one blocking commands.
+    /// Creates the load's streams, and starts writing to the server on the given loopback port. One connection sends ordinary
+    /// commands, and a second sends blocking commands.
     ///
     /// # Errors
-    /// The server does not answer, or refuses to create a stream.
+    /// The server doesn't respond, or fails to create a stream.
     pub fn start(port: u16, options: Options) -> Result<Self> {
         streams::prepare(&mut client::connect(port)?, options.keys_per_type)?;
         let shared = Arc::new(Shared::default());
@@ -100,10 +100,10 @@ impl Load {
         self.shared.counts()
     }
 
-    /// Stops the load after the commands that are under way, and returns the final numbers.
+    /// Stops the load once in-flight commands have completed, and returns the final counters.
     ///
     /// # Errors
-    /// A thread of the load panicked.
+    /// One of the load's threads panicked.
     pub fn stop(mut self) -> Result<Counts> {
         let seed = self.seed;
         self.join().map_err(|()| anyhow!("the load with seed {seed} panicked"))?;
@@ -167,7 +167,7 @@ impl Shared {
     }
 }
 
-/// Returns the error in an answer, even if it is inside the answer to `EXEC`.
+/// Returns the first error in a reply, including errors nested in the reply to `EXEC`.
 fn first_error(answer: &Value) -> Option<String> {
     match answer {
         Value::ServerError(error) => Some(error.to_string()),
@@ -201,7 +201,7 @@ fn write(port: u16, options: Options, shared: &Shared) {
     }
 }
 
-/// Returns the connection. A lost one is replaced, after a pause if the store does not answer.
+/// Returns the connection, reconnecting if it was lost. Pauses briefly if the server doesn't respond.
 fn connected<'a>(
     connection: &'a mut Option<Connection>,
     port: u16,
@@ -219,7 +219,7 @@ fn connected<'a>(
     connection.as_mut()
 }
 
-/// Keeps a rate over the whole run. After a delay, the load does not catch up.
+/// A rate limiter for the load. It doesn't burst to catch up after a delay.
 struct Pace {
     per_command: Option<Duration>,
     due: Instant,

@@ -1,5 +1,5 @@
-//! Steps on streams. The generator chooses the IDs in `l:x:<n>`, which have two groups, and the server those in
-//! `l:xa:<n>`.
+//! Generates load on streams. The `l:x:<n>` streams use explicit IDs and have two consumer groups; the `l:xa:<n>` streams use
+//! server-generated IDs.
 
 use anyhow::{Result, bail};
 use redis::{Cmd, Connection};
@@ -10,10 +10,10 @@ use crate::command;
 const GROUPS: [&str; 2] = ["g1", "g2"];
 const CONSUMERS: [&str; 3] = ["consumer-1", "consumer-2", "consumer-3"];
 
-/// Creates the groups that the steps use.
+/// Creates the consumer groups that the load uses.
 ///
 /// # Errors
-/// The server does not answer, or refuses to create a group.
+/// The server doesn't respond, or fails to create a group.
 pub fn prepare(connection: &mut Connection, keys_per_type: u32) -> Result<()> {
     for n in 0..keys_per_type.max(2) {
         for group in GROUPS {
@@ -82,7 +82,7 @@ impl Generator {
         format!("{}-{}", self.stream_clock, self.rng.u32(1..5))
     }
 
-    /// Returns an ID that a stream may have had recently.
+    /// Returns a recent stream ID, which may or may not exist in a given stream.
     fn past_id(&mut self) -> String {
         let back = self.rng.u64(0..2000);
         format!("{}-{}", self.stream_clock.saturating_sub(back), self.rng.u32(1..5))

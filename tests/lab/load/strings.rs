@@ -1,4 +1,4 @@
-//! Steps on strings, numbers, bits and expiries.
+//! Generates load on strings, counters, bitmaps and key expiration.
 
 use redis::Cmd;
 
@@ -58,7 +58,7 @@ impl Generator {
         }]
     }
 
-    /// Changes expiries of keys of all types except streams, which must never expire.
+    /// Generates commands that change the TTL of a key of any type except streams, which must never expire.
     pub(super) fn expiry_step(&mut self) -> Vec<Cmd> {
         let kind = self.one_of(&["s", "s", "i", "f", "b", "q", "u", "n", "h", "z", "g", "p"], "s");
         let (key, ttl_s) = (self.key(kind), self.ttl_s());

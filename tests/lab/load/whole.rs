@@ -1,11 +1,11 @@
-//! Steps on whole keys, transactions, scripts and databases.
+//! Generates load with generic key commands, transactions, scripts and database commands.
 
 use redis::Cmd;
 
 use super::generator::Generator;
 use crate::command;
 
-/// Database that is flushed now and then, and holds nothing else.
+/// A scratch database that is flushed occasionally and used for nothing else.
 const SCRATCH_DATABASE: u8 = 7;
 
 impl Generator {

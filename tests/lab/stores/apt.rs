@@ -1,5 +1,5 @@
-//! Installs packages of any Debian suite into private directories. This changes nothing else on the machine and needs no
-//! privileges. Mirror, proxy and keys are those of the machine's own apt configuration.
+//! Installs packages from any Debian suite into private directories, without needing privileges or changing anything else on the
+//! machine. The mirror, proxy and keys come from the system's apt configuration.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,12 +13,12 @@ use super::name::Version;
 use super::step;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
-/// Names under which the machine's sources may list the Debian archive. All suites of the archive are on the same
-/// mirror. The archives for security and updates have other names and are ignored.
+/// Suite names that identify the main Debian archive in the system's apt sources. One mirror serves all of its suites. The security
+/// and updates archives use other names and are ignored.
 const ARCHIVE_SUITES: &[&str] =
     &["bullseye", "bookworm", "trixie", "forky", "sid", "oldstable", "stable", "testing", "unstable"];
 
-/// A private apt configuration with the package index of some suites.
+/// A private apt configuration with the package index for a set of suites.
 #[derive(Debug)]
 pub struct Apt {
     config: PathBuf,
@@ -26,8 +26,8 @@ pub struct Apt {
 }
 
 impl Apt {
-    /// Creates the private directories below `folder` and updates the index. The directories are kept between runs, so an
-    /// unchanged index is not downloaded again.
+    /// Creates the private directories under `folder` and updates the index. The directories are kept between runs, so an unchanged
+    /// index isn't downloaded again.
     pub fn open(folder: &Path, suites: &[&str]) -> Result<Self> {
         let label = suites.join("+");
         let folder = folder.join(&label);
@@ -59,7 +59,7 @@ impl Apt {
         }
     }
 
-    /// Returns the libraries that the packages need, directly or through other libraries.
+    /// Returns the libraries that the packages depend on, directly or transitively.
     pub fn libraries(&self, packages: &[&str]) -> Result<BTreeSet<String>> {
         let mut found: BTreeSet<String> =
             packages.iter().filter(|name| is_library(name)).map(|name| (*name).to_owned()).collect();
@@ -78,7 +78,7 @@ impl Apt {
         Ok(found)
     }
 
-    /// Downloads the packages and unpacks them together into `root`, where their links lead to each other's files.
+    /// Downloads the packages and unpacks them all into `root`, so that symlinks between packages resolve.
     pub fn unpack(&self, packages: &BTreeSet<String>, downloads: &Path, root: &Path) -> Result<()> {
         fs::create_dir_all(downloads)?;
         fs::create_dir_all(root)?;
@@ -130,14 +130,13 @@ fn mirror() -> Result<String> {
     }
 }
 
-/// Returns the text of a sources.list(5).
+/// Returns the contents of a sources.list(5) file for the given mirror and suites.
 fn sources(mirror: &str, suites: &[&str]) -> String {
     let signed_by = if Path::new(KEYRING).exists() { format!("signed-by={KEYRING}") } else { String::new() };
     suites.iter().map(|suite| format!("deb [arch=amd64 {signed_by}] {mirror} {suite} main\n")).collect()
 }
 
-/// Returns the text of an apt.conf(5) that keeps apt inside `folder`. Apt reads it after the machine's own
-/// configuration.
+/// Returns the contents of an apt.conf(5) file that confines apt to `folder`. Apt reads it after the system configuration.
 fn configuration(folder: &Path) -> String {
     let folder = folder.display();
     // The hooks are cleared because they belong to the machine's own apt and would change its caches. Container images
@@ -171,16 +170,16 @@ Acquire::https::Timeout "30";
     )
 }
 
-/// Returns the package in a line of `apt-cache depends`, such as `  Depends: libc6` or ` |PreDepends: a`. Virtual
-/// packages, which are in angle brackets, are ignored.
+/// Extracts the package name from a line of `apt-cache depends` output, such as `  Depends: libc6` or ` |PreDepends: a`. Virtual
+/// packages, which are shown in angle brackets, are ignored.
 fn dependency(line: &str) -> Option<&str> {
     let line = line.trim_start_matches([' ', '|']);
     let name = line.strip_prefix("Depends: ").or_else(|| line.strip_prefix("PreDepends: "))?;
     (!name.starts_with('<')).then_some(name)
 }
 
-/// Lets links that begin at the root of the file system lead to the same place below `root`, if it exists there. `up` leads from
-/// the directory to `root`.
+/// Rewrites absolute symlinks to point to the same path under `root`, if it exists there. `up` is the relative path from `folder`
+/// to `root`.
 fn keep_links_inside(root: &Path, folder: &Path, up: &Path) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;

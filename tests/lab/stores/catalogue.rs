@@ -1,7 +1,7 @@
-//! The servers that tests can use, and the sources that they are fetched from. This is the only list of them.
+//! The single list of the servers that tests can use, and the sources that they are fetched from.
 //!
-//! The versions in Debian's suites change. The table has the version at the time of writing; a fetched server's directory
-//! is named by the version that was really found. Wheels and conda packages are pinned and never change.
+//! Package versions in Debian suites change over time. The table lists the version at the time of writing, but a fetched server's
+//! directory is named after the version actually found. Wheels and conda packages are pinned.
 
 use super::name::{Family, StoreName, Version, Wanted};
 
@@ -15,32 +15,32 @@ pub struct Entry {
 
 #[derive(Debug)]
 pub enum Source {
-    /// The packages `<family>-server` and `<family>-tools` from the first suite that has them, with libraries from
-    /// all these suites.
+    /// The Debian packages `<family>-server` and `<family>-tools` from the first listed suite that has them. Libraries may come
+    /// from any of the listed suites.
     Debian { suites: &'static [&'static str] },
     /// The server and the command-line client in a Python wheel.
     PyPi {
         package: &'static str,
         version: &'static str,
-        /// Python version and platform tags with which pip chooses the wheel that contains this version.
+        /// The Python version that, together with the platform tags, makes pip select the wheel with this server version.
         python: &'static str,
         platforms: &'static [&'static str],
-        /// Suite whose libraries the server uses, because the machine's own may be too old for it. Without one, it
-        /// uses the machine's.
+        /// The Debian suite to take the server's libraries from, because the system's may be too old. If `None`, the system
+        /// libraries are used.
         libraries: Option<&'static str>,
     },
-    /// A package of conda-forge, with the libraries of Debian's unstable suite.
+    /// A conda-forge package, run with libraries from Debian unstable.
     Conda { package: &'static str, sha256: &'static str },
 }
 
 impl Entry {
-    /// Returns the exact name of the server that the catalogue expects.
+    /// Returns the entry's server name, with the exact version that the catalogue expects.
     #[must_use]
     pub const fn name(&self) -> StoreName {
         StoreName { family: self.family, version: Wanted::Exact(self.version) }
     }
 
-    /// Returns the name of the source in messages and in the file names of the version cache.
+    /// Returns a label for the source, used in messages and in the version cache's file names.
     #[must_use]
     pub fn source_label(&self) -> String {
         match self.source {
@@ -51,9 +51,8 @@ impl Entry {
     }
 }
 
-/// Returns the names of all servers in the catalogue. The newest entry of a release is named by the release, such as
-/// `redis-8.0`, because a suite may move on to the next patch version. Older entries are named by their exact
-/// version.
+/// Returns the names of all servers in the catalogue. The newest entry for each release is named without a patch version, such as
+/// `redis-8.0`, because its suite may move to a newer patch. Older entries are named with their exact version.
 #[must_use]
 pub fn all_names() -> Vec<StoreName> {
     let name = |entry: &'static Entry| {
@@ -65,7 +64,7 @@ pub fn all_names() -> Vec<StoreName> {
     CATALOGUE.iter().map(name).collect()
 }
 
-/// Returns the newest release of a family.
+/// Returns the newest release of a server family in the catalogue.
 #[must_use]
 #[allow(clippy::expect_used, reason = "the catalogue has a server of every family")]
 pub fn newest(family: Family) -> StoreName {
@@ -74,7 +73,7 @@ pub fn newest(family: Family) -> StoreName {
     StoreName { family, version: Wanted::Release { major, minor } }
 }
 
-/// Returns the sources that may have `name`, newest expected version first.
+/// Returns the catalogue entries that may provide `name`, newest expected version first.
 #[must_use]
 pub fn candidates(name: StoreName) -> Vec<&'static Entry> {
     let mut entries: Vec<_> = CATALOGUE
@@ -85,7 +84,7 @@ pub fn candidates(name: StoreName) -> Vec<&'static Entry> {
     entries
 }
 
-/// Returns the packages of a suite with the libraries that a server from a wheel needs.
+/// Returns the library packages from `suite` that a server from a Python wheel needs at run time.
 #[must_use]
 pub fn runtime_libraries(suite: &str) -> [&'static str; 6] {
     let ssl = if suite == OLDEST_SUITE { "libssl1.1" } else { "libssl3t64" };

@@ -1,4 +1,4 @@
-//! Fetches missing stores in parallel. Each source is fetched once, and only one fetch at a time uses a directory.
+//! Fetches missing servers in parallel. Each source is fetched once, and a lock keeps concurrent fetches out of the same directory.
 
 use std::{
     collections::HashMap,
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::progress::Progress;
 
-/// Number of progress steps for each server: fetching it, and trying to run it.
+/// Number of progress steps per server: one to fetch it, and one to check that it runs.
 const STEPS_PER_STORE: u64 = 2;
 
 /// Fetches the servers that are missing, and returns all of them in the order of `names`.
@@ -65,8 +65,7 @@ pub fn missing(stores: &Path, names: &[StoreName], progress: &Progress) -> Resul
     if failures.is_empty() { Ok(found) } else { Err(Error::msg(failures.join("\n"))) }
 }
 
-/// Locks the directory, and waits if another process is fetching into it. The lock is released when the returned file is
-/// dropped.
+/// Locks the directory, blocking while another process is fetching into it. The lock is released when the returned file is dropped.
 fn lock(stores: &Path, progress: &Progress) -> Result<File> {
     let path = stores.join(".lock");
     let file = File::options().create(true).truncate(false).write(true).open(&path)?;
@@ -79,7 +78,7 @@ fn lock(stores: &Path, progress: &Progress) -> Result<File> {
 
 struct Fetcher<'a> {
     stores: PathBuf,
-    /// Directory in which stores are built before they are moved to their place. It is removed at the end.
+    /// Staging directory in which servers are assembled before being moved into place. It is removed after the fetch.
     build: PathBuf,
     progress: &'a Progress,
     apts: Once<&'static [&'static str], Apt>,
@@ -114,7 +113,7 @@ impl Fetcher<'_> {
         )
     }
 
-    /// Returns the version that the source has now. Only Debian's suites change.
+    /// Returns the version that the source currently provides. Only Debian suites can change versions.
     fn current_version(&self, entry: &Entry) -> Result<Version> {
         let Source::Debian { suites } = entry.source else { return Ok(entry.version) };
         let package = format!("{}-tools", entry.family);
@@ -188,8 +187,8 @@ fn unpack_debian(apt: &Apt, family: Family, downloads: &Path, root: &Path) -> Re
     apt.unpack(&packages, downloads, root)
 }
 
-/// Returns the catalogue's list that contains only this suite. Package indexes are identified by these lists, so one
-/// index serves all servers that need it.
+/// Returns the catalogue's static suite list that contains only `suite`. Package indexes are keyed by these lists, so that all
+/// servers that need an index share it.
 fn suite_list(suite: &str) -> Result<&'static [&'static str]> {
     let suite_list = super::CATALOGUE.iter().find_map(|entry| match entry.source {
         Source::Debian { suites } if suites == [suite] => Some(suites),
@@ -198,12 +197,12 @@ fn suite_list(suite: &str) -> Result<&'static [&'static str]> {
     suite_list.with_context(|| format!("the catalogue has no entry with only the suite {suite}"))
 }
 
-/// Values that are created once for each key. Threads that ask for the same key wait for the first one.
+/// A map whose values are initialized once per key. Threads that request the same key wait for the first one to finish.
 struct Once<K, V> {
     slots: Mutex<HashMap<K, Slot<V>>>,
 }
 
-/// A value, or the message of the error that prevented it, which all callers get.
+/// A lazily initialized value or, if initialization failed, the error message that all callers receive.
 type Slot<V> = Arc<OnceLock<Result<Arc<V>, String>>>;
 
 impl<K: Eq + Hash, V> Once<K, V> {

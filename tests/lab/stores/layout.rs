@@ -1,4 +1,4 @@
-//! The directory of a server, and the wrapper scripts that run its programs from there.
+//! The directory layout of a fetched server, and the wrapper scripts that run its binaries.
 //!
 //! ```text
 //! <stores>/redis-8.0.2/
@@ -10,7 +10,7 @@
 //!   root/                the unpacked files: programs in usr/bin, libraries, and modules in modules
 //! ```
 //!
-//! A directory is built elsewhere and tried out, and moved to its place as the last step. It may be moved again.
+//! The directory is assembled and tested in a staging area, and moved into place as the last step. It remains relocatable.
 
 use std::fs;
 use std::io;
@@ -23,41 +23,41 @@ use anyhow::{Context, Result, anyhow, bail};
 use super::name::{Family, Version};
 use super::step;
 
-/// Directory of the modules below `root`.
+/// Name of the module directory under `root`.
 pub const MODULE_FOLDER: &str = "modules";
-/// Libraries that modules need, and that the servers of newer suites lack.
+/// Libraries that modules need but that servers from newer Debian suites don't include.
 const MODULE_LIBRARIES: [&str; 2] = ["libcrypto.so.1.1", "libssl.so.1.1"];
 
-/// A fetched store, ready to run.
+/// A fetched server, ready to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Store {
     pub family: Family,
     pub version: Version,
     pub folder: PathBuf,
     pub server: PathBuf,
-    /// The command-line client. Some sources have only the server.
+    /// Path of the command-line client, or `None` if the source only provides the server.
     pub cli: Option<PathBuf>,
     pub check_rdb: PathBuf,
 }
 
 impl Store {
-    /// Returns a name with the exact version, such as `redis-8.0.2`.
+    /// Returns the server's name with its exact version, such as `redis-8.0.2`.
     #[must_use]
     pub fn name(&self) -> String {
         folder_name(self.family, self.version)
     }
 
-    /// Returns the server below `stores` if it is there and complete.
+    /// Returns the given server version from the directory `stores`, if it has been fetched completely.
     #[must_use]
     pub fn at(stores: &Path, family: Family, version: Version) -> Option<Self> {
         let folder = stores.join(folder_name(family, version));
         folder.join("VERSION").is_file().then(|| Self::in_folder(folder, family, version))
     }
 
-    /// Returns the checker of append-only files.
+    /// Returns the path of the server's `check-aof` tool, creating its wrapper script on first use.
     ///
     /// # Errors
-    /// The server's directory can't be written to.
+    /// The server's directory isn't writable.
     pub fn check_aof(&self) -> Result<PathBuf> {
         let name = format!("{}-check-aof", self.family);
         let wrapper = self.folder.join("bin").join(&name);
@@ -72,10 +72,10 @@ impl Store {
         Ok(wrapper)
     }
 
-    /// Returns the module files that came with the server.
+    /// Returns the paths of the modules bundled with the server.
     ///
     /// # Errors
-    /// No module came with it.
+    /// The server has no bundled modules.
     pub fn modules(&self) -> Result<Vec<PathBuf>> {
         let folder = self.folder.join("root").join(MODULE_FOLDER);
         let files = fs::read_dir(&folder).with_context(|| format!("{} has no modules", self.name()))?;
@@ -92,7 +92,7 @@ impl Store {
     }
 }
 
-/// Returns the libraries that came with a module's own server, so that other servers can load the module, too.
+/// Returns the libraries bundled with the server that a module came from, which other servers need in order to load the module.
 #[must_use]
 pub fn module_libraries(module: &Path) -> Vec<String> {
     let Some(root) = module.parent().and_then(Path::parent) else { return Vec::new() };
@@ -104,8 +104,8 @@ fn folder_name(family: Family, version: Version) -> String {
     format!("{family}-{version}")
 }
 
-/// Turns `built/root` into a server and moves it below `stores`, unless the same server is there already. The server
-/// itself reports its version.
+/// Installs the files in `built/root` as a server under `stores`, unless that version is already installed. The version is
+/// determined by running the server binary.
 pub fn install(stores: &Path, built: &Path, family: Family, source: &str) -> Result<Store> {
     let root = built.join("root");
     prune(&root)?;
@@ -146,8 +146,8 @@ fn check_server(program: &Path, source: &str) -> Result<Version> {
         .with_context(|| format!("{source}: the server reports no version: {banner:?}"))
 }
 
-/// Checks that the client reports the server's version: it prints `redis-cli 8.0.2`, in some builds followed by
-/// `(git:…)`.
+/// Checks that the command-line client has the same version as the server. It prints a line such as `redis-cli 8.0.2`, followed by
+/// `(git:…)` in some builds.
 fn check_cli(program: &Path, source: &str, version: Version) -> Result<()> {
     let banner = step::run(&format!("test {source}"), Command::new(program).arg("--version"))?;
     if !banner.split_whitespace().any(|word| word == version.to_string()) {
@@ -156,7 +156,7 @@ fn check_cli(program: &Path, source: &str, version: Version) -> Result<()> {
     Ok(())
 }
 
-/// Removes files that no program here reads.
+/// Removes unpacked files that the tests never use.
 fn prune(root: &Path) -> Result<()> {
     for part in ["etc", "var", "usr/share/man", "usr/share/locale", "usr/share/bash-completion"] {
         step::remove_folder(&root.join(part))?;
@@ -164,7 +164,7 @@ fn prune(root: &Path) -> Result<()> {
     step::remove_folder(&root.join("usr/lib/x86_64-linux-gnu/gconv"))
 }
 
-/// Returns the path of the dynamic loader below `root`, if the server came with its own libraries.
+/// Returns the path of the dynamic loader under `root`, if the server came with its own libraries.
 fn loader(root: &Path) -> Option<String> {
     ["lib64", "usr/lib64", "lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu"]
         .into_iter()
@@ -172,8 +172,8 @@ fn loader(root: &Path) -> Option<String> {
         .find(|path| root.join(path).is_file())
 }
 
-/// Creates a link by which the server can be called under another name. Under the name of a checker, it runs as that
-/// checker.
+/// Creates a symlink to the server binary under another name. When invoked under the name of a check tool, the server acts as that
+/// tool.
 fn link_server_as(root: &Path, family: Family, name: &str) -> Result<()> {
     match symlink(format!("{family}-server"), root.join("usr/bin").join(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error.into()),

@@ -1,11 +1,11 @@
-//! Names of servers: `redis-8.0` (a release) or `redis-8.0.2` (an exact version).
+//! Parses server names such as `redis-8.0` (a release) or `redis-8.0.2` (an exact version).
 
 use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Error, anyhow};
 
-/// Servers that share a code base and version numbers.
+/// A family of servers that share a code base and a version numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Family {
     Redis,
@@ -14,7 +14,7 @@ pub enum Family {
 }
 
 impl Family {
-    /// Returns the first part of the names of servers, packages and programs.
+    /// Returns the prefix used in the family's server, package and binary names.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -61,8 +61,7 @@ impl Version {
         banner.split_whitespace().find_map(|word| word.strip_prefix("v=")?.parse().ok())
     }
 
-    /// Returns the upstream version in the version of a Debian package, such as `5:8.0.6-3` or
-    /// `8.1.1+dfsg1-3~bpo12+1`.
+    /// Extracts the upstream version from a Debian package version, such as `5:8.0.6-3` or `8.1.1+dfsg1-3~bpo12+1`.
     #[must_use]
     pub fn in_debian(version: &str) -> Option<Self> {
         let upstream = version.split_once(':').map_or(version, |(_epoch, rest)| rest);
@@ -92,7 +91,7 @@ impl FromStr for Version {
     }
 }
 
-/// Version that a caller asks for.
+/// The server family and version that a caller requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StoreName {
     pub family: Family,
@@ -102,7 +101,7 @@ pub struct StoreName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Wanted {
     Exact(Version),
-    /// The newest patch version of `major.minor` that a source has.
+    /// The newest available patch version of `major.minor`.
     Release {
         major: u32,
         minor: u32,

@@ -1,5 +1,5 @@
-//! Runs the programs that a fetch needs, with a time limit and a limited number of tries. The error names the step,
-//! the command and the end of its output.
+//! Runs the external commands of a fetch, with timeouts and a limited number of retries. Errors include the step, the command and
+//! the last lines of its output.
 
 use std::fs::{self, File};
 use std::io::{Read, Seek};
@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 
-/// Number of times that a step which needs the network is tried.
+/// Maximum number of attempts for a step that uses the network.
 pub const STEP_TRIES_MAX: u32 = 6;
-/// Time limit for each try. It is long enough for a slow network; the programs notice a dead one themselves.
+/// Timeout for each attempt. It is long enough for a slow network; the commands detect a dead network themselves.
 pub const STEP_TIME_MAX: Duration = Duration::from_secs(600);
-/// Total time after which a step is not tried again.
+/// Total elapsed time after which a step is no longer retried.
 const TRIES_TIME_MAX: Duration = Duration::from_secs(900);
-/// Pause after the first try. It doubles after each further one, because an overloaded mirror, or one that is being
-/// updated, may need a minute.
+/// Delay before the first retry. It doubles with each further retry, because a mirror that is overloaded or being updated may need
+/// a minute to recover.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const STDERR_TAIL_LINES: usize = 8;

@@ -1,7 +1,7 @@
-//! Remembers the version that each source had when it was last asked, in `<stores>/.found/<source>`.
+//! Caches the last known version of each source in `<stores>/.found/<source>`.
 //!
-//! With this, a fetch can tell without the network whether the newest patch version of a release is present, although
-//! a suite may have moved on since the catalogue was written.
+//! The cache lets a fetch determine offline whether the newest patch version of a release is present, even if a Debian suite has
+//! been updated since the catalogue was written.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::catalogue::{Entry, candidates};
 use super::layout::Store;
 use super::name::{StoreName, Version, Wanted};
 
-/// Returns the server with this name if it is present and no source has to be asked.
+/// Returns the requested server if it is present and can be identified without querying a source.
 #[must_use]
 pub fn find(stores: &Path, name: StoreName) -> Option<Store> {
     if let Wanted::Exact(version) = name.version {
@@ -27,7 +27,7 @@ pub fn find(stores: &Path, name: StoreName) -> Option<Store> {
     None
 }
 
-/// Records the version that a source has.
+/// Records the version that a source currently provides.
 pub fn record(stores: &Path, entry: &Entry, version: Version) -> Result<()> {
     let folder = stores.join(".found");
     fs::create_dir_all(&folder)?;

@@ -1,4 +1,4 @@
-//! The comparison finds every kind of difference between two real servers, and reports nothing else.
+//! Tests that the data comparison finds every kind of difference between two real servers, with no false positives.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -9,7 +9,7 @@ use segue_lab::data::{self, Newer};
 use segue_lab::server::{self, Server};
 use segue_lab::stores::Store;
 
-/// A Redis 8.0 and an older server.
+/// The two servers to compare: Redis 8.0 and an older release.
 struct Lab {
     first: Server,
     second: Server,
@@ -30,8 +30,7 @@ impl Lab {
         run(&mut self.second.client()?, commands)
     }
 
-    /// Checks that the comparison finds exactly one difference, at this key, and that its description contains
-    /// `words`.
+    /// Checks that the comparison finds exactly one difference, at `key`, and that its description contains `words`.
     fn check_only_difference(&self, key: &str, words: &str) -> Result<()> {
         let comparison = compare::compare(self.first.port(), self.second.port())?;
         assert_eq!(comparison.differences_total, 1, "{comparison}");
@@ -52,8 +51,7 @@ fn run(connection: &mut Connection, commands: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Writes the same data to both servers, changes the second one by `changes`, and checks that this is
-/// found.
+/// Writes the same data to both servers, applies `changes` to the second, and checks that the comparison finds the difference.
 fn check_finds(commands: &[&str], changes: &[&str], key: &str, words: &str) {
     check_finds_in("redis-6.0", commands, changes, key, words);
 }

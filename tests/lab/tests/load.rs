@@ -1,4 +1,4 @@
-//! Tests of the write load: it runs without errors, and a replica of the same release receives the same data.
+//! Tests that the write load runs without errors, and that a replica of the same release ends up with the same data.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -11,7 +11,7 @@ use segue_lab::server::{Options, Server};
 use segue_lab::stores::Store;
 use segue_lab::{compare, data};
 
-/// Time limit for each step.
+/// Timeout for each step of a test.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
 fn await_acknowledged(load: &Load, count: u64) {

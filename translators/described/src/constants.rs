@@ -19,7 +19,7 @@ impl Constants {
             .all(|(offset, expected)| input.get(*offset..).is_some_and(|sent| sent.starts_with(expected)))
     }
 
-    /// Returns whether `bytes` at `offset` is one of the constants.
+    /// Returns whether `bytes` is one of the constants, and is expected at `offset`.
     pub fn contains(&self, offset: usize, bytes: &[u8]) -> bool {
         self.0.iter().any(|(known, expected)| *known == offset && **expected == *bytes)
     }

@@ -36,8 +36,7 @@ pub struct Decoded {
     pub release: Release,
     /// The number that the description assigns to `release`.
     pub release_number: i128,
-    /// The value that the description's `request` parameter had for this message, which identifies the kind of request that it
-    /// replies to.
+    /// The kind of request that this message replies to, as passed in the description's `request` parameter.
     pub request: i128,
     /// The kind of the message.
     pub name: &'static str,
@@ -46,7 +45,7 @@ pub struct Decoded {
     pub value: Value,
     /// Decoder findings that aren't visible in `value`, such as a wrong checksum.
     pub remarks: Vec<Remark>,
-    /// The bytes as they were sent.
+    /// The message's raw bytes, exactly as sent.
     pub raw: Vec<u8>,
 }
 
@@ -78,8 +77,8 @@ struct Stream {
 }
 
 impl<'a> Decoder<'a> {
-    /// Creates a decoder, given the dialer's and the listener's releases. A release that is announced in the stream can be left
-    /// out; otherwise a missing release defaults to the newest.
+    /// Creates a decoder, given the dialer's and the listener's releases. A release may be omitted, in which case the decoder uses
+    /// the one announced in the stream, or else the newest.
     #[must_use]
     pub fn new(protocol: &'a Described, releases: [Option<&Release>; 2]) -> Self {
         let description = &*protocol.0;
@@ -282,7 +281,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Decodes a message into words for an operator who is tapping the link.
+/// Decodes a message into a flat list of field names and values, for display to an operator who is tapping the link.
 pub fn tapped_words(
     description: &Description,
     piece: &Piece,
@@ -308,7 +307,7 @@ pub fn tapped_words(
     words
 }
 
-/// Adds the name and the value of each field.
+/// Flattens `value` into `words`, appending the dotted name and the value of each field.
 fn add_words(value: &Value, name: &str, words: &mut Vec<TappedWord>) {
     let inner = |id: &str| if name.is_empty() { id.to_owned() } else { format!("{name}.{id}") };
     match value {

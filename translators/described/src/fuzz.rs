@@ -8,14 +8,14 @@ use segue_core::{
 
 use crate::Described;
 
-/// The descriptions that come with Segue.
+/// The descriptions that ship with Segue, as `(file name, contents)` pairs.
 const SHIPPED: [(&str, &str); 3] = [
     ("blockd.ksy", include_str!("../blockd.ksy")),
     ("moosefs.ksy", include_str!("../moosefs.ksy")),
     ("zookeeper.ksy", include_str!("../zookeeper.ksy")),
 ];
 
-/// Kept small so that fuzz inputs can reach the limit.
+/// Buffer limit for fuzzed sessions, kept small so that fuzz inputs can reach it.
 const HELD_BYTES_MAX: usize = 4096;
 
 /// Fuzzes the description parser if the first byte is even, and a session otherwise.

@@ -62,7 +62,7 @@ fn width(number: NumberType) -> Option<i128> {
     (!number.is_varint()).then(|| number.bits().into())
 }
 
-/// Returns whether an element with these operations can be dropped from its list.
+/// Returns whether these operations can cause a list element to be dropped.
 pub fn can_vanish(element: &[Op]) -> bool {
     let is_dropped =
         |outcome: &Outcome| matches!(outcome, Outcome::Gone(rule, _) if *rule != LossRule::Refuse);

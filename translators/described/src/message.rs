@@ -44,15 +44,16 @@ pub struct Judged {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// More input is needed: at least this many bytes in total.
+    /// More input is needed. Holds the minimum total number of bytes required.
     Wait(usize),
-    /// The message, of this size, passes through unchanged. It may not have fully arrived yet.
+    /// The message passes through unchanged. Holds its size in bytes; some of them may not have arrived yet.
     Same(usize),
-    /// The message, of this input size, was translated into the output buffer.
+    /// The message was translated into the output buffer. Holds the number of input bytes that it occupied.
     Rewritten(usize),
-    /// The message, of this size, is dropped because the receiver has no equivalent. It may not have fully arrived yet.
+    /// The message is dropped because the receiver has no equivalent. Holds its size in bytes; some of them may not have arrived
+    /// yet.
     LeftOut(usize),
-    /// The message shows that the sender runs this release, rather than the one the plan was compiled for.
+    /// The message announced a sender release other than the one the plan was compiled for. Holds the index of that release.
     Learned(usize),
 }
 

@@ -47,7 +47,7 @@ pub struct Field {
     pub repeat: Repeat,
     pub size: Size,
     pub content: Content,
-    /// Set by `pad-right`, and by `strz` with a `size`.
+    /// The field's padding, set by `pad-right` or by `strz` with a `size`.
     pub fill: Option<Fill>,
     /// Index in [`Model::enums`] of the enum for this field's values.
     pub values: Option<usize>,
@@ -85,7 +85,7 @@ pub enum Content {
 }
 
 impl Content {
-    /// Returns every case of a switch, or just this content if it isn't a switch.
+    /// Returns the content of every case of a type switch, or just `self` if it isn't a switch.
     pub fn cases(&self) -> Vec<&Self> {
         match self {
             Self::Switch(switch) => switch
@@ -103,7 +103,7 @@ impl Content {
         matches!(self, Self::Bytes | Self::Text)
     }
 
-    /// Returns whether every case is a number that satisfies the predicate.
+    /// Returns whether this content, or every case of it if it is a switch, is a number that satisfies the predicate.
     pub fn is_number(&self, is: fn(&NumberType) -> bool) -> bool {
         self.cases().iter().all(|case| matches!(case, Self::Number(number) if is(number)))
     }
@@ -220,7 +220,7 @@ impl ChecksumAlgorithm {
 #[derive(Debug)]
 pub struct Enumeration {
     pub name: String,
-    /// The type that the enum is defined in.
+    /// Index of the type in which the enum is defined.
     pub scope: usize,
     pub values: Vec<EnumValue>,
 }
@@ -228,13 +228,13 @@ pub struct Enumeration {
 #[derive(Debug)]
 pub struct EnumValue {
     pub number: i128,
-    /// Name of the value. Static, because it is also the label of a metric.
+    /// Name of the enum value. It is `'static` because it is also used as a metric label.
     pub id: &'static str,
     /// Index in [`Model::releases`] of the release that introduced the value.
     pub since: Option<usize>,
     /// Index of the release that removed the value.
     pub before: Option<usize>,
-    /// The substitute for releases in which this value doesn't exist.
+    /// The value to send instead to releases that lack this one.
     pub instead: Option<i128>,
     pub loss: LossRule,
     /// If set, only this side of a connection sends the value.
@@ -248,7 +248,7 @@ pub struct ValueRange {
     pub max: i128,
     pub since: Option<usize>,
     pub before: Option<usize>,
-    /// The substitute for releases in which these values don't exist.
+    /// The value to send instead to releases that lack this range.
     pub write: Option<i128>,
     pub loss: LossRule,
 }
@@ -295,7 +295,7 @@ pub struct Unframed {
     pub until: Vec<u8>,
 }
 
-/// A field or instance that an expression refers to, along with the type that it belongs to.
+/// A field or instance that an expression refers to, along with the index of the type that declares it.
 pub enum Referent<'a> {
     Field(usize, usize),
     Instance(usize, &'a Expression),
@@ -306,7 +306,7 @@ impl Model {
         self.types.iter().flat_map(|kind| &kind.fields).any(|field| field.rules.is_secret)
     }
 
-    /// Resolves a path used in an expression of type `from`. A path through a switch or `_parent` can have several referents.
+    /// Resolves a path used in an expression within type `from`. A path through a switch or `_parent` can refer to several fields.
     pub fn resolve(&self, from: usize, names: &[String]) -> Vec<Referent<'_>> {
         let parts = |field: &Field| -> Vec<usize> {
             let part = |case: &Content| if let Content::Part(kind) = case { Some(*kind) } else { None };

@@ -8,7 +8,7 @@ pub const VARINT_BYTES_MAX: usize = 10;
 /// The encoding of a number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NumberType {
-    /// 1 to 8 for [`Packing::Bytes`], otherwise 0.
+    /// Width of the number in bytes: 1 to 8 for [`Packing::Bytes`], and 0 for bit fields and varints.
     pub bytes: u8,
     pub is_signed: bool,
     /// Whether the least significant byte, bit or 7-bit group comes first.
@@ -22,7 +22,7 @@ pub enum Packing {
     Bytes,
     /// A bit field of 1 to 64 bits.
     Bits(u8),
-    /// Seven bits per byte. The highest bit is set in every byte but the last.
+    /// A varint with seven bits per byte. The highest bit is set in every byte but the last.
     Varint,
 }
 
@@ -59,7 +59,7 @@ impl NumberType {
         self.range().contains(other.range().start()) && self.range().contains(other.range().end())
     }
 
-    /// Returns the bit pattern of a floating-point number of this size.
+    /// Converts `value` to a floating-point number of this type's width, and returns its bit pattern.
     pub fn float_bits(self, value: f64) -> i128 {
         if self.bytes == 4 { (value as f32).to_bits().into() } else { value.to_bits().into() }
     }

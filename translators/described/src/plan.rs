@@ -72,7 +72,7 @@ pub type Slot = u16;
 pub const REQUEST: [Slot; 2] = [0, 1];
 /// Scratch slot for values that are never read.
 pub const UNUSED: Slot = 2;
-/// The slot from which [`Back::Solve`] expressions read the size or count that was actually written.
+/// The slot that holds the size or count actually written, for use by [`Back::Solve`] expressions.
 pub const RESULT: Slot = 3;
 /// The first slot available for fields; lower slots are reserved.
 pub const SLOT_FIRST: usize = 4;
@@ -98,18 +98,18 @@ pub struct AnswerPlan {
 
 #[derive(Debug, PartialEq)]
 pub enum Op {
-    /// Keeps this many bytes.
+    /// Copies the given number of bytes unchanged.
     Keep(usize),
-    /// Verifies and keeps these exact bytes. Any mismatch makes the message malformed.
+    /// Checks that the input matches the given bytes, and copies them. A mismatch makes the message malformed.
     Constant(Box<[u8]>),
     /// Copies all remaining bytes of the enclosing nested type unchanged.
     KeepRest,
     KeepSized(Expr),
-    /// Keeps a list of fixed-size elements, given the element count and the element size.
+    /// Copies a list of fixed-size elements unchanged, given the element count and the element size.
     KeepList(Expr, usize),
-    /// Keeps a NUL-terminated string, including the terminator.
+    /// Copies a NUL-terminated string unchanged, including the terminator.
     KeepText,
-    /// Keeps a number and stores its value in a slot for later operations.
+    /// Copies a number unchanged, and stores its value in a slot for later operations.
     Load(Load),
     /// A group of bit fields packed into shared bytes. The flag is true if none of them can change.
     Bits(Vec<Op>, bool),
@@ -121,8 +121,8 @@ pub enum Op {
     InsertNumber(Box<InsertNumber>),
     /// Sets the size or count of a field that has no content: 0 for empty, or the sender's value for null.
     SetLength(Back, Expr, Name),
-    /// Refuses the message, because its translated length makes the receiver expect this field and there is no value to write for
-    /// it.
+    /// Refuses the message because, given the translated length, the receiver expects the named field, and there is no value to
+    /// write for it.
     Unfounded(Name),
     /// Replaces the sender's constant with the receiver's equivalent constant.
     Replace(Box<[u8]>, Box<[u8]>),
@@ -130,7 +130,7 @@ pub enum Op {
     Drop(Box<Dropped>),
     /// Inside [`Self::Drop`]: consumes a number and stores it in the slot.
     PassNumber(NumberType, Slot, Harmless),
-    /// Inside [`Self::Drop`]: consumes the rest of the part. Content equal to the given default is dropped without a loss.
+    /// Inside [`Self::Drop`]: consumes the rest of the nested type. Content equal to the given default is dropped without a loss.
     PassRest(Box<[u8]>, Option<Fill>),
     /// Inside [`Self::Drop`]: consumes a NUL-terminated string. A string equal to the given default is dropped without a loss.
     PassText(Box<[u8]>),
@@ -145,7 +145,7 @@ pub enum Op {
     Checksum(Box<Checksum>),
 }
 
-/// Values of a number that can be omitted without a loss.
+/// The values for which dropping a numeric field doesn't count as a loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Harmless {
     All,
@@ -163,7 +163,7 @@ pub enum Harmless {
 pub struct Load {
     pub number: NumberType,
     pub slot: Slot,
-    /// Whether the value is referenced from outside its own part.
+    /// Whether the value is referenced from outside the type that declares it.
     pub is_exported: bool,
 }
 
@@ -176,10 +176,10 @@ pub struct Number {
     pub target: Slot,
     pub values: Option<ValueMap>,
     pub announced: Option<Announcement>,
-    /// Written in place of a value that the receiver can't hold.
+    /// The value to write if the receiver's field can't represent the sender's value.
     pub default: Option<i128>,
     pub loss: LossRule,
-    /// Whether this is a length that [`Back::Solve`] computes over several passes.
+    /// Whether the field is a length that [`Back::Solve`] computes over several passes.
     pub is_settled: bool,
     pub name: Name,
 }
@@ -237,7 +237,7 @@ impl ValueMap {
     }
 }
 
-/// A number that announces the sender's release.
+/// A numeric field that announces the sender's release.
 #[derive(Debug, PartialEq)]
 pub struct Announcement {
     /// The lowest value that announces each release, paired with the release's index and sorted by value.
@@ -253,7 +253,7 @@ pub struct InsertNumber {
     pub write: NumberType,
     pub value: Expr,
     pub slot: Slot,
-    /// Whether this is a length that [`Back::Solve`] computes over several passes.
+    /// Whether the field is a length that [`Back::Solve`] computes over several passes.
     pub is_settled: bool,
     pub name: Name,
 }
@@ -266,10 +266,10 @@ pub enum Back {
     /// Patches the length field in `slot` in place, which is safe because nothing else depends on it. The content size is
     /// computed from the field as `value * times + plus`.
     Length { slot: Slot, number: NumberType, times: i128, plus: i128 },
-    /// Checks whether the size expression already equals the size that was written, which is in [`RESULT`]. If it doesn't,
-    /// assigns each listed slot the value of its paired expression.
+    /// Compares the size expression with the size actually written, which is in [`RESULT`]. If they differ, sets each listed slot
+    /// to the value of its paired expression.
     Solve(Expr, Vec<(Slot, Expr)>),
-    /// Pads or trims the content.
+    /// Pads or trims the content to the size that the receiver expects.
     Fit(Box<Fit>),
     /// For a `repeat-until` list, checks that this condition holds for the last element written and for no other.
     Last(Expr),
@@ -311,8 +311,8 @@ pub enum Cause {
     Content,
     /// The receiver's condition reads a length that is recomputed over several passes.
     Length,
-    /// The condition reads the field's own size or count. The field is written if it was sent. If it wasn't, the receiver may
-    /// expect it only when this expression is 0.
+    /// The condition depends on the field's own size or count. The field is written if it was sent. Otherwise, the receiver may
+    /// only expect the field if the given length expression is 0.
     OwnLength(Expr),
 }
 
@@ -365,7 +365,7 @@ pub struct Checksum {
     pub algorithm: ChecksumAlgorithm,
     /// For each field that the checksum covers, the indices of the recorded byte positions (marks) at its start and end.
     pub over: Vec<(usize, usize)>,
-    /// The slot of the checksum that was sent.
+    /// The slot that holds the sender's checksum.
     pub source: Option<Slot>,
     /// The slot and encoding of the checksum to write.
     pub target: Option<(Slot, NumberType)>,
@@ -506,7 +506,7 @@ impl Op {
             }
     }
 
-    /// Returns whether a value read by this operation is referenced from outside its own part.
+    /// Returns whether a value read by this operation is referenced from outside the type that declares it.
     fn is_exported(&self) -> bool {
         let any = |ops: &[Self]| ops.iter().any(Self::is_exported);
         match self {
@@ -548,7 +548,7 @@ pub fn tidy(ops: Vec<Op>) -> Vec<Op> {
     tidied
 }
 
-/// Like [`tidy`], for a part whose end is known: trailing operations that change nothing are collapsed into one unparsed copy.
+/// Like [`tidy`], for a nested type of known size. Also collapses trailing operations that change nothing into a single copy.
 pub fn tidy_to_end(ops: Vec<Op>) -> Vec<Op> {
     let mut ops = tidy(ops);
     let mut kept = ops.iter().rposition(|op| !op.is_opaque()).map_or(0, |last| last + 1);

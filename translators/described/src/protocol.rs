@@ -27,7 +27,7 @@ pub struct Description {
     pub name: &'static str,
     pub model: Model,
     releases: Vec<Release>,
-    /// Ordered by sender release, then receiver release, then sending side.
+    /// The compiled plans, ordered by sender release, then receiver release, then sending side.
     pub plans: Vec<Plan>,
 }
 
@@ -99,7 +99,7 @@ impl Description {
         &self.releases
     }
 
-    /// Returns the index of a release or, for an unlisted release, of the closest older one.
+    /// Returns the index of a release in the description. An unlisted release maps to the closest older one.
     pub fn position(&self, release: &Release) -> Option<usize> {
         let number =
             |release: &Release| (release.major(), release.minor(), release.patch().unwrap_or_default());
@@ -194,7 +194,8 @@ impl Protocol for Described {
             .collect()
     }
 
-    /// Always waits, because an arbitrary server may retry only after its connection is refused.
+    /// Always returns true, because a described server might only reconnect after a refused connection, not after one that was
+    /// accepted and then closed.
     fn waits_for_listener(&self) -> bool {
         true
     }

@@ -58,7 +58,7 @@ impl Questions {
         key.is_some() || self.in_order.len() < QUESTIONS_MAX
     }
 
-    /// Records a request. Returns false if replies are matched by order and too many are outstanding.
+    /// Records a request. Returns false if replies are matched by order and too many requests are already outstanding.
     #[inline(always)]
     pub fn add(&mut self, key: Option<i128>, question: Question) -> bool {
         if !self.has_room(key) {
@@ -154,8 +154,8 @@ impl Questions {
         self.is_unsorted &= !self.named.is_empty();
     }
 
-    /// Adds a request whose correlation key is out of ascending order to the index. This switches from direct lookups to the hash
-    /// map, and replaces any request with the same key.
+    /// Indexes a request whose correlation key isn't in ascending order. Switches from direct lookups to the hash map if necessary,
+    /// and replaces any outstanding request with the same key.
     fn add_unsorted(&mut self, key: u64) {
         if !self.is_unsorted {
             self.is_unsorted = true;
@@ -224,8 +224,8 @@ impl Hasher for KeyHasher {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
     }
 
-    /// Keys are mostly sequential, so adjacent keys hash to adjacent buckets to reduce cache misses. The seed determines where
-    /// each block of adjacent keys lands.
+    /// Hashes a correlation key. Keys are mostly sequential, so adjacent keys map to adjacent buckets to reduce cache misses. The
+    /// seed determines where each block of adjacent keys lands.
     #[inline]
     fn write_u64(&mut self, key: u64) {
         let mixed = (key >> BLOCK_BITS) ^ self.hash ^ self.seed;

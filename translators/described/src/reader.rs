@@ -17,7 +17,7 @@ use crate::{
 /// Values for the description's top-level `params`.
 #[derive(Clone, Copy)]
 pub struct Parameters {
-    /// The number of the release in the description.
+    /// The number that the description assigns to the release.
     pub release: i128,
     pub from: Side,
     pub request: i128,
@@ -42,7 +42,7 @@ struct Reader<'a> {
     data: &'a [u8],
     parameters: Parameters,
     hides_secrets: bool,
-    /// Stack of the enclosing parts, outermost first.
+    /// Stack of the enclosing types, outermost first.
     scopes: Vec<Scope>,
     remarks: Vec<Remark>,
 }
@@ -52,10 +52,10 @@ struct Scope {
     fields: Vec<(String, Value)>,
 }
 
-/// The unread bytes of a part.
+/// The unread bytes of a nested type.
 #[derive(Clone, Copy)]
 struct Range {
-    /// The start of the part.
+    /// Offset at which the nested type starts.
     first: usize,
     begin: usize,
     /// Number of bits already read from the byte at `begin`.
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
         self.value_in(expression, self.scopes.len().saturating_sub(1), range)
     }
 
-    /// Evaluates an expression in the scope of the part at `depth`.
+    /// Evaluates an expression in the scope of the enclosing type at `depth`.
     fn value_in(&self, expression: &Expression, depth: usize, range: Range) -> Read<Value> {
         let number = |part: &Expression| match self.value_in(part, depth, range)? {
             Value::Number(number) | Value::Named(number, _) => Ok(number),

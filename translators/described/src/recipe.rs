@@ -32,7 +32,7 @@ pub struct Recipe {
 pub type Known = [(Slot, i128)];
 
 impl Recipe {
-    /// Builds the recipe for messages with the `known` values, or returns `None` if the operations can't be specialized.
+    /// Builds the recipe for messages with the `known` field values, or returns `None` if the operations can't be specialized.
     pub fn of(frame: shortcut::Length, body: &[Op], known: &Known, name: &'static str) -> Option<Self> {
         let mut writer =
             Writer { known, needed: Vec::new(), aliases: Vec::new(), joined: Vec::new(), covered: None };
@@ -110,7 +110,7 @@ struct Writer<'a> {
     known: &'a Known,
     /// Slots needed for sizes, counts and checksums. A slot's index in this list is its register.
     needed: Vec<Slot>,
-    /// Pairs of a receiver slot and the sender slot that holds the same value.
+    /// Pairs of slots that hold the same value, as `(receiver's slot, sender's slot)`.
     aliases: Vec<(Slot, Slot)>,
     /// Pairs of marks (recorded byte positions for checksums) that have no bytes between them, and so denote the same position.
     joined: Vec<(usize, usize)>,

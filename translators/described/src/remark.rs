@@ -27,7 +27,7 @@ impl fmt::Display for Remark {
     }
 }
 
-/// Compares the checksums of a part with its content. `spans` holds the bytes of each field.
+/// Verifies the checksums of a nested type, and returns a remark for each mismatch. `spans` holds the bytes of each field.
 pub fn wrong_checksums(fields: &[Field], values: &[(String, Value)], spans: &[&[u8]]) -> Vec<Remark> {
     let wrong = |field: &Field| {
         let checksum = field.rules.checksum.as_ref()?;

@@ -41,7 +41,7 @@ pub struct DescribedSession {
 
 #[derive(Clone, Copy, PartialEq)]
 enum State {
-    /// Nothing has been sent yet.
+    /// The session has just been opened and has sent nothing yet.
     New,
     /// Waiting for the relay to identify the servers at both ends.
     Asked,
@@ -73,7 +73,8 @@ struct Direction {
     leaving_out: usize,
     /// The unframed section that follows the current message, if any.
     unframed: Option<Unframed>,
-    /// Boxed so that the other fields, which are accessed for every message, stay close together in memory.
+    /// Field values from the last message. Boxed so that the other fields, which are accessed for every message, stay close
+    /// together in memory.
     memories: Box<Memories>,
     questions: Questions,
 }
@@ -183,8 +184,8 @@ impl DescribedSession {
         Ok(Flow::More)
     }
 
-    /// Forwards or drops the rest of the current message, or forwards opaque unframed bytes. Returns false if there is nothing of
-    /// the kind to do.
+    /// Forwards or drops the rest of the current message, or forwards opaque unframed bytes. Returns false if no such bytes are
+    /// pending.
     fn pass_rest(&mut self, from: Side, input: &mut BytesMut, out: &mut Effects) -> bool {
         let direction = &mut self.directions[index(from)];
         if direction.leaving_out > 0 {
@@ -494,7 +495,7 @@ impl DescribedSession {
         Some([self.ends[index(from)].release?, self.target(from.other())?])
     }
 
-    /// Returns the release whose format is sent to this side.
+    /// Returns the release that messages to `side` are translated for.
     fn target(&self, side: Side) -> Option<usize> {
         let own = self.ends[index(side)].release?;
         match &self.hints.mode {
@@ -527,7 +528,7 @@ impl DescribedSession {
         Some(is_same)
     }
 
-    /// Splices the link if it needs no translation. Waits for any server that has yet to announce its release, since it may
+    /// Splices the link if it needs no translation. First waits for any server that has yet to announce its release, which may
     /// differ from the expected one.
     fn splice_if_same(&mut self, out: &mut Effects) {
         let is_certain = Side::BOTH.into_iter().all(|side| {

@@ -26,9 +26,9 @@ pub struct Length {
     number: NumberType,
     /// Number of message bytes that the length field doesn't include.
     plus: usize,
-    /// Offset of the part that the length field measures.
+    /// Offset of the first byte covered by the length field.
     begin: usize,
-    /// Number of bytes that follow the measured part.
+    /// Number of message bytes that follow the data covered by the length field.
     behind: usize,
 }
 
@@ -107,8 +107,8 @@ pub struct Kind {
     pub question: Option<Question>,
     /// The slot of the description's `request` parameter, which identifies the kind of request that a message replies to.
     request: Slot,
-    /// The request kinds whose replies have a fast path of their own. They are stored separately from the fast paths so that a
-    /// lookup touches little memory.
+    /// The request kinds whose replies have a dedicated fast path. They are stored separately from the fast paths so that a lookup
+    /// touches little memory.
     requests: Vec<i128>,
     /// The fast path for replies to each request kind in `requests`, in the same order.
     of_requests: Vec<Shortcut>,
@@ -263,7 +263,7 @@ impl Kind {
         Some(found)
     }
 
-    /// Returns the shortcut for this kind of message, given the request that it replies to, if any.
+    /// Returns the fast path for this kind of message, given the request that it replies to, if any.
     #[inline]
     pub fn shortcut(&self, question: Option<&Question>) -> &Shortcut {
         if self.needs_question && question.is_none() {
@@ -312,7 +312,7 @@ fn find_kind(body: &[Op], kind: Slot) -> Option<(At, Option<(Slot, &ValueMap)>)>
     None
 }
 
-/// Returns whether a message with the `known` values can be refused for not matching any request.
+/// Returns whether a message with the `known` field values can be refused because it matches no outstanding request.
 fn needs_question(ops: &[Op], known: &Known) -> bool {
     ops.iter().any(|op| {
         let chosen = match op {
@@ -358,8 +358,8 @@ struct GuardFinder<'a> {
 }
 
 impl GuardFinder<'_> {
-    /// Returns the checks that show that a message with the `known` field values is unchanged by translation. Returns `None` if
-    /// checks at fixed offsets can't establish that.
+    /// Returns the checks needed to confirm that a message with the `known` field values is unchanged by translation, or `None` if
+    /// checks at fixed offsets aren't enough.
     fn find((length, constants): (Length, &Constants), body: &[Op], known: &Known) -> Option<Guards> {
         let guards = Vec::new();
         let own_constants = Vec::new();

@@ -18,14 +18,14 @@ pub struct ShownMessage {
     pub name: String,
     /// The sending sides to which these changes apply.
     pub from: Vec<Side>,
-    /// Empty for a message that passes unchanged.
+    /// The changes that translation makes to the message. Empty if it passes through unchanged.
     pub changes: Vec<ShownChange>,
 }
 
 /// A difference between what is sent and what is received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownChange {
-    /// Describes the difference: "adds `priority` of `write`".
+    /// A description of the difference, such as "adds `priority` of `write`".
     pub what: String,
     /// The kind of loss that the change can cause, and its grade, which determines whether the operator must allow it.
     pub loss: Option<(&'static str, Grade)>,
@@ -264,7 +264,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the display name of `value` in the enum that the qualified name `from` belongs to.
+    /// Returns the display name of `value`, looking it up in the enum that contains the qualified name `from`.
     fn value_name(&self, from: &str, value: i128) -> String {
         let owner = from.trim_matches('`').split("::").next().unwrap_or_default();
         let named = self.description.model.enums.iter().find(|known| known.name == owner);

@@ -30,7 +30,7 @@ pub type Register = usize;
 
 #[derive(Debug, PartialEq)]
 pub enum Step {
-    /// Copies this many bytes.
+    /// Copies the given number of bytes unchanged.
     Copy(usize),
     CopySized(Length),
     /// Copies a list of elements of the given size, taking the element count from the register.
@@ -74,7 +74,7 @@ pub enum Step {
 /// A size-delimited part of a message.
 #[derive(Debug, PartialEq)]
 pub struct Part {
-    /// `None` if the part extends to the end of the enclosing part.
+    /// The size of the part, or `None` if it extends to the end of the enclosing part.
     pub length: Option<Length>,
     pub steps: Vec<Step>,
     /// The length field to patch: its register, its encoding, and the number of bytes in the part that it doesn't count.
@@ -91,8 +91,8 @@ pub struct Length {
 /// Translates the complete message at the start of `input`, writing it to `out` at offset `begin`. Anything in `out` past the
 /// written bytes is scratch space.
 ///
-/// Returns the end offset of the output, or `None` if the plan interpreter must handle the message, which includes the case that
-/// it is unchanged.
+/// Returns the end offset of the output, or `None` if the plan interpreter must handle the message. Also returns `None` if the
+/// message turns out to be unchanged.
 pub fn write(
     steps: &[Step],
     input: &[u8],
@@ -140,7 +140,7 @@ fn extend(out: &mut BytesMut, input_bytes: usize, bytes: usize, growth: usize) {
 }
 
 struct Run<'a> {
-    /// The current message, possibly followed by later ones.
+    /// The bytes of the current message, possibly followed by later messages.
     input: &'a [u8],
     /// The output, followed by scratch space.
     out: &'a mut BytesMut,
@@ -381,7 +381,7 @@ impl Run<'_> {
         Some(())
     }
 
-    /// Copies a whole block, if the input and the output have room for it.
+    /// Copies a fixed-size block of `BYTES` bytes. Returns false if the input or the output is too short.
     #[inline(always)]
     fn copy_block<const BYTES: usize>(&mut self, place: &Place) -> bool {
         let from = self.input.get(place.at..).and_then(<[u8]>::first_chunk::<BYTES>);

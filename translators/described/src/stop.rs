@@ -5,11 +5,11 @@ use segue_core::Loss;
 /// The reason why a message was not translated.
 #[derive(Debug, PartialEq)]
 pub enum Stop {
-    /// More input is needed, up to this offset in the message.
+    /// More input is needed. Holds the offset up to which the message must have arrived.
     Incomplete(usize),
     /// The receiver has no equivalent for this element or message. The loss has already been recorded.
     Gone,
-    /// The sender announced this release, which differs from the one the plan was compiled for.
+    /// The sender announced a release other than the one the plan was compiled for. Holds the index of that release.
     Learned(usize),
     Failed(Box<Failure>),
 }

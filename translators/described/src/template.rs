@@ -24,8 +24,8 @@ const BLOCK_BYTES: usize = 64;
 pub struct Template {
     fields: Fields,
     list: Option<List>,
-    /// The length field in the output, and the constant to subtract from the end offset of the data that it measures to get its
-    /// value.
+    /// The length field in the output, and a constant. The field's value is the end offset of the data it covers, minus the
+    /// constant.
     length: (Field, i64),
     /// The trailing checksum, which covers everything before it.
     sum: Option<(ChecksumAlgorithm, NumberType)>,
@@ -48,8 +48,7 @@ struct Fields {
     is_changed: bool,
 }
 
-/// Selects bytes of the input by offset and bit mask, along with a constant that is either compared with them or merged into
-/// them.
+/// A masked word of the input, paired with a constant that is either compared with the word or merged into it.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     at: usize,
@@ -76,8 +75,8 @@ struct List {
 }
 
 impl Template {
-    /// Builds a template, the fastest translation path, that has the same effect as `steps` on messages whose length is given by
-    /// `frame`. Returns `None` if the steps don't have a supported shape.
+    /// Builds a template that has the same effect as `steps` on messages whose length is given by `frame`. Returns `None` if the
+    /// steps don't have a supported shape.
     pub fn of(steps: &[Step], frame: Length) -> Option<Self> {
         let mut fields = Fields::default();
         let (part, sum) = match fields.follow(steps)? {
@@ -231,8 +230,7 @@ impl Fields {
         self.registers.push((register, Field { at: self.read + offset, number }, self.written + offset));
     }
 
-    /// Returns where the number stored in a register comes from and goes to: its field in the input, and its offset in the
-    /// output.
+    /// Returns the input field and the output offset of the number stored in a register.
     fn register(&self, wanted: Register) -> Option<(Field, usize)> {
         let found = self.registers.iter().rfind(|(register, ..)| *register == wanted);
         found.map(|(_, field, spot)| (*field, *spot))
@@ -363,7 +361,7 @@ mod tests {
         number.store(value as u64).unwrap()[..number.bytes.into()].to_vec()
     }
 
-    /// A sequence of steps and matching input bytes.
+    /// A generated fragment of a test case: translation steps, and the input bytes that they consume.
     type Piece = (Vec<Step>, Vec<u8>);
 
     fn field() -> impl Strategy<Value = Piece> {
@@ -392,7 +390,7 @@ mod tests {
         })
     }
 
-    /// Generates the part after the fixed fields: plain data, or a list with or without a count.
+    /// Generates the portion of a message after the fixed-offset fields: plain data, or a list with or without a count.
     fn tail() -> impl Strategy<Value = Piece> {
         (vec(vec(any::<u8>(), 0..80), 0..3), 0..3, any::<bool>()).prop_map(|(all, kind, adds)| {
             let (size, skipped) = (number(2, true), if adds { 0 } else { 3 });

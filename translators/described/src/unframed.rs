@@ -31,7 +31,7 @@ pub struct Search {
     mark: Vec<u8>,
     /// Boyer-Moore-Horspool shift table, indexed by the last byte of the search window.
     skips: Box<[usize; 256]>,
-    /// Trailing bytes of the previous input, which may be the start of the marker.
+    /// Trailing bytes of the previous chunk, which may be the start of the marker.
     tail: Vec<u8>,
 }
 

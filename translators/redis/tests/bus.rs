@@ -1,4 +1,4 @@
-//! Tests the cluster bus through the interface of the relay: bytes in, effects out.
+//! Tests cluster bus translation through the interface that the relay uses: bytes in, effects out.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
@@ -17,11 +17,11 @@ struct Bus {
     releases: [Option<Release>; 2],
     hidden: Option<String>,
     can_hand_over: bool,
-    /// The offset at which a replica has everything from its paused master.
+    /// The offset at which a replica has fully caught up with its paused master.
     replica_offset: Option<u64>,
     input: [BytesMut; 2],
     sent: [Vec<u8>; 2],
-    /// The pings that were sent in order, each with its receiver.
+    /// The pings that the session sent with ordering enforced, each with the side that receives it.
     roles: Vec<(Side, RoleMessage)>,
     asked: Vec<Question>,
     notes: Vec<Note>,
@@ -110,7 +110,7 @@ impl Bus {
     }
 }
 
-/// Builds a message with gossip entries and extensions, or for other kinds with a body.
+/// Builds a cluster bus message with either gossip entries and extensions or, for other message kinds, a body.
 fn message(kind: u16, gossip: u16, extensions: &[(u16, &[u8])], body: &[u8]) -> Vec<u8> {
     let mut message = vec![0; HEADER_BYTES + usize::from(gossip) * 104];
     for (kind, value) in extensions {
@@ -142,7 +142,7 @@ const SECRET: &[u8] = &[b'5'; 40];
 const SHARD: &[u8] = &[b'a'; 40];
 const HOST: &[u8] = b"host\0";
 
-/// Returns messages of both sides, each with the form in which the other side should receive it.
+/// Returns a sample exchange. Each entry holds the sending side, the message, and the bytes that the other side should receive.
 fn conversation() -> Vec<(Side, Vec<u8>, Vec<u8>)> {
     let same = |side, message: Vec<u8>| (side, message.clone(), message);
     vec![
@@ -205,7 +205,7 @@ fn the_bus_passes_unchanged_within_a_release_and_with_the_translation_off() {
     }
 }
 
-/// A ping to a release before 7.0 is dropped if it has any extension.
+/// Releases before 7.0 drop any ping that has an extension.
 #[test]
 fn releases_before_7_0_get_no_extensions() {
     for older in ["redis-5.0", "redis-6.0", "redis-6.2.14"] {
@@ -248,7 +248,7 @@ fn a_handover_is_withheld_from_a_master_whose_offset_the_replica_can_not_compare
     }
 }
 
-/// Returns a message of a master that has paused its clients at this offset.
+/// Marks a message as coming from a master that has paused its clients at `offset`.
 fn paused(mut message: Vec<u8>, offset: u64) -> Vec<u8> {
     message[32..40].copy_from_slice(&offset.to_be_bytes());
     message[2253] |= 1;
@@ -292,7 +292,7 @@ fn two_masters_can_pause_at_the_same_time() {
     assert_eq!(bus.asked.len(), 3);
 }
 
-/// A replica reads the offset in any message, and keeps the first one.
+/// A replica reads the paused master's offset from any kind of message, and keeps the first one that it sees.
 #[test]
 fn only_pings_tell_that_a_master_has_paused() {
     let mut bus = Bus::open("redis-6.0", "redis-8.0.6", Mode::Auto);

@@ -1,4 +1,5 @@
-//! The demo's clusters on loopback. As on real hosts, the servers run first, and `segue init` writes the sidecars' files.
+//! The clusters that the demo runs on loopback. As in production, the servers start first, and `segue init` then generates the
+//! sidecars' files.
 //!
 //! The hooks run the lab's `store.sh`. On a real host, they would call the service manager and the package manager.
 
@@ -20,15 +21,16 @@ use tempfile::TempDir;
 
 use crate::show;
 
-/// Time without an answer after which a Sentinel considers a server down.
+/// How long a server must be unresponsive before a Sentinel considers it down.
 const SENTINEL_DOWN_AFTER_MS: u32 = 5000;
 
-/// The fields are dropped in this order, so that no Sentinel or sidecar reacts when the servers exit.
+/// The demo's servers, sidecars and Sentinels. Fields are dropped in declaration order, so no Sentinel or sidecar is left to react
+/// when the servers exit.
 pub struct Cluster {
     sentinels: Vec<Sentinel>,
     pub sidecars: Vec<Sidecar>,
     pub sites: Vec<Arc<Site>>,
-    /// Links with `to = "master"`.
+    /// Addresses of the client links, which are configured with `to = "master"`.
     pub client_links: Vec<SocketAddr>,
     plan: Plan,
     folder: TempDir,
@@ -73,7 +75,7 @@ impl Cluster {
         })
     }
 
-    /// Starts the sidecars, and waits until the replicas are linked through them.
+    /// Starts the sidecars, and waits until the replicas replicate through them.
     pub fn add_sidecars(&mut self, binary: &Path) -> Result<()> {
         let written = self.init(binary)?;
         for (number, site) in (1..).zip(&self.sites) {
@@ -111,7 +113,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs `segue init`, and returns the directory that it has written.
+    /// Runs `segue init` and returns its output directory.
     fn init(&self, binary: &Path) -> Result<PathBuf> {
         let (first, out) = (&self.sites[0], self.folder.path().join("sidecars"));
         let shown = format!("segue init --store {}", first.address());
@@ -153,7 +155,7 @@ impl Cluster {
             .context("the Sentinels do not find each other")
     }
 
-    /// Checks that every server reports this version, and that every Sentinel leads clients to the master.
+    /// Checks that every server reports the given version, and that every Sentinel directs clients to the master.
     pub fn check(&self, version: &str) -> Result<()> {
         for sentinel in &self.sentinels {
             let (named, link) = (sentinel.master()?, cluster::master(&self.sites)?.dial_address());
@@ -162,7 +164,7 @@ impl Cluster {
         cluster::assert_all_run(&self.sites, version)
     }
 
-    /// Stops everything, keeps data and logs, and returns their directories.
+    /// Stops all processes without deleting their data and logs, and returns the directories that hold them.
     pub fn keep_folders(self) -> Vec<PathBuf> {
         drop(self.sentinels);
         let mut folders: Vec<_> = self.sidecars.into_iter().map(Sidecar::keep_folder).collect();

@@ -1,10 +1,10 @@
-//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three Sentinels watch
-//! it and clients write to it.
+//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three Sentinels monitor it
+//! and clients write to it.
 //!
-//! Everything is real: the servers, the sidecars built from this tree, the connections on loopback, and clients that
-//! write all the time and remember every acknowledged write. The last line of the standard output is `demo: N writes
-//! acknowledged, L lost, E client errors, longest pause P ms, D differences`. The exit status is 0 only if L, E and D are 0 and nothing
-//! else went wrong.
+//! Nothing is mocked: the demo uses real servers, sidecars built from this tree, loopback connections, and clients that write
+//! continuously and record every acknowledged write. The last line on stdout is
+//! `demo: N writes acknowledged, L lost, E client errors, longest pause P ms, D differences`. The exit status is 0 only if L, E and
+//! D are all 0 and nothing else failed.
 
 mod cluster;
 mod operator;
@@ -29,7 +29,7 @@ use operator::Operator;
 
 const FROM: &str = "redis-6.0";
 const TO: &str = "redis-8.0";
-/// Size of the data set that the cluster starts with; see `data::fill_core`.
+/// Scale factor of the cluster's initial data set; see `data::fill_core`.
 const DATA_SCALE: u32 = 3;
 const LOST_SHOWN_MAX: usize = 10;
 
@@ -69,10 +69,10 @@ fn main() -> ExitCode {
 struct Outcome {
     acknowledged: usize,
     lost: usize,
-    /// Errors that clients saw. `None` for a Redis Cluster, whose clients follow redirections.
+    /// Number of errors that clients saw. `None` for a Redis Cluster, whose clients follow redirections.
     errors: Option<u64>,
     longest_pause: Duration,
-    /// Differences between the servers' data. `None` for a Redis Cluster, whose replicas are not compared.
+    /// Number of differences between the servers' data. `None` for a Redis Cluster, whose replicas are not compared.
     differences: Option<u64>,
 }
 
@@ -174,7 +174,7 @@ fn upgrade_and_roll_back(
     cluster.check("8.0.")
 }
 
-/// Looks up every acknowledged write in the master, and compares all data of the replicas with the master's.
+/// Checks that the master has every acknowledged write, and compares each replica's full data set with the master's.
 fn compare(cluster: &Cluster, history: &History) -> Result<Outcome> {
     let master = await_in_sync(&cluster.sites).context("the replicas have not received all writes")?;
     let lost = history.lost(master.port)?;

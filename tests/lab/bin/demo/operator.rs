@@ -1,4 +1,4 @@
-//! The demo's operator: runs `segue upgrade` and follows the progress.
+//! Plays the operator in the demo: runs `segue upgrade` and monitors its progress.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,13 +16,13 @@ use serde_json::Value;
 use crate::show;
 
 const INTERVAL: Duration = Duration::from_millis(250);
-/// Number of status requests for each printed line, if there is no terminal.
+/// Number of status polls per printed line when the output isn't a terminal.
 const INTERVALS_PER_LINE: u32 = 20;
-/// Time limit for an upgrade or a rollback of all nodes.
+/// Timeout for upgrading or rolling back all nodes.
 const UPGRADE_TIME_MAX: Duration = Duration::from_secs(90);
-/// Longest time for which no sidecar may answer.
+/// How long the demo tolerates getting no response from any sidecar.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Time limit for all sidecars to know the releases of all nodes.
+/// Timeout for all sidecars to learn every node's release.
 const REGISTER_TIME_MAX: Duration = Duration::from_secs(20);
 
 pub struct Operator {
@@ -31,7 +31,7 @@ pub struct Operator {
     nodes: usize,
 }
 
-/// Clients that write while the operator works.
+/// A write load that runs while the operator upgrades the cluster.
 pub trait Load {
     fn acknowledged(&self) -> u64;
     fn longest_pause(&self) -> Duration;
@@ -58,12 +58,12 @@ impl Load for shard_writes::Writers {
 }
 
 impl Operator {
-    /// Creates an operator who asks this sidecar, of a cluster with this number of nodes.
+    /// Creates an operator that sends its commands to `sidecar`, in a cluster of `nodes` nodes.
     pub fn at(binary: &Path, sidecar: &Sidecar, nodes: usize) -> Self {
         Self { binary: binary.to_owned(), config: sidecar.folder().join("segue.toml"), nodes }
     }
 
-    /// Runs `segue upgrade …` and returns what it prints.
+    /// Runs `segue upgrade …` and returns its output.
     pub fn run(&self, words: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.binary);
         let output = command.arg("upgrade").args(words).arg("--config").arg(&self.config).output()?;
@@ -86,7 +86,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Waits until all nodes are reported to run this release and to be in sync.
+    /// Waits until the status shows that every node runs `release` and is in sync.
     pub fn wait_for_release(&self, release: &str) -> Result<()> {
         let mut last = Value::Null;
         let reached = wait_for(REGISTER_TIME_MAX, || {
@@ -101,7 +101,7 @@ impl Operator {
         reached.with_context(|| format!("not all nodes run {release} and are in sync: {}", nodes(&last)))
     }
 
-    /// Shows the progress until the upgrade is in this phase.
+    /// Displays progress until the upgrade reaches the phase `until`.
     pub fn wait_for_phase(&self, until: &str, writers: &impl Load) -> Result<()> {
         let bar = ProgressBar::new_spinner();
         if let Ok(style) = ProgressStyle::with_template("  {spinner} {wide_msg}") {
@@ -168,7 +168,7 @@ fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or("?")
 }
 
-/// Describes each node: name, role and release.
+/// Formats the name, role and release of each node.
 fn nodes(status: &Value) -> String {
     let nodes = status.get("nodes").and_then(Value::as_array).into_iter().flatten();
     let node = |node: &Value| {
@@ -178,7 +178,7 @@ fn nodes(status: &Value) -> String {
     nodes.map(node).collect::<Vec<_>>().join(", ")
 }
 
-/// Lists the pending steps. Their short waits are normal, so the reasons are omitted.
+/// Formats the pending steps. Brief waits are normal, so their reasons are omitted.
 fn pending_steps(status: &Value) -> String {
     let pending = status.pointer("/transaction/pending").and_then(Value::as_array).into_iter().flatten();
     let one = |pending: &Value| format!("{} of {}", text(pending, "/step"), text(pending, "/node"));
@@ -186,7 +186,7 @@ fn pending_steps(status: &Value) -> String {
     if all.is_empty() { text(status, "/transaction/phase").to_owned() } else { all.join(", ") }
 }
 
-/// Measures how fast the writers are.
+/// Tracks the rate of acknowledged writes.
 struct Rate {
     at: Instant,
     acknowledged: u64,

@@ -1,4 +1,4 @@
-//! Shows what happens without Segue.
+//! Demonstrates that an old replica can't sync from a new master without Segue.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use segue_lab::stores::Store;
 const REFUSED_TIME_MAX: Duration = Duration::from_secs(15);
 const REFUSAL: &str = "Can't handle RDB format version";
 
-/// Makes an old server a replica of the new master, and returns the line of its log that says why this fails.
+/// Makes an old server replicate from the new master, and returns the log line that explains why the sync fails.
 pub fn log_line(old: &Store, master: &Server) -> Result<String> {
     let replica = Server::start(old, Options::new())?;
     replica.replicate_from(master.port())?;

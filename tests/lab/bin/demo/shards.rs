@@ -1,4 +1,4 @@
-//! `cargo demo --cluster`: the same for a Redis Cluster of three masters with a replica each.
+//! `cargo demo --cluster`: runs the demo on a Redis Cluster of three masters with one replica each.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

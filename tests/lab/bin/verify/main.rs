@@ -1,13 +1,13 @@
-//! `cargo verify`: fetches what the tests need, and runs those that `tests/suites.toml` selects.
+//! `cargo verify`: fetches the test dependencies, and runs the tests selected by `tests/suites.toml`.
 //!
-//! It uses cargo-nextest where that is installed, and `cargo test` otherwise. The last line is `N passed, N failed`.
+//! It uses cargo-nextest if installed, and `cargo test` otherwise. The last line of output is `N passed, N failed`.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `suites` | `tests/suites.toml`, and the part to which a test belongs |
-//! | `needs` | servers and tools, and the tests that can't run without them |
-//! | `runner` | the calls of cargo |
-//! | `tally` | counts and times, read from cargo's output |
+//! | `suites` | `tests/suites.toml`, which assigns each test to a part of the suite |
+//! | `needs` | required servers and tools, and the tests to skip without them |
+//! | `runner` | cargo invocations |
+//! | `tally` | test counts and durations, parsed from cargo's output |
 
 mod needs;
 mod runner;
@@ -27,7 +27,7 @@ use needs::Skip;
 use runner::{Batch, Runner};
 use suites::{Pace, Part, Suites};
 
-/// Number of tests in the list of the slowest ones.
+/// Number of tests to list in the report of the slowest tests.
 const SLOWEST_SHOWN: usize = 10;
 
 /// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
@@ -103,7 +103,7 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
     run.report()
 }
 
-/// Compiles the tests while the servers are fetched, and returns what can't run on this machine.
+/// Compiles the tests while fetching the servers, and returns the tests that must be skipped on this machine.
 fn build_and_fetch(runner: &mut Runner<'_>, arguments: &Arguments) -> Result<Vec<Skip>> {
     thread::scope(|scope| {
         let fetched = scope.spawn(|| needs::fetch(arguments));
@@ -117,10 +117,10 @@ struct Run<'a> {
     arguments: &'a Arguments,
     suites: &'a Suites,
     runner: Runner<'a>,
-    /// The slow targets that can run here.
+    /// The slow test targets that can run on this machine.
     targets: Vec<String>,
     skips: Vec<Skip>,
-    /// A line for each part that has run.
+    /// One summary line for each part of the suite that has run.
     summaries: Vec<String>,
 }
 
@@ -172,7 +172,7 @@ impl Run<'_> {
         self.runner.doc_tests(&filters)
     }
 
-    /// Returns the slow tests that can run here and match one of the names, or all of them without a name.
+    /// Returns the slow tests that can run on this machine, filtered by `names` unless it is empty.
     fn slow_tests(&self, names: &[String]) -> Result<Vec<String>> {
         let mut tests = self.runner.list(&self.targets, names)?;
         tests.retain(|test| !self.skips.iter().any(|skip| skip.covers(test)));

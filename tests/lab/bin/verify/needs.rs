@@ -1,4 +1,4 @@
-//! Fetches servers and tools, and finds out which tests can't run on this machine.
+//! Fetches servers and tools, and determines which tests can't run on this machine.
 
 use std::env;
 
@@ -9,9 +9,9 @@ use segue_lab::{
 
 use crate::{Arguments, suites::Part};
 
-/// Tests that don't run, with the reason.
+/// A set of tests to skip, and the reason for skipping them.
 pub struct Skip {
-    /// A slow target, or a part of the names of tests.
+    /// The name of a slow test target, or a substring of the test names.
     pub tests: String,
     pub why: String,
 }
@@ -26,7 +26,7 @@ impl Skip {
     }
 }
 
-/// Returns what has to be skipped. In CI, those tests run regardless, and fail.
+/// Fetches the test dependencies, and returns the tests to skip because one is unavailable. In CI, those tests run anyway and fail.
 pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
     stores::fetch(&stores::all_names(), &Progress::quiet()).context("cannot fetch the servers")?;
     Programs::etcd().context("cannot fetch etcd")?;

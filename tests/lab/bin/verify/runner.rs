@@ -1,4 +1,4 @@
-//! The calls of cargo.
+//! Invokes cargo to build, list and run tests.
 
 use std::{env, num::NonZero, process::Command, thread};
 
@@ -7,14 +7,15 @@ use segue_lab::{cargo::cargo, netns, tier};
 
 use crate::{Arguments, suites::Pace, tally::Tally};
 
-/// Tests that run at once on each core. Most of them wait for servers. With more, starved sidecars keep losing their leader.
+/// Number of concurrent tests per CPU core. Most tests spend their time waiting for servers, but any higher value starves the
+/// sidecars, which then keep losing their Raft leader.
 const TESTS_PER_CORE: usize = 2;
 
-/// Tests that one call runs.
+/// The tests to run in one cargo invocation.
 pub struct Batch {
-    /// Options of cargo that select targets.
+    /// Cargo options that select the test targets.
     pub targets: Vec<String>,
-    /// Arguments of the test programs that select tests.
+    /// Filter arguments to pass to the test binaries.
     pub filters: Vec<String>,
     pub pace: Pace,
     pub includes_ignored: bool,
@@ -41,7 +42,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Returns whether the tests compile.
+    /// Compiles the tests, and returns whether the build succeeded.
     pub fn build(&mut self) -> Result<bool> {
         let mut build = self.cargo(&["test", "--no-run"]);
         match &*self.arguments.targets {
@@ -76,7 +77,7 @@ impl<'a> Runner<'a> {
         self.tally.watch(command).map(drop)
     }
 
-    /// Returns the full names of the tests of these targets that match one of `names`, or of all without a name.
+    /// Returns the full names of the tests in `targets`, filtered by `names` unless it is empty.
     pub fn list(&self, targets: &[String], names: &[String]) -> Result<Vec<String>> {
         if targets.is_empty() {
             return Ok(Vec::new());
@@ -96,7 +97,7 @@ impl<'a> Runner<'a> {
         Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
-    /// Returns a cargo command that selects the whole workspace, so that every call resolves the same features.
+    /// Returns a cargo command that selects the whole workspace, so that every invocation resolves the same features.
     fn cargo(&self, subcommand: &[&str]) -> Command {
         let mut command = cargo();
         command.args(subcommand).arg("--workspace").args(self.arguments.release.then_some("--release"));

@@ -1,4 +1,4 @@
-//! The contents of `tests/suites.toml`, and the part and pace that they give a slow test.
+//! Parses `tests/suites.toml`, which assigns each slow test to a part of the suite and sets its concurrency.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -42,7 +42,7 @@ impl fmt::Display for Part {
     }
 }
 
-/// How many tests may run beside a test.
+/// How many other tests may run concurrently with a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
     Together,
@@ -64,7 +64,7 @@ impl Suites {
         self.areas.keys().cloned().collect::<Vec<_>>().join(", ")
     }
 
-    /// Replaces each area by its names.
+    /// Expands each area in `names` into the test name filters that it stands for.
     pub fn expand_areas(&self, names: &[String]) -> Vec<String> {
         names
             .iter()

@@ -1,4 +1,4 @@
-//! Runs cargo, shortens its output, and reads the counts and times of tests from it.
+//! Runs cargo, condenses its output, and extracts test counts and durations from it.
 
 use std::{
     cmp::Reverse,
@@ -12,9 +12,9 @@ use std::{
 
 use anyhow::{Context, Result};
 
-/// Longest time without output.
+/// Maximum interval between progress updates.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
-/// Beginnings of the lines that are not shown.
+/// Prefixes of routine output lines, which are suppressed.
 const ROUTINE: [&str; 5] = ["Executable ", "Doc-tests ", "running ", "test result: ok.", "omitted: "];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,12 +39,12 @@ impl fmt::Display for Counts {
     }
 }
 
-/// The results so far.
+/// The test results accumulated so far.
 pub struct Tally {
     pub counts: Counts,
-    /// True if a command has failed.
+    /// Whether any command has failed.
     pub has_error: bool,
-    /// Tests that have passed in the current command, which has not printed its summary yet.
+    /// Number of tests that have passed in the running command, which hasn't printed its summary yet.
     passing: u64,
     /// The duration and name of each test that has passed. Only cargo-nextest reports them.
     times: Vec<(Duration, String)>,
@@ -65,7 +65,7 @@ impl Tally {
         }
     }
 
-    /// Runs a command, and shows a progress line in place of the tests that pass. Returns whether it succeeded.
+    /// Runs a command, showing a progress line instead of a line per passing test. Returns whether the command succeeded.
     pub fn watch(&mut self, mut command: Command) -> Result<bool> {
         let (output, writer) = io::pipe()?;
         let mut child =
@@ -135,7 +135,7 @@ impl Tally {
         }
     }
 
-    /// Lists the tests that took longest.
+    /// Formats a list of the `count` slowest tests.
     pub fn slowest(&self, count: usize) -> String {
         if self.times.is_empty() {
             return "the times of single tests need cargo-nextest\n".to_owned();
@@ -147,7 +147,7 @@ impl Tally {
     }
 }
 
-/// Reads a line such as `PASS [  61.204s] (3/12) segue::matrix aof::a_test`.
+/// Parses a line such as `PASS [  61.204s] (3/12) segue::matrix aof::a_test` into a duration and a test name.
 fn timed_test(line: &str) -> Option<(Duration, String)> {
     let (seconds, rest) = line.strip_prefix("PASS [")?.split_once("s]")?;
     let name = rest.split_once(')').map_or(rest, |(_, name)| name);

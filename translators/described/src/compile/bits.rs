@@ -33,7 +33,7 @@ impl BitGroup {
 }
 
 impl Compiler<'_, '_> {
-    /// Adds a field to the bit group, if it belongs in one. `first` is the index at which the field's operations will start.
+    /// Adds a field to the current group of bit fields, if it belongs in one. `first` is the index of the field's first operation.
     pub(super) fn add_bits(&mut self, group: &mut BitGroup, pair: [Option<At>; 2], first: usize) {
         for (view, at) in VIEWS.into_iter().zip(pair) {
             let Some(at) = at else { continue };
@@ -66,7 +66,7 @@ impl Compiler<'_, '_> {
         }
     }
 
-    /// Closes the group, reporting an error if it doesn't end on a byte boundary.
+    /// Closes the current group of bit fields, reporting an error if it doesn't end on a byte boundary.
     pub(super) fn end_bits(&mut self, group: &mut BitGroup) {
         let BitGroup { open: Some((_, place)), used } = std::mem::take(group) else { return };
         if let Some(view) = VIEWS.into_iter().find(|view| used[*view as usize].0 != 0) {

@@ -11,7 +11,7 @@ use crate::{
 /// position) at its start. The next mark is at the field's end.
 pub(super) type Marks<'a> = Vec<(&'a str, usize)>;
 
-/// A checksum field in the sender's or the receiver's layout of a part.
+/// A checksum field of a nested type, in the sender's or the receiver's layout.
 struct Sum<'a> {
     field: &'a Field,
     rule: &'a model::Checksum,

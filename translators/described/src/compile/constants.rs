@@ -22,7 +22,7 @@ impl Compiler<'_, '_> {
         Constants::new(found)
     }
 
-    /// Adds a part's constants to `found`. Stops and returns false at the first field of variable length.
+    /// Adds the constants of a nested type to `found`. Stops and returns false at the first field of variable length.
     fn add_constants(&self, kind: usize, offset: &mut usize, found: &mut Found) -> bool {
         for field in &self.model.types[kind].fields {
             match field.condition.as_ref().map(|condition| self.known(View::Source, kind, condition)) {

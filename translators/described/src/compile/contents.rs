@@ -1,4 +1,4 @@
-//! Compiles field contents, including sized parts and switched types.
+//! Compiles field contents, including nested types with a `size` and switched types.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,10 @@ static NOTHING: Content = Content::Constant(Vec::new());
 /// Maximum size of a default value that is stored pre-padded in the plan. Larger defaults are padded per message.
 const PADDED_DEFAULT_BYTES_MAX: usize = 4096;
 
-/// Maps each value of the selector expression that two switched types share to the case values in the sender's and the receiver's
-/// layout.
+/// For each value of a switch expression that the sender and the receiver share, the case that each of them selects.
 type Pairs = BTreeMap<i128, (i128, i128)>;
 
-/// A field and its content type.
+/// A field's position in a layout, paired with the type of content to compile for it.
 #[derive(Clone, Copy)]
 pub(super) struct Held<'a> {
     pub at: At,
@@ -212,8 +211,8 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Reconciles the sender's and the receiver's version of a switched type. Returns one selector expression that serves both,
-    /// and a map from each of its values to the sender's and the receiver's case value.
+    /// Reconciles the sender's and the receiver's version of a type switch. Returns a single expression to switch on, and a map
+    /// from each of its values to the case that each side selects.
     fn pair_values(&self, own: &ReadySwitch<'_>, other: &ReadySwitch<'_>) -> Option<(Expr, Pairs)> {
         let all = own.cases.iter().chain(&other.cases).map(|(value, _)| *value);
         let is_translated = matches!(&own.on, Expr::Slot(slot) if self.translated.contains_key(slot));
@@ -257,7 +256,7 @@ impl<'a> Compiler<'a, '_> {
         Some((own.on.clone(), pairs.collect()))
     }
 
-    /// Resolves a switched field to its concrete content if the release alone determines the case.
+    /// Replaces a switched field's content with the selected case, if the choice depends only on the release and the direction.
     pub(super) fn settle(&self, view: View, held: Held<'a>) -> Held<'a> {
         let Content::Switch(switch) = held.content else { return held };
         let kind = self.frame(view, held.at.frame).kind;
@@ -304,8 +303,8 @@ impl<'a> Compiler<'a, '_> {
         ReadySwitch { on, cases, default }
     }
 
-    /// Compiles a switch over several contents. `contents` returns the sender's and receiver's content for a case value, or for
-    /// the default case when given `None`.
+    /// Compiles a type switch. The `contents` callback returns the sender's and the receiver's content for a case value, or for the
+    /// default case when given `None`.
     fn cases(
         &mut self,
         on: Expr,
@@ -499,8 +498,8 @@ impl<'a> Compiler<'a, '_> {
     }
 }
 
-/// Returns whether a switched type is selected by the request that the message replies to, and has no case for a message without
-/// a request.
+/// Returns whether a type switch can only be resolved for replies: it switches on the kind of request being answered, and has no
+/// case for other messages.
 fn needs_question(switch: &ReadySwitch<'_>, content: &Content) -> bool {
     let is_request = matches!(&switch.on, Expr::Slot(slot) if REQUEST.contains(slot));
     let has_default = matches!(content, Content::Switch(switch) if switch.default.is_some());

@@ -413,8 +413,7 @@ impl<'a> Compiler<'a, '_> {
         nothing
     }
 
-    /// Applies the trailing segments of a dotted path to the value that its earlier segments resolved to. The only supported
-    /// segment is `.to_i`.
+    /// Resolves the remaining segments of a dotted path against the value of its earlier segments. Only `.to_i` is supported.
     fn last(&mut self, value: Expr, kind: Kind, rest: &[String], expression: &Expression) -> (Expr, Kind) {
         match rest {
             [] => (value, kind),

@@ -12,7 +12,7 @@ use crate::{
     recipe::constant,
 };
 
-/// The solution of a size expression: the variable (slot) of each length field to update, with an expression for its new value.
+/// The result of inverting a size expression: the slot of each length field to update, with an expression for its new value.
 pub type Solution = Vec<(Slot, Expr)>;
 
 /// Solves `size == wanted` for the slots in `size`. `unknown` returns a slot's number type if the slot may be modified.
@@ -94,8 +94,8 @@ fn solve_choice(
     )
 }
 
-/// Returns the mask of bits that `value` can have set, provided that it is assembled from non-overlapping bit ranges of the
-/// length fields being solved for.
+/// Returns a mask of the bits that can be set in `value`, or `None` unless `value` is assembled from non-overlapping bit ranges of
+/// the length fields being solved for.
 fn digits(value: &Expr, unknown: &impl Fn(Slot) -> Option<NumberType>) -> Option<i128> {
     let Expr::Binary(operator, sides) = value else {
         let Expr::Slot(slot) = value else { return None };

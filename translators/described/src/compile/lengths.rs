@@ -28,12 +28,12 @@ pub(super) type Settled = BTreeSet<Place>;
 #[derive(Default)]
 pub(super) struct Lengths {
     written: BTreeMap<Slot, Written>,
-    /// The slots in the order in which they were last written.
+    /// Slots of the receiver's numeric fields, ordered by when they were last written.
     pub order: Vec<Slot>,
     /// Every reference to a slot from an expression.
     pub reads: Vec<(Slot, FrameAt, Place)>,
-    /// Slots of the length fields that are always recomputed from an earlier field's content, so later fields must agree with
-    /// them.
+    /// Slots of the length fields that are always recomputed from the content of an earlier field. Later fields that use the same
+    /// length must agree with it.
     pub owned: BTreeSet<Slot>,
     /// Slots whose value can differ from the sender's.
     changing: BTreeSet<Slot>,
@@ -43,7 +43,7 @@ pub(super) struct Lengths {
     pub unpatchable: BTreeSet<Slot>,
     /// Slots that may be covered by a checksum that has already been computed.
     pub sealed: BTreeSet<Slot>,
-    /// The length slot of the field being compiled, if only that field's content can change the length.
+    /// The slot of the current field's length, if only that field's content can change the length.
     pub enclosing: Option<Slot>,
     /// List nesting depth of the current field.
     pub lists: usize,
@@ -53,7 +53,7 @@ struct Written {
     number: NumberType,
     fields: BTreeSet<Place>,
     lists: usize,
-    /// The sender's slot, if the value is copied from it unchanged.
+    /// The sender's slot that this number is copied from, if it is copied unchanged.
     source: Option<Slot>,
     /// Whether the value comes from the field's `-segue-default`.
     is_preset: bool,
@@ -62,9 +62,9 @@ struct Written {
 /// A field's size or count in the receiver's layout.
 pub(super) struct Extent {
     pub target: Expr,
-    /// Whether the sender uses the identical expression.
+    /// Whether the sender's layout uses the same size or count expression.
     is_same: bool,
-    /// Whether the sender's expression can evaluate differently even if no length changes.
+    /// Whether the sender's size or count can differ from the receiver's even if no length field changes.
     pub differs: bool,
     is_padding: bool,
     pub solution: Option<Solution>,
@@ -94,8 +94,8 @@ impl Lengths {
         }
     }
 
-    /// Discards the recorded reads of `slot` from index `first` onward, because those reads are unaffected if the slot's value
-    /// changes.
+    /// Discards the references to `slot` that were recorded from index `first` onward, for expressions that are unaffected by a
+    /// change in its value.
     pub fn forget_reads(&mut self, first: usize, slot: Slot) {
         if !self.computed.contains(&slot) || self.enclosing != Some(slot) {
             let later = self.reads.split_off(first);
@@ -198,8 +198,8 @@ impl Compiler<'_, '_> {
         Back::Solve(target, Vec::new())
     }
 
-    /// Returns an operation that copies the sender's length for an absent field, preserving the distinction between empty and
-    /// null. Returns `None` if the length already has that value or the description sets it explicitly.
+    /// Returns an operation that copies the sender's length for an absent field, preserving the distinction between empty and null.
+    /// Returns `None` if the receiver's length already has the right value, or the description sets it explicitly.
     pub(super) fn absent_length(&mut self, sent: Expr, length: Expr, at: At) -> Option<Op> {
         let written = |operand: &Expr| {
             if let Expr::Slot(slot) = operand { self.lengths.written.get(slot) } else { None }

@@ -79,14 +79,14 @@ type FrameAt = usize;
 enum Bound {
     /// The field comes later in the message and hasn't been read yet.
     Pending,
-    /// The field doesn't exist in this release.
+    /// The field doesn't exist in the release being compiled.
     Absent,
     Number(Slot, Kind),
     /// The value is a compile-time constant.
     Known(i128, Kind),
     Text(Slot),
     Part(FrameAt),
-    /// The field has no single value that an expression could use.
+    /// The field can't be used in an expression, for example because it is a list or a floating-point number.
     Other,
 }
 
@@ -103,7 +103,7 @@ struct Compiler<'a, 'd> {
     model: &'a Model,
     diagnostics: &'d mut Diagnostics,
     uses: &'a Uses,
-    /// The sender's release, then the receiver's.
+    /// Indices of the sender's and the receiver's release, in that order.
     releases: [usize; 2],
     from: Side,
     /// Whether the operations being compiled only measure a message's length.
@@ -114,14 +114,14 @@ struct Compiler<'a, 'd> {
     slots_next: usize,
     /// Caches the [`Frame`] of each nested type instance, so that every code path that compiles the instance uses the same slots.
     parts: BTreeMap<(View, FrameAt, usize, usize), FrameAt>,
-    /// Maps the sender's slot for a number to the receiver's slot and the mapping between their values.
+    /// For each numeric field whose values are remapped, keyed by the sender's slot: the receiver's slot and the value mapping.
     translated: BTreeMap<Slot, (Slot, std::rc::Rc<ValueMap>)>,
     lengths: Lengths,
     settled: Settled,
     /// The slots of the receiver's checksums.
     checksum_slots: BTreeSet<Slot>,
-    /// The most recent optional trailing field of the type being compiled. The receiver expects such a field unless the type's
-    /// bytes have already ended.
+    /// The last optional trailing field seen in the type being compiled. The receiver expects such a field unless it has reached
+    /// the end of the type's data.
     optional: Option<Optional<'a>>,
     /// The repeated field whose current element the Kaitai variable `_` refers to.
     last_element: Option<At>,
@@ -139,8 +139,7 @@ struct Compiler<'a, 'd> {
     is_inserting: bool,
     /// The switch value that selected the content being compiled.
     selected: Option<i128>,
-    /// The sender's [`Frame`] for the nested type that is being written in the receiver's layout, if the sender has that type
-    /// too.
+    /// The sender's [`Frame`] for the nested type currently being written for the receiver, or `None` if the sender lacks the type.
     beside: Option<FrameAt>,
     parts_seen: usize,
 }
@@ -267,7 +266,7 @@ impl Plans {
 }
 
 impl Plan {
-    /// Returns the pieces for the unframed sections, in order, followed by the piece for messages.
+    /// Returns the compiled translations for values in unframed sections, in order, followed by the one for messages.
     pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
         let unframed = self.unframed.iter().flat_map(|unframed| [&unframed.first, &unframed.each]);
         unframed.flatten().chain([&self.message])
@@ -400,7 +399,7 @@ impl<'a, 'd> Compiler<'a, 'd> {
         found
     }
 
-    /// Adds a part's numeric fields to `found`. Stops and returns false at the first field of variable length.
+    /// Adds the numeric fields of a nested type to `found`. Stops and returns false at the first field of variable length.
     fn add_head(&mut self, frame: FrameAt, offset: &mut usize, found: &mut Vec<HeadField>) -> bool {
         let kind = self.frame(View::Source, frame).kind;
         for (at, field) in self.model.types[kind].fields.iter().enumerate() {

@@ -138,8 +138,7 @@ impl Outline<'_> {
         format!("{size}{}{repeat}{}", fill.unwrap_or_default(), condition.unwrap_or_default())
     }
 
-    /// Describes a field's `-segue` keys as text, limited to those whose effect the summary from the `show` module doesn't fully
-    /// cover.
+    /// Renders a field's `-segue` keys as text, omitting those whose effect is fully covered by the `show` module's summary.
     fn rules(&self, kind: usize, field: &Field) -> String {
         let rules = &field.rules;
         let mut parts = vec![String::new()];

@@ -19,7 +19,7 @@ pub(super) struct At {
     pub field: usize,
 }
 
-/// An optional trailing field: the receiver expects it unless the enclosing part has already ended.
+/// An optional trailing field, which the receiver expects unless it has reached the end of the enclosing type.
 #[derive(Clone, Copy)]
 pub(super) struct Optional<'a> {
     id: &'a str,
@@ -41,7 +41,7 @@ impl<'a> Compiler<'a, '_> {
         &model.types[self.frame(view, at.frame).kind].fields[at.field]
     }
 
-    /// Compiles a part that exists in the sender's layout, the receiver's, or both.
+    /// Compiles a nested type that exists in the sender's layout, the receiver's, or both.
     pub(super) fn part(&mut self, source: Option<FrameAt>, target: Option<FrameAt>) -> Vec<Op> {
         let frames = [source, target];
         let kinds = [0, 1].map(|view| frames[view].map(|frame| self.frames[view][frame].kind));
@@ -269,7 +269,7 @@ impl<'a> Compiler<'a, '_> {
         ops
     }
 
-    /// Returns the count expression of a list, or the size expression of any other field except padding.
+    /// Returns a list's count expression, or any other field's size expression. Returns `None` for padding.
     fn own_length(&mut self, view: View, at: At) -> Option<Expr> {
         let field = self.field(view, at);
         match field.repeat {

@@ -13,7 +13,7 @@ use crate::{
 pub(super) struct Uses {
     /// Names of the fields referenced by any expression.
     pub named: BTreeSet<String>,
-    /// Names of the fields referenced from outside their own part.
+    /// Names of the fields referenced from outside the type that declares them.
     pub exported: BTreeSet<String>,
     /// Names referenced in a size or count expression.
     pub sizing: BTreeSet<String>,
@@ -55,7 +55,7 @@ impl Uses {
         uses
     }
 
-    /// Returns whether anything uses `_io.pos`.
+    /// Returns whether any expression in the description uses `_io.pos`.
     pub fn has_positions(&self) -> bool {
         self.named.contains("_io") && self.exported.contains("pos")
     }
@@ -92,7 +92,7 @@ impl Uses {
         self.add_bits(model, kind, length, -1, 0);
     }
 
-    /// Records that the `mask` bits of `value` contribute to a length.
+    /// Records that the bits of `value` selected by `mask` are part of a size or count.
     fn add_bits(&mut self, model: &Model, kind: usize, value: &Expression, mask: i128, depth: usize) {
         let literal = |part: &Expression| match &part.term {
             Term::Number(number) => Some(*number),

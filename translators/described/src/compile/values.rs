@@ -122,7 +122,7 @@ impl Compiler<'_, '_> {
         self.uses.named.contains(&field.id) || field.rules.checksum.is_some() && !self.is_measure
     }
 
-    /// Returns the mapping from a field's sent values to received values, or `None` if all values pass through unchanged.
+    /// Returns the mapping from the sender's values of a field to the receiver's, or `None` if all values pass through unchanged.
     fn value_map(&self, at: At) -> Option<ValueMap> {
         let [sender, receiver] = self.releases;
         if self.is_measure || sender == receiver {
@@ -241,8 +241,8 @@ impl Compiler<'_, '_> {
         vec![Op::InsertNumber(Box::new(InsertNumber { write, value, slot, is_settled, name }))]
     }
 
-    /// Returns the default for a numeric field that only the receiver has. For a length field, the value applies unless the
-    /// content it measures overrides it.
+    /// Returns the default for a numeric field that only the receiver has. For a length field, the default may later be replaced by
+    /// the actual length of the content.
     fn default_number(&mut self, at: At, write: NumberType) -> Expr {
         let field = self.field(View::Target, at);
         let id = &field.id;
@@ -279,7 +279,7 @@ impl Compiler<'_, '_> {
     }
 }
 
-/// Determines what the `receiver` release gets for an enum value: the same value, a substitute, or nothing.
+/// Determines how an enum value is translated for the `receiver` release: kept, substituted or dropped.
 fn outcome(values: &Enumeration, value: &EnumValue, receiver: usize) -> Outcome {
     let mut found = value;
     let mut loss = LossRule::Silent;

@@ -9,8 +9,8 @@ use crate::{
     stop::{Stop, malformed, mend, refusal, refused, too_large},
 };
 
-/// When measuring an incomplete message, progress through a list is saved once this many elements have been read, so that the
-/// next attempt resumes instead of rescanning.
+/// Minimum number of list elements for which progress is saved while measuring an incomplete message, so that the next attempt can
+/// resume instead of rescanning the list.
 const RESUMED_ELEMENTS_MIN: usize = 64;
 
 impl Run<'_> {

@@ -35,8 +35,8 @@ pub const EMPTY_ELEMENTS_MAX: usize = 1024;
 #[derive(Debug, Default)]
 pub struct Memory {
     pub slots: Vec<i128>,
-    /// For each slot, the position of its number. This is an offset in the input for a length that is recomputed over several
-    /// passes, and an offset in the output otherwise.
+    /// For each slot, the offset of its numeric field. This is an input offset for a length that is recomputed over several passes,
+    /// and an output offset otherwise.
     spots: Vec<usize>,
     marks: Vec<Mark>,
     /// Saved progress from measuring an incomplete message. The key is the start offset of a list or text plus the address of its
@@ -76,7 +76,7 @@ pub struct Run<'a> {
     end: usize,
     /// All input before this offset has been copied to the output or dropped.
     copied: usize,
-    /// Number of changes to the message.
+    /// Number of changes made to the message so far.
     pub edits: usize,
     is_dropping: bool,
     /// Whether the current list element is being dropped as a whole, with its loss already recorded.
@@ -97,7 +97,7 @@ pub struct Run<'a> {
     bits_written: usize,
     /// Whether a group of bit fields is being re-encoded, including its unchanged fields.
     is_packing: bool,
-    /// Lengths recomputed by earlier passes that differ from the sender's, keyed by input offset and slot.
+    /// Lengths that earlier passes recomputed and found to differ from the sender's, keyed by input offset and slot.
     lengths: BTreeMap<(usize, Slot), i128>,
     is_first_pass: bool,
     /// Whether all lengths have stayed the same during this pass.

@@ -1,4 +1,4 @@
-//! The tutorial's store, in both directions between its releases.
+//! Tests `blockd`, the block store from the tutorial, translating in both directions between its releases.
 
 use proptest::prelude::*;
 use segue_core::{FaultKind, Limits, LossPolicy, Note, Refusal, Side};
@@ -79,7 +79,7 @@ fn an_answer_is_read_by_its_question() {
     assert_eq!(link.losses(), ["time-of-write"]);
 }
 
-/// The form of an answer depends on the question. While an operator watches, every message is taken apart.
+/// A reply's layout depends on the request that it answers. On a tapped link, every message is fully parsed.
 #[test]
 fn an_answer_without_an_open_question_is_refused() {
     for is_tapped in [false, true] {
@@ -163,7 +163,7 @@ fn the_wire_tells_what_the_relay_does_not_know() {
     );
 }
 
-/// Returns messages of one end that are mostly right, and their number of bytes.
+/// Generates a stream of mostly valid messages from one side of a link.
 fn stream(from_new: bool) -> impl Strategy<Value = Vec<u8>> {
     let block = (0..90_usize, 0..4_u32).prop_map(move |(length, origin)| {
         let data = [&(length as u32).to_be_bytes()[..], &vec![b'x'; length]].concat();
@@ -193,7 +193,7 @@ fn stream(from_new: bool) -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    /// Most messages take a shorter way if nobody watches.
+    /// Most messages take a fast path unless the link is tapped.
     #[test]
     fn the_short_way_leads_to_the_same_bytes(
         streams in prop::collection::vec((stream(false), stream(true)), 1..4),

@@ -1,7 +1,7 @@
-//! The captures of the shipped descriptions, and of the one that only tests use.
+//! Loads captured traffic for the shipped descriptions and for the test-only one.
 //!
-//! `tests/captures/PROTOCOL` holds streams as `CASE.END.RELEASE`, such as `write.dialer.blockd-1.0`. The two ends of a case
-//! belong together.
+//! `tests/captures/PROTOCOL` holds streams named `CASE.END.RELEASE`, such as `write.dialer.blockd-1.0`. The two streams of a case
+//! are the two directions of one connection.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ pub fn read(file: &Path) -> Described {
     Described::read(&file.display().to_string(), &text).unwrap_or_else(|mistakes| panic!("{}", mistakes[0]))
 }
 
-/// Returns the messages of all captures of a protocol, by the name of their case.
+/// Decodes all captures of a protocol, and returns the messages grouped by case name.
 pub fn captured(file: &Path, protocol: &Described) -> Vec<(String, Vec<Decoded>)> {
     let directory = root().join("tests/captures").join(file.file_stem().unwrap());
     let mut cases: BTreeMap<String, Vec<(Side, Release, Vec<u8>)>> = BTreeMap::new();

@@ -1,11 +1,11 @@
-//! The promises of docs/described.md, key by key.
+//! Tests the documented behavior of each key in docs/described.md.
 
 use segue_core::{FaultKind, Limits, LossPolicy, Refusal, Side};
 use segue_described::{Decoder, Described, Difference, diff, show};
 
 use crate::{blockd::blockd, link::Link};
 
-/// Returns a description whose messages have a number, a length and a body, with these parts in it.
+/// Builds a description whose messages consist of a kind, a length and a body, from the given YAML fragments.
 fn read(top: &str, cases: &str, types: &str, kinds: &str) -> Described {
     let text = format!(
         "meta: {{id: store, endian: be, encoding: UTF-8}}
@@ -207,7 +207,7 @@ fn an_answer_without_a_question_is_refused_if_its_form_depends_on_it() {
     assert_eq!(link.received[0], message(3, b"push"));
 }
 
-/// Each refusal says what the description lacks.
+/// Each refusal reports what is missing from the description.
 #[test]
 fn the_mend_of_a_refusal_helps() {
     let types = "  write:
@@ -355,7 +355,7 @@ fn each_message_of_a_pair_is_shown() {
     assert_eq!(text("hello").len(), 1);
 }
 
-/// A description whose messages begin with two constant bytes and end with a checksum. The hello tells the release.
+/// A description whose messages start with two magic bytes and end with a checksum. Its hello message announces the release.
 const MAGIC: &str = "
 meta: {id: store, endian: be}
 params:
@@ -404,7 +404,7 @@ enums:
     3: done
 ";
 
-/// Returns a message of [`MAGIC`].
+/// Encodes a message of the [`MAGIC`] protocol, including its checksum.
 fn checked(kind: u8, body: &[u8]) -> Vec<u8> {
     let content = [&[kind, u8::try_from(body.len()).unwrap()], body].concat();
     let checksum = u32::try_from(crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &content)).unwrap();
@@ -434,7 +434,8 @@ fn other_contents_than_described_end_the_link() {
     }
 }
 
-/// Most messages take a shorter way if nobody watches. It leads to the same refusals, however the bytes arrive.
+/// Most messages take a fast path unless the link is tapped. The fast path must refuse the same messages, however the input is
+/// split.
 #[test]
 fn contents_are_checked_inside_of_messages_too() {
     let types = "  write:
@@ -546,7 +547,7 @@ fn a_decoded_message_has_remarks_on_its_checksum_and_its_rest() {
     assert!(decoder.feed(Side::Dialer, b"").is_err());
 }
 
-/// The examples of docs/described.md are descriptions too.
+/// The example in docs/described.md must be a valid description.
 #[test]
 fn the_example_of_the_page_is_correct() {
     let page = include_str!("../../../../docs/described.md");

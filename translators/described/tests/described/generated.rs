@@ -1,4 +1,4 @@
-//! Generated descriptions with generated messages. `tests/kaitai` runs a million of them.
+//! Tests randomly generated descriptions and messages. `tests/kaitai` runs a million such messages.
 
 use proptest::prelude::*;
 use segue_core::{FaultKind, Limits, Side};
@@ -9,10 +9,10 @@ use crate::{
     oracle::{Generated, NEW, OLD, RELEASES, link},
 };
 
-/// Most bytes that a link may hold of a message in the test of this limit.
+/// Maximum number of bytes of a message that a link may buffer, in the test of that limit.
 const HELD_BYTES_MAX: usize = 8 << 10;
 
-/// Returns what the listener gets, and why the link has ended.
+/// Sends the chunks from the dialer. Returns the bytes that the listener received, and the fault that closed the link, if any.
 fn transfer(link: &mut Link, pieces: &[&[u8]]) -> (Vec<u8>, Option<FaultKind>) {
     let fault = pieces.iter().find_map(|piece| link.send(Side::Dialer, piece).err());
     (link.received[1].clone(), fault.map(|fault| fault.kind))
@@ -61,7 +61,7 @@ proptest! {
         prop_assert_eq!(&transfer(&mut link(&protocol, [OLD, NEW], limits), &[begin, end]), &whole, "{}", generated.text);
     }
 
-    /// Each of these messages must be translated, because its kind has another number in the newer release.
+    /// Every message in this test must be translated, because the newer release renumbers its kind.
     #[test]
     fn no_more_than_the_limit_is_held_of_a_message(
         seed in any::<u64>(),

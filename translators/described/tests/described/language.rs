@@ -1,5 +1,5 @@
-//! Parts of the language that no shipped description uses: instances, texts and calculations that select something, fractions,
-//! values of the part around, and secrets.
+//! Tests language features that no shipped description uses: instances, selection by strings and computed values, floating-point
+//! numbers, references to the enclosing type, and secrets.
 
 use segue_core::{Limits, LossPolicy, Note, Side, TappedWord};
 
@@ -8,7 +8,7 @@ use crate::{
     link::Link,
 };
 
-/// The same drawings in the form of each release.
+/// The same sample messages (drawings), encoded for each release.
 const OLD: &[u8] = include_bytes!("../captures/language/old.dialer.language-1.0");
 const NEW: &[u8] = include_bytes!("../captures/language/new.dialer.language-2.0");
 const PASSWORD: &str = "sesame";
@@ -33,7 +33,7 @@ fn a_drawing_is_translated_in_both_directions() {
     }
 }
 
-/// Checks that an operator who watches the link does not see the password.
+/// Checks that the password is hidden from an operator who taps the link.
 fn assert_secret(notes: &[Note]) {
     let tapped: Vec<_> = notes
         .iter()

@@ -1,4 +1,5 @@
-//! Lengths, padding, checksums and defaults: exact bytes, refusals by `check`, and refusals that `show` announces.
+//! Tests lengths, padding, checksums and defaults: the exact output, descriptions that `check` rejects, and refusals that `show`
+//! predicts.
 
 use segue_core::{Limits, LossPolicy, Side};
 use segue_described::{Described, Diagnostic, diff, show};
@@ -8,8 +9,8 @@ use crate::link::Link;
 const UP: [&str; 2] = ["t-1.0", "t-2.0"];
 const DOWN: [&str; 2] = ["t-2.0", "t-1.0"];
 
-/// Returns a description with these fields, one per line. The type `grows` is `09` in the old release and `09 0007` in the new
-/// one. The old release lacks the value 2 of the enum `kinds`.
+/// Returns a description with the given semicolon-separated fields. The type `grows` is encoded as `09` in the old release and
+/// `09 0007` in the new one. The old release lacks value 2 of the enum `kinds`.
 fn text(fields: &str) -> String {
     let seq: String = fields.split(';').map(|field| format!("- {{{}}}\n", field.trim())).collect();
     let text = format!(
@@ -207,7 +208,7 @@ fn show_announces_the_refusals_that_depend_on_values() {
     }
 }
 
-/// Each level of nesting makes the length around it one byte longer, which takes another pass.
+/// Each level of nesting makes the enclosing varint length one byte longer, which requires another pass.
 #[test]
 fn nested_varint_lengths_grow_together() {
     let nested = |inner: &str| {

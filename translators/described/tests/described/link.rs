@@ -1,4 +1,4 @@
-//! A link between two servers, without a relay.
+//! Simulates a link between two servers by driving a session directly, without a relay.
 
 use bytes::BytesMut;
 use segue_core::{
@@ -16,7 +16,7 @@ pub struct Link {
     pub received: [Vec<u8>; 2],
     pub notes: Vec<Note>,
     pub is_spliced: bool,
-    /// An operator watches, so that every translated message is taken apart.
+    /// Whether an operator is tapping the link, which forces every translated message to be fully parsed.
     pub is_tapped: bool,
 }
 
@@ -31,7 +31,7 @@ pub fn hints(on_loss: LossPolicy) -> Hints {
 }
 
 impl Link {
-    /// Links a dialer to a listener. A release that is not given has to be told by the wire.
+    /// Opens a link between a dialer and a listener. A release given as `None` must be announced on the wire.
     pub fn new(protocol: &Described, ends: [Option<&str>; 2], on_loss: LossPolicy, limits: Limits) -> Self {
         Self {
             session: protocol.open(hints(on_loss), limits),
@@ -45,7 +45,7 @@ impl Link {
         }
     }
 
-    /// Sends bytes from one side.
+    /// Feeds bytes from one side into the session.
     pub fn send(&mut self, from: Side, bytes: &[u8]) -> Result<(), Fault> {
         let at = usize::from(from == Side::Listener);
         self.input[at].extend_from_slice(bytes);
@@ -102,12 +102,12 @@ impl Link {
         was_asked
     }
 
-    /// Returns how many bytes of a side wait for those behind them.
+    /// Returns the number of bytes from this side that are buffered until more input arrives.
     pub fn waiting(&self, from: Side) -> usize {
         self.input[usize::from(from == Side::Listener)].len()
     }
 
-    /// Returns the names of the losses.
+    /// Returns the kind of each loss reported so far.
     pub fn losses(&self) -> Vec<&'static str> {
         let loss = |note: &Note| match note {
             Note::Lost(loss) => Some(loss.kind),

@@ -1,4 +1,4 @@
-//! Tests of described protocols.
+//! Integration tests for protocols defined by a description file.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that can't go on fails")]
 

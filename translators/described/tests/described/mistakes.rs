@@ -1,8 +1,8 @@
-//! Every mistake is reported with its place and its mend.
+//! Tests that every error in a description is reported with its location and a suggested fix.
 
 use segue_described::Described;
 
-/// A description without mistakes. Each test replaces a part of it.
+/// A valid description. Each test introduces an error by replacing part of it.
 const CORRECT: &str = "\
 meta:
   id: example
@@ -40,7 +40,7 @@ enums:
     2: {id: sync, -segue-since: v2, -segue-loss: sync}
 ";
 
-/// The text to replace, its replacement, and the place, the message and the mend that follow.
+/// Test cases: the text to replace, its replacement, and the expected location, message and suggested fix.
 const MISTAKES: [(&str, &str, &str, &str, &str); 36] = [
     ("type: u1", "type: b1", "24:13", "don't fill their last byte in example-2.0", "`b7`"),
     (
@@ -230,7 +230,7 @@ fn each_mistake_names_its_place_and_its_mend() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// A release that does not exist is one mistake, and no reason to ask for keys that are there.
+/// A reference to an unknown release produces a single error, with no follow-on errors about keys that are actually present.
 #[test]
 fn an_unknown_release_is_reported_once() {
     let unknown = CORRECT.replace("-segue-since: v2, -segue-loss: sync", "-segue-since: 2, -segue-as: write");

@@ -1,4 +1,4 @@
-//! Recorded links between chunkservers and masters of MooseFS.
+//! Tests recorded traffic between MooseFS chunkservers and masters.
 
 use segue_core::{Limits, LossPolicy, Side};
 use segue_described::Described;
@@ -9,10 +9,10 @@ const MOOSEFS: &str = include_str!("../../moosefs.ksy");
 const REGISTER: u32 = 100;
 const REPLICATE: u32 = 150;
 const REPLICATE_SPLIT: u32 = 154;
-/// Place of the release in the first message of a chunkserver.
+/// Byte range of the version number in a chunkserver's first message.
 const VERSION: std::ops::Range<usize> = 9..13;
 
-/// Reads the streams of both ends of a recorded link.
+/// Embeds the dialer's and the listener's stream of a recorded connection.
 macro_rules! recorded {
     ($case:literal, $dialer:literal, $listener:literal) => {
         [
@@ -33,7 +33,7 @@ fn message(command: u32, body: &[u8]) -> Vec<u8> {
     [&command.to_be_bytes()[..], &length.to_be_bytes(), body].concat()
 }
 
-/// Returns the messages of a stream by their commands.
+/// Splits a stream into messages, returning the command code and body of each.
 fn messages(mut stream: &[u8]) -> Vec<(u32, &[u8])> {
     let mut found = Vec::new();
     while let Some((head, rest)) = stream.split_first_chunk::<8>() {
@@ -94,7 +94,8 @@ fn an_old_chunkserver_is_told_to_copy_parts_from_nowhere() {
     assert_eq!(link.losses(), ["erasure-coding"]);
 }
 
-/// The master uses the same command for whole chunks and for parts. The first byte of the number tells them apart.
+/// The master uses the same command to replicate whole chunks and erasure-coded parts. The first byte of the chunk ID distinguishes
+/// them.
 #[test]
 fn whole_chunks_are_copied_and_parts_are_declined() {
     let [chunkserver, _] = recorded!("copies", "moosefs-3.0", "moosefs-4.0");

@@ -1,4 +1,4 @@
-//! Frames that the libraries of Kafka, XDR, Thrift and protobuf have encoded; `captures/record.py` records them.
+//! Tests frames encoded by real Kafka, XDR, Thrift and protobuf libraries, as recorded by `captures/record.py`.
 
 use std::{collections::BTreeSet, fs};
 

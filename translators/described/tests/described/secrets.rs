@@ -1,4 +1,4 @@
-//! Values that nobody may see.
+//! Tests that secret fields are redacted.
 
 use segue_core::Side;
 use segue_described::{Decoder, Described};
@@ -23,7 +23,7 @@ enums:
     1: {id: v1, -segue-name: store-1.0}
 ";
 
-/// The hidden length still tells where the password ends.
+/// The password's length is redacted too, but the decoder still uses it to find where the password ends.
 #[test]
 fn secrets_are_hidden_and_what_depends_on_them_is_read() {
     let protocol = Described::read("store.ksy", LOGIN).unwrap_or_else(|mistakes| panic!("{}", mistakes[0]));

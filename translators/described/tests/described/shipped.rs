@@ -1,4 +1,4 @@
-//! All descriptions read their captures.
+//! Tests that every description can decode its captured traffic.
 
 use crate::captures::{captured, descriptions, read};
 

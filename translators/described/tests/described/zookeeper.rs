@@ -1,5 +1,6 @@
-//! Links between ZooKeeper servers of two releases, from captures of real ones. `tests/captures/zookeeper` has what each end
-//! sent: a new leader and an old follower, without and with a snapshot, and an old leader and a new follower.
+//! Tests links between ZooKeeper servers of two releases, using traffic captured from real servers. `tests/captures/zookeeper`
+//! holds what each side sent: a new leader with an old follower (with and without a snapshot), and an old leader with a new
+//! follower.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -10,7 +11,7 @@ use super::link::Link;
 
 const OLD: &str = "zookeeper-3.4";
 const NEW: &str = "zookeeper-3.9";
-/// Changes and parts of transactions that a 3.4 can read.
+/// The types of changes and transaction operations that ZooKeeper 3.4 can parse.
 const KNOWN_TO_OLD: &[&str] = &[
     "close_session",
     "open_session",
@@ -31,13 +32,13 @@ fn protocol() -> Described {
     Described::read("zookeeper.ksy", &text).unwrap_or_else(|mistakes| panic!("{}", mistakes[0]))
 }
 
-/// Returns what an end of a captured connection sent.
+/// Returns the bytes that one side of a captured connection sent.
 fn captured(case: &str, end: Side, release: &str) -> Vec<u8> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/captures/zookeeper");
     fs::read(directory.join(format!("{case}.{}.{release}", end.label()))).unwrap()
 }
 
-/// Sends a captured connection through a link, in pieces of this size.
+/// Replays a captured connection through a link, in chunks of `piece_bytes` bytes.
 fn translated(protocol: &Described, case: &str, [dialer, listener]: [&str; 2], piece_bytes: usize) -> Link {
     let mut link = Link::new(protocol, [Some(dialer), Some(listener)], LossPolicy::Refuse, Limits::default());
     for (end, release) in [(Side::Dialer, dialer), (Side::Listener, listener)] {
@@ -48,7 +49,7 @@ fn translated(protocol: &Described, case: &str, [dialer, listener]: [&str; 2], p
     link
 }
 
-/// Reads what an end has received, in the form of its own release.
+/// Decodes the bytes that one side received, using the format of its own release.
 fn read(protocol: &Described, link: &Link, end: Side, release: &str) -> Vec<Decoded> {
     let release: Release = release.parse().unwrap();
     let mut decoder = Decoder::new(protocol, [Some(&release), Some(&release)]);
@@ -58,7 +59,7 @@ fn read(protocol: &Described, link: &Link, end: Side, release: &str) -> Vec<Deco
     messages
 }
 
-/// Returns the names of the kinds of all changes and requests in a value.
+/// Collects the type names of all changes and requests nested in a decoded value.
 fn kinds(value: &Value, found: &mut BTreeSet<&'static str>) {
     match value {
         Value::Part(fields) => {

@@ -1,4 +1,5 @@
-//! Segue and the official tools of Kaitai read the same from the captures of all descriptions, and from generated messages.
+//! Checks that Segue and the official Kaitai Struct tools decode the same values, both from every description's captures and from
+//! generated messages.
 //!
 //! `cargo verify` fetches the tools and runs this test. A plain `cargo test` omits it.
 
@@ -27,7 +28,7 @@ use segue_core::Side;
 use segue_described::Decoded;
 use tempfile::TempDir;
 
-/// Names a directory with the official tools, in place of the one that `cargo verify` fills.
+/// Environment variable that specifies a directory with the official tools, overriding the one that `cargo verify` fills.
 const TOOLS: &str = "SEGUE_KAITAI";
 
 fn tools() -> PathBuf {
@@ -55,7 +56,7 @@ fn compile(files: &[PathBuf]) -> TempDir {
     modules
 }
 
-/// Returns the JSON that the compiled parsers make of each message.
+/// Decodes each message with the compiled parsers, and returns the results as JSON.
 fn parse(modules: &TempDir, messages: Vec<String>) -> Vec<String> {
     let mut python = Command::new("python3")
         .arg(root().join("tests/kaitai/read.py"))
@@ -72,7 +73,7 @@ fn parse(modules: &TempDir, messages: Vec<String>) -> Vec<String> {
     output.lines().map(str::to_owned).collect()
 }
 
-/// Returns what the Python parser must know to read a message.
+/// Returns the JSON request that makes the Python parser decode one message.
 fn question(
     module: &str,
     part: Option<&str>,
@@ -112,8 +113,8 @@ fn the_official_tools_read_the_same() {
     }
 }
 
-/// Translates messages of generated descriptions in both directions, and has the official parsers read the results. Returns
-/// their number.
+/// Translates messages of generated descriptions in both directions, and checks the results with the official parsers. Returns the
+/// number of messages checked.
 fn check_generated(seeds: Range<u64>, messages: usize) -> usize {
     let (sources, mut files, mut questions, mut expected) =
         (tempfile::tempdir().unwrap(), vec![], vec![], vec![]);

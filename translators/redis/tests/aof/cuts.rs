@@ -1,4 +1,4 @@
-//! Tests truncated files, input in any pieces, and random bytes.
+//! Tests the AOF rewriter with truncated files, arbitrarily split input, and random bytes.
 
 use bytes::BytesMut;
 use proptest::prelude::*;
@@ -58,7 +58,7 @@ fn a_truncated_snapshot_is_an_error() {
     assert_eq!(outcome.endings, [Ending::Whole]);
 }
 
-/// A command that passes is never held. A command that must be rewritten is held up to the limit.
+/// A command that passes through unchanged is never buffered. One that must be rewritten is buffered up to the limit.
 #[test]
 fn held_bytes_are_limited() {
     let limits = Limits { held_bytes_max: 1000, ..Limits::default() };
@@ -96,7 +96,7 @@ proptest! {
         fuzz(&files[..=len.index(files.len())]);
     }
 
-    /// A command that arrives byte by byte is never skipped as a familiar one.
+    /// Feeding the input byte by byte bypasses the fast path for unchanged commands, so it provides the reference output.
     #[test]
     fn repeated_commands_are_treated_like_the_first(
         log in proptest::collection::vec(proptest::sample::select(LOG), 0..60),

@@ -1,4 +1,4 @@
-//! Tests the form of AOF files for each release.
+//! Tests the AOF format that is written for each release.
 
 use segue_core::{FaultKind, LossPolicy, Refusal};
 use segue_redis::aof::{Ending, Layout, layout};
@@ -52,8 +52,8 @@ fn a_snapshot_before_the_commands_is_rewritten_too() {
     assert_eq!(outcome.endings, [Ending::Whole]);
 }
 
-/// Each file of a directory is loaded into database 0 at first. In a joined file, the database of the previous
-/// file would stay selected.
+/// A server starts loading each file of an AOF directory in database 0. If the files were simply concatenated, the previous file's
+/// database would stay selected.
 #[test]
 fn joined_files_begin_in_their_own_database() {
     let first = commands(&["SELECT 3", "SET a 1"]);
@@ -93,10 +93,10 @@ fn a_loss_is_refused_or_reported_with_its_database() {
     assert!(matches!(fault, FaultKind::Refused(Refusal::Loss { .. })), "{fault}");
 }
 
-/// The ID of the module type `scdtype00`, as a number of 64 bits.
+/// The 64-bit ID of the module type `scdtype00`.
 const MODULE_ID: &[u8] = b"\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x01";
 
-/// Releases that load each other's files can still have different modules.
+/// Servers whose file formats are compatible can still have different modules loaded.
 #[test]
 fn content_of_modules_is_left_out_where_everything_else_passes() {
     // Opcode 247, then the number 5. Type 7, key `m`, then the number 0.

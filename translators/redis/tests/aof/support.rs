@@ -2,10 +2,10 @@ use bytes::BytesMut;
 use segue_core::{FaultKind, Limits, Loss, LossPolicy};
 use segue_redis::aof::{Ending, Rewriter};
 
-/// The smallest snapshot of 8.0: one string, no checksum.
+/// A minimal Redis 8.0 snapshot with one string and no checksum.
 pub const SNAPSHOT: &[u8] = b"REDIS0012\xfe\x00\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0";
 
-/// Encodes a command in the form that a server writes.
+/// Encodes a space-separated command in RESP, as a server would write it.
 pub fn command(text: &str) -> String {
     let words: Vec<_> = text.split(' ').collect();
     let bulk = |word: &&str| format!("${}\r\n{word}\r\n", word.len());
@@ -18,7 +18,7 @@ pub fn commands(texts: &[&str]) -> String {
 
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The whole output for each file.
+    /// The complete rewritten output for each file.
     pub files: Vec<BytesMut>,
     pub endings: Vec<Ending>,
     pub losses: Vec<Loss>,

@@ -1,5 +1,5 @@
-//! Tests that held bytes are limited by `held_bytes_max` whatever a sender declares, and that everything else
-//! streams.
+//! Tests that buffering is limited by `held_bytes_max` regardless of the sizes that a sender declares, and that everything else is
+//! streamed.
 
 use bytes::BytesMut;
 use segue_core::{FaultKind, Limits, LossPolicy};
@@ -112,8 +112,8 @@ fn attributes_without_a_key_are_held_up_to_the_limit() {
     assert_eq!(with_limit(&[&attributes], 100, 1).result, too_large("key", 100));
 }
 
-/// Sends 64 MiB in one string of a list, 128 KiB at a time, with a limit of 64 KiB. Returns the size of the
-/// output, and the most bytes held and written at once.
+/// Rewrites a list with a single 64 MiB element, fed in 128 KiB chunks with a buffer limit of 64 KiB. Returns the output size, the
+/// peak number of bytes buffered, and the largest single write.
 fn stream_element(head: &[u8], body: impl Iterator<Item = Vec<u8>>) -> (u64, usize, usize) {
     let limits = Limits { held_bytes_max: 64 << 10, ..Limits::default() };
     let mut rewriter = Rewriter::new(target(9), LossPolicy::Refuse, limits);
@@ -133,7 +133,8 @@ fn stream_element(head: &[u8], body: impl Iterator<Item = Vec<u8>>) -> (u64, usi
 }
 
 const ELEMENT_BYTES: u64 = 64 << 20;
-/// Header, type, key and count; the length of the string; the ziplist around the element; the end.
+/// Output bytes other than the element itself: the file header, type, key and count; the string length; the ziplist framing; and
+/// the file trailer.
 const AROUND_BYTES: u64 = 9 + 4 + 5 + (10 + 1 + 5 + 1) + 9;
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests that a snapshot gives the same output however it is cut, and that no input panics.
+//! Tests that a snapshot produces the same output however the input is split, and that no input causes a panic.
 
 use proptest::prelude::*;
 use segue_core::{FaultKind, Limits, LossPolicy};

@@ -1,4 +1,4 @@
-//! Tests that errors in a snapshot name the problem, the key and the place.
+//! Tests that errors for a corrupt snapshot identify the problem, the key and the position.
 
 use segue_core::{FaultKind, LossPolicy};
 use segue_redis::rdb::reads;

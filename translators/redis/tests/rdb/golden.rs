@@ -1,6 +1,6 @@
-//! Pins the rewritten snapshots of real servers by length and checksum. Each result was loaded by Redis
-//! 5.0.6, 6.0.16, 6.2.14 (9), 7.0.15 (10), Redict 7.3.6, Valkey 8.1.1 (11), Redis 8.0.6 (12), 8.6.2 (13),
-//! 8.10.2 (15) and Valkey 9.1.2 (80), and compared key by key. To inspect a result, write it to a file:
+//! Golden tests that check the length and checksum of rewritten snapshots from real servers. Each result was loaded by Redis 5.0.6,
+//! 6.0.16, 6.2.14 (RDB version 9), 7.0.15 (10), Redict 7.3.6, Valkey 8.1.1 (11), Redis 8.0.6 (12), 8.6.2 (13), 8.10.2 (15) and
+//! Valkey 9.1.2 (80), and compared key by key. To inspect a result, write it to a file:
 //! `cargo run -p segue-redis --example rewrite -- translators/redis/tests/golden/F OUT redis-6.2 degrade`
 
 use segue_core::{FaultKind, LossPolicy};
@@ -34,7 +34,7 @@ fn pinned(source: &[u8], version: u16, losses: &[String], len: usize, crc: u64) 
     outcome
 }
 
-/// Files in the forms of Redis before 5.0, with every type that their version knows.
+/// Snapshots in the RDB versions used before Redis 5.0, each containing every type that its version supports.
 const OLD: [&[u8]; 8] = [
     include_bytes!("../golden/version-1.rdb"),
     include_bytes!("../golden/version-2.rdb"),
@@ -46,7 +46,7 @@ const OLD: [&[u8]; 8] = [
     include_bytes!("../golden/version-8.rdb"),
 ];
 
-/// Redis 5.0.6, 8.0.6, 8.10.2 and Valkey 9.1.2 load these files as they are.
+/// Redis 5.0.6, 8.0.6, 8.10.2 and Valkey 9.1.2 all load these old snapshots without conversion.
 #[test]
 fn old_versions_pass_unchanged() {
     for snapshot in OLD {

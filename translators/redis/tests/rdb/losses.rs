@@ -1,4 +1,4 @@
-//! Tests that content without an older form is named, and is written whole or not at all.
+//! Tests that content with no equivalent in an older format is reported, and is written either completely or not at all.
 
 use segue_core::{FaultKind, Grade, Limits, Loss, LossPolicy, Refusal};
 use segue_redis::rdb::Target;
@@ -7,7 +7,7 @@ use crate::support::{listpack, rewrite, rewrite_in, snapshot, string, target, un
 
 const BEFORE: &[u8] = b"\x00\x06before\x01v";
 const AFTER: &[u8] = b"\x00\x05after\x01v";
-/// An expiry, an idle time and a frequency.
+/// Encoded key attributes: an expiration time, an LRU idle time and an LFU frequency.
 const ATTRIBUTES: &[u8] = b"\xfc\x00\x01\x02\x03\x04\x05\x06\x07\xf8\x05\xf9\x07";
 const FIELD_TTL: u64 = 1_900_000_000_000;
 
@@ -15,8 +15,8 @@ fn data(kind: &'static str, what: &str, key: Option<&[u8]>) -> Loss {
     Loss { kind, grade: Grade::Data, what: what.to_owned(), key: key.map(<[u8]>::to_vec), db: 2 }
 }
 
-/// Checks an item between two others. With `degrade` it becomes `instead`, with `refuse` nothing of it is
-/// written.
+/// Rewrites a snapshot with `item` between two other items. Checks that `degrade` replaces the item with `instead`, and that
+/// `refuse` writes none of it.
 fn check(item: &[u8], version: u16, loss: &Loss, instead: &[u8]) {
     check_from(12, item, version, loss, instead);
 }
@@ -41,13 +41,13 @@ fn check_from(from: u16, item: &[u8], version: u16, loss: &Loss, instead: &[u8])
     }
 }
 
-/// Returns the ID of a module for its name, with encoding version 1.
+/// Encodes a module type's name as its ID, with encoding version 1.
 fn module_id(name: &[u8; 9]) -> Vec<u8> {
     let id = name.iter().fold(0u64, |id, byte| id << 6 | u64::from(byte - b'a' + 26)) << 10 | 1;
     [&[0x81], &id.to_be_bytes()[..]].concat()
 }
 
-/// A value of each kind, then the end.
+/// Serialized module data: one value of each kind, followed by the end marker.
 const MODULE_VALUES: &[u8] = b"\x01\x05\x02\x41\x00\x03abcd\x04abcdefgh\x05\x03str\x00";
 
 #[test]
@@ -62,7 +62,7 @@ fn module_values_are_left_out_with_their_attributes() {
     }
 }
 
-/// The forms follow the sources of Redis 8.12 and Valkey 9.2.
+/// The encodings in this test are taken from the source code of Redis 8.12 and Valkey 9.2.
 #[test]
 fn types_of_the_newest_releases_have_an_older_form_or_are_left_out() {
     let of_key = |kind, what| data(kind, what, Some(b"key"));
@@ -134,7 +134,7 @@ fn field_ttls_of_a_packed_hash_are_a_loss() {
     assert_eq!(outcome.out, snapshot(11, &[ATTRIBUTES, b"\x04\x01h\x01\x01f\x01v"]));
 }
 
-/// Release candidates of 7.4 wrote no earliest TTL, and absolute ones for the fields.
+/// Release candidates of Redis 7.4 didn't write a hash's minimum TTL, and wrote absolute TTLs for its fields.
 #[test]
 fn hashes_of_release_candidates_get_the_final_form() {
     let ttl = [&[0x81], &FIELD_TTL.to_be_bytes()[..]].concat();
@@ -254,7 +254,7 @@ fn a_slot_import_is_a_loss() {
     assert_eq!(rewrite(&snapshot(80, &[&item]), 80, LossPolicy::Refuse).out, snapshot(80, &[&item]));
 }
 
-/// Rewrites a group with two delivered entries, one of which waits for any consumer.
+/// Rewrites a consumer group with two pending entries, one of which has no owner.
 #[test]
 fn entries_that_wait_for_any_consumer_get_a_consumer() {
     let pending = |id: u8| [&[id; 16][..], &[0; 8], b"\x01"].concat();
@@ -318,7 +318,7 @@ fn slot_sizes_are_left_out_without_a_loss() {
     assert_eq!(rewrite(&source, 12, LossPolicy::Refuse).out, source);
 }
 
-/// Builds a stream without nodes: length, last ID, first ID, max-deleted-id, entries-added, groups.
+/// Builds a stream with no nodes. Its fields are the length, last ID, first ID, max-deleted-id, entries-added and consumer groups.
 fn stream(max_deleted: u8, added: u8, groups: &[u8]) -> Vec<u8> {
     [&[0x15, 1, b's', 0, 4, 9, 0, 1, 0, max_deleted, 0, added], groups].concat()
 }
@@ -346,7 +346,7 @@ fn stream_counters_are_lost_only_if_they_matter() {
     assert_eq!(to_9, snapshot(9, &[&older]), "the seen-time stays");
 }
 
-/// A replica that receives nothing for too long would begin its sync again.
+/// A replica that receives nothing for too long would time out and restart its sync.
 #[test]
 fn a_field_without_meaning_goes_out_for_every_16_kib_that_are_left_out() {
     const FIELD: &[u8] = b"\xfa\x05segue\0";

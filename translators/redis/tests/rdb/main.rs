@@ -1,4 +1,4 @@
-//! Tests the RDB rewriter through its public interface: real snapshots, cuts, limits, damage, losses,
+//! Tests the RDB rewriter through its public interface: real snapshots, split input, limits, corruption, losses and `DUMP`
 //! payloads.
 
 #![allow(clippy::unwrap_used)]

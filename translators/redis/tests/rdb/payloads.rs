@@ -1,4 +1,4 @@
-//! Tests single values from the DUMP of Redis 8.0.6.
+//! Tests rewriting single values, using `DUMP` payloads from Redis 8.0.6.
 
 use segue_core::{FaultKind, Limits};
 use segue_redis::rdb::{Payload, Target, rewrite_function_payload, rewrite_payload};
@@ -70,7 +70,7 @@ fn field_ttls_are_left_out() {
     assert_eq!(rewritten(HASH_NO_TTLS, 9), (payload(9, b"\x04\x01\x01a\xc0\x01"), vec![]));
 }
 
-/// Payloads from Redis 8.10.2, whose HIMPORT sends them without a checksum.
+/// These payloads come from Redis 8.10.2, where `HIMPORT` sends them without a checksum.
 #[test]
 fn hashes_with_a_template_become_plain_hashes() {
     const LISTPACK: &str = "1d001b1b0000000300846265746105\

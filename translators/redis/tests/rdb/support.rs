@@ -6,19 +6,19 @@ use segue_redis::{
     releases::rdb_target,
 };
 
-/// Written by Redis 8.0.6: every type and encoding that it knows, two databases, field TTLs in both
-/// encodings, a vector set, a function library, LFU counters.
+/// A snapshot from Redis 8.0.6 with every supported type and encoding, two databases, field TTLs in both encodings, a vector set, a
+/// function library and LFU counters.
 pub const SMALL: &[u8] = include_bytes!("../golden/redis-8.0.6-small.rdb");
 
-/// Written by Redis 8.10.2: streams with every feature, arrays, hashes made by HIMPORT.
+/// A snapshot from Redis 8.10.2 with streams that use every feature, arrays, and hashes created by `HIMPORT`.
 pub const NEWEST: &[u8] = include_bytes!("../golden/redis-8.10.2-small.rdb");
-/// Written by Redis 8.6.2 and Valkey 9.1.2, from the same commands where both know them.
+/// Snapshots from Redis 8.6.2 and Valkey 9.1.2, created with the same commands wherever both servers support them.
 pub const REDIS_8_6: &[u8] = include_bytes!("../golden/redis-8.6.2-small.rdb");
 pub const VALKEY: &[u8] = include_bytes!("../golden/valkey-9.1.2-small.rdb");
 
 pub const SMALL_ONES: [&[u8]; 4] = [SMALL, REDIS_8_6, NEWEST, VALKEY];
 
-/// The versions that targets write.
+/// The RDB versions that the rewriter can target.
 pub const VERSIONS: [u16; 7] = [9, 10, 11, 12, 13, 15, 80];
 
 pub fn target(version: u16) -> Target {
@@ -42,9 +42,9 @@ pub struct Outcome {
     pub result: Result<(), FaultKind>,
     pub out: Vec<u8>,
     pub losses: Vec<Loss>,
-    /// Bytes read.
+    /// Number of input bytes consumed.
     pub position: u64,
-    /// Bytes behind the snapshot.
+    /// Unconsumed input that follows the snapshot.
     pub rest: Vec<u8>,
 }
 
@@ -58,7 +58,7 @@ pub fn rewrite(snapshot: &[u8], version: u16, policy: LossPolicy) -> Outcome {
     rewrite_in(snapshot.chunks(snapshot.len().max(1)), target(version), policy, Limits::default())
 }
 
-/// Feeds the pieces one after the other, and checks the guarantees of every call.
+/// Feeds the chunks to a rewriter in order, checking its invariants after every call.
 pub fn rewrite_in<'a>(
     pieces: impl IntoIterator<Item = &'a [u8]>,
     target: Target,
@@ -92,13 +92,13 @@ pub fn rewrite_in<'a>(
     Outcome { result: rewriter.finish(), out: out.into(), losses, position, rest: input.into() }
 }
 
-/// Builds a snapshot of these items without its checksum.
+/// Builds a snapshot from the given items, without the trailing checksum.
 pub fn unsigned(version: u16, items: &[&[u8]]) -> Vec<u8> {
     let header = if version < 80 { format!("REDIS{version:04}") } else { format!("VALKEY{version:03}") };
     [header.as_bytes(), &items.concat(), &[255]].concat()
 }
 
-/// Builds a snapshot of these items with its checksum.
+/// Builds a snapshot from the given items, including the trailing checksum.
 pub fn snapshot(version: u16, items: &[&[u8]]) -> Vec<u8> {
     signed(unsigned(version, items))
 }
@@ -109,14 +109,14 @@ pub fn signed(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// Encodes a string below 16384 bytes as in an RDB.
+/// Encodes a string of fewer than 16384 bytes in the RDB format.
 pub fn string(text: &[u8]) -> Vec<u8> {
     let len = u16::try_from(text.len()).unwrap();
     let head = if len < 64 { vec![len as u8] } else { (0x4000 | len).to_be_bytes().to_vec() };
     [head, text.to_vec()].concat()
 }
 
-/// Builds a listpack of short texts.
+/// Builds a listpack of short strings.
 pub fn listpack(texts: &[&[u8]]) -> Vec<u8> {
     let mut entries = Vec::new();
     for text in texts {

@@ -1,4 +1,4 @@
-//! Tests links between servers that differ by their configuration.
+//! Tests links between servers whose configurations differ.
 
 use segue_core::{Capabilities, Effect, FaultKind, LossPolicy, Mode, Note, Refusal, Verdict};
 
@@ -7,7 +7,7 @@ use crate::link::{EMPTY_12, ID, Link, MARK, OWN_ID, command, databases, modules}
 const SAME: [&str; 2] = ["valkey-9.0"; 2];
 const OLDER: [&str; 2] = ["valkey-8.1", "valkey-9.0"];
 
-/// Opens a link from a master to a replica that asks for a full sync.
+/// Opens a link on which the replica has requested a full sync.
 fn asked(releases: [&'static str; 2], capabilities: [Capabilities; 2], on_loss: LossPolicy) -> Link {
     let [replica, master] = releases;
     let mut link = Link::open(Some(replica), Some(master), Mode::Auto, on_loss);
@@ -24,7 +24,7 @@ fn verdict(link: &Link) -> &'static str {
     decided.unwrap()
 }
 
-/// Continues an asked link up to the command stream, with a snapshot of these items.
+/// Completes a requested full sync with a snapshot of the given items, leaving the link at the start of the command stream.
 fn streaming(mut link: Link, items: &[u8]) -> Link {
     link.sent = Default::default();
     link.master(format!("+FULLRESYNC {ID} 100\r\n$EOF:{MARK}\r\n"));
@@ -41,7 +41,7 @@ fn losses(link: &Link) -> Vec<String> {
     link.notes.iter().filter_map(lost).collect()
 }
 
-/// `SET price 100` in database 0, then hints, an expiry and `SET price 7` in database 3.
+/// Snapshot items: `SET price 100` in database 0, then resize hints, an expiration time and `SET price 7` in database 3.
 const TWO_DATABASES: &[u8] =
     b"\xfe\0\xfb\x01\0\0\x05price\x03100\xfe\x03\xfb\x01\x01\xfc\0\0\0\0\0\x01\0\0\0\x05price\x017";
 
@@ -115,7 +115,7 @@ fn the_selection_of_a_missing_database_is_refused() {
     }
 }
 
-/// Opens a stream by a replication ID of the replica's own, which lacks all databases but the first two.
+/// Opens a streaming link to a replica that has only two databases and uses its own replication ID.
 fn degraded() -> Link {
     let mut link = Link::open(Some(SAME[0]), Some(SAME[1]), Mode::Auto, LossPolicy::Degrade);
     link.capabilities = [databases(2), databases(16)];
@@ -128,7 +128,7 @@ fn degraded() -> Link {
     link
 }
 
-/// Returns the commands that the replica gets for one in the selected database, and the losses.
+/// Replicates one command in database `db`, and returns the commands that the replica receives and the losses reported.
 fn replaced(db: u64, text: &str) -> (String, Vec<String>) {
     let mut link = degraded();
     link.master(command(&format!("SELECT {db}")));
@@ -210,13 +210,13 @@ fn commands_of_a_shared_module_pass_and_others_are_lost() {
 
 const LIBRARY: &str = "#!js name=own\nserver.register_function('f', f)";
 
-/// Returns the items of a snapshot with this function library, before a key.
+/// Returns snapshot items for a function library with the given code, followed by one key.
 fn with_library(code: &str) -> Vec<u8> {
     let len = u8::try_from(code.len()).unwrap();
     [b"\xf5\x40", &[len][..], code.as_bytes(), b"\xfe\0\0\x01k\x01v"].concat()
 }
 
-/// A server exits if a snapshot has a library for an engine that it lacks.
+/// A server exits if a snapshot contains a function library for a scripting engine that it doesn't have.
 #[test]
 fn a_function_library_goes_only_to_a_replica_with_its_engine() {
     let engine = || modules(&[("lua", 1), ("js-engine", 1)]);
@@ -263,7 +263,7 @@ fn a_valkey_without_the_module_lua_gets_neither_libraries_nor_scripts() {
     }
 }
 
-/// Returns the start of a link between servers of 8.0 that an upgrade from 7.0 pins.
+/// Starts a handshake between two Redis 8.0 servers, on a link that is pinned by an upgrade from 7.0.
 fn upgraded(capabilities: [Capabilities; 2], on_loss: LossPolicy) -> Link {
     let upgrade = Mode::Upgrade("redis-7.0".parse().unwrap());
     let mut link = Link::open(Some("redis-8.0.6"), Some("redis-8.0.6"), upgrade, on_loss);
@@ -299,7 +299,7 @@ fn a_pin_gives_way_only_to_content_that_the_replicas_own_release_can_hold() {
     assert_eq!(degraded.fault, None);
 }
 
-/// Some commands store nothing, and others only data that the old release can hold.
+/// Some newer commands store nothing, and others only store data that the old release supports.
 #[test]
 fn a_pin_stays_if_the_old_release_lacks_only_the_command() {
     for on_loss in [LossPolicy::Refuse, LossPolicy::Degrade] {

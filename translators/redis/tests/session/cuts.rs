@@ -1,4 +1,4 @@
-//! Tests a session with input in any pieces, and with random bytes.
+//! Tests a session with arbitrarily split input, and with random bytes.
 
 use proptest::prelude::*;
 use segue_core::{Effect, Hints, Limits, LossPolicy, Mode, Protocol, SecondConnection, Side};
@@ -6,7 +6,7 @@ use segue_redis::Redis;
 
 use crate::link::{ID, Link, command};
 
-/// Returns the bytes of a whole link, by side and in order.
+/// Returns the complete traffic of a sample link, in order, with the side that sends each chunk.
 fn script() -> Vec<(Side, Vec<u8>)> {
     let snapshot = include_bytes!("../golden/redis-7.4.1.rdb");
     let mut stream = String::new();
@@ -68,7 +68,8 @@ fn play(pieces: impl Iterator<Item = (Side, Vec<u8>)>) -> Link {
     link
 }
 
-/// The journal is written on every call, so its steps depend on the cuts. The resulting state does not.
+/// Asserts that two links had the same outcome. The journal is written on every call, so its entries depend on how the input was
+/// split, but the resulting state must not.
 fn assert_same(mut a: Link, mut b: Link) {
     assert_eq!(a.fault, b.fault);
     assert!(a.sent == b.sent, "the sent bytes differ");

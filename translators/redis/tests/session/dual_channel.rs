@@ -1,4 +1,4 @@
-//! Tests syncs over two connections, each of which has a session of its own.
+//! Tests dual-channel syncs, which use two connections with a separate session for each.
 
 use bytes::Bytes;
 use segue_core::{Effect, FaultKind, LossPolicy, Mode, Note, Question, Refusal, StreamKey};
@@ -11,7 +11,7 @@ fn pin() -> Mode {
     Mode::Pin("redis-6.0".parse().unwrap())
 }
 
-/// Opens the first connection of a Redis, up to the place where its snapshot comes on the second one.
+/// Opens a Redis replica's main connection, up to the point where the master moves the snapshot to the second connection.
 fn redis_first(mode: Mode) -> Link {
     begun(Link::with_two_connections("redis-8.0.2", "redis-8.10", mode))
 }
@@ -29,7 +29,7 @@ fn begun(mut link: Link) -> Link {
     link
 }
 
-/// Opens the same connection, up to the place where the command stream flows from offset 100.
+/// Opens a Redis replica's main connection, up to the point where commands are streaming from offset 100.
 fn redis_streaming(mode: Mode) -> Link {
     let mut link = redis_first(mode);
     link.paired_bytes = Some(format!("{ID} 100 0").into());
@@ -38,7 +38,7 @@ fn redis_streaming(mode: Mode) -> Link {
     link
 }
 
-/// Opens the second connection, joined to a first one with this offer.
+/// Opens a Redis replica's snapshot connection, paired with a main connection that offered the bytes in `offered`.
 fn redis_second(mode: Mode, offered: &'static str) -> Link {
     joined(Link::with_two_connections("redis-8.0.2", "redis-8.10", mode), offered)
 }
@@ -229,7 +229,7 @@ fn a_recent_refusal_is_repeated_before_a_second_connection_opens() {
     assert_eq!(*link.refusal(), Refusal::ShiftedOffsets);
 }
 
-/// Commands that get longer for a replica of 8.0, which does not know MSETEX.
+/// Returns commands that grow when translated for a Redis 8.0 replica, which doesn't support `MSETEX`.
 fn longer() -> String {
     command("MSETEX 2 k v w v PXAT 9999999999999") + &command("SET later 1")
 }
@@ -246,7 +246,7 @@ fn offsets_begin_to_differ_only_after_the_replica_has_its_snapshot() {
     assert_eq!(link.replica_got(), "", "the command is sent under the new replication ID");
 }
 
-/// Blank lines at the end are acknowledged only with the next command.
+/// A replica only acknowledges trailing blank lines together with the next command.
 #[test]
 fn offsets_can_differ_after_the_second_acknowledgement_at_the_latest() {
     let mut link = redis_streaming(Mode::Auto);
@@ -269,7 +269,7 @@ fn a_master_can_still_send_its_snapshot_over_the_first_connection() {
     assert!(got.ends_with(MARK), "the stream waits for the acknowledgement: {got}");
 }
 
-/// An array, which only 8.10 knows.
+/// A snapshot that contains an array, a type that the older replica doesn't support but Redis 8.10 does.
 const WITH_ARRAY: &[u8] = b"REDIS0015\xfe\0\x1c\x01k\x01\0\0\x03\x01v\xff\0\0\0\0\0\0\0\0";
 
 #[test]
@@ -286,7 +286,7 @@ fn degrading() -> Link {
     Link::with_two_connections_and("redis-8.0.2", "redis-8.10", Mode::Auto, LossPolicy::Degrade)
 }
 
-/// The saved state of a replica that follows by its master's replication ID and lacks content.
+/// Returns the effect that saves the state of a replica that uses its master's replication ID but is missing some data.
 fn incomplete() -> Effect {
     Effect::Save(master_key(ID), Bytes::from_static(&[0x83]))
 }
@@ -327,8 +327,7 @@ fn a_replica_counts_as_incomplete_until_its_snapshot_has_ended() {
     }
 }
 
-/// An older mark does not apply to a new snapshot. Otherwise the replica would request a full sync without
-/// end.
+/// A saved flag for missing data doesn't apply to a new snapshot. If it did, the replica would request full syncs forever.
 #[test]
 fn a_valkey_replica_with_missing_content_continues_from_its_new_snapshot() {
     let mut link = valkey_first(Mode::Auto);

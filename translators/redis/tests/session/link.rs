@@ -1,4 +1,4 @@
-//! Simulates a link without sockets: a session, its two ends, and all its output.
+//! Simulates a link without sockets: a session, its two ends, and everything that the session outputs.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{
@@ -12,38 +12,38 @@ use segue_redis::{
 };
 
 pub const ID: &str = "0123456789012345678901234567890123456789";
-/// The replica's own replication ID, used once its offset can differ.
+/// The replica's own replication ID, which is used once its offset can diverge from the master's.
 pub const OWN_ID: &str = "0707070707070707070707070707070707070707";
 pub const MARK: &str = "mmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmmm";
-/// An empty snapshot of 8.0 without a checksum, and one of 6.0 with a checksum.
+/// Empty snapshots: one from Redis 8.0 without a checksum, and one from 6.0 with a checksum.
 pub const EMPTY_12: &[u8] = b"REDIS0012\xff\0\0\0\0\0\0\0\0";
 pub const EMPTY_9: &[u8] = b"REDIS0009\xff\x9a\xac\x7a\xbc\xfb\x0f\xad\x74";
 
-/// Pairs of an original name and the new one, which is empty for a disabled command.
+/// Pairs of a command's original and new name. The new name is empty if the command is disabled.
 pub type RenamedCommands = &'static [(&'static str, &'static str)];
 
-/// A session between two ends, with all its output.
+/// A session between two simulated servers, with a record of all its output.
 pub struct Link {
     pub session: Box<dyn Session>,
     pub input: [BytesMut; 2],
     pub releases: [Option<&'static str>; 2],
     pub capabilities: [Capabilities; 2],
-    /// The operator has set both releases.
+    /// Whether the operator configured both releases.
     pub is_fixed: bool,
     pub saved: [Option<Bytes>; 2],
-    /// The names of the renamed commands of each server, or the reason why it can't be asked.
+    /// Each server's renamed commands, or the reason why the server can't be queried.
     pub names: [Result<RenamedCommands, &'static str>; 2],
-    /// The reason why the replica refuses scripts.
+    /// The reason why the replica rejects scripts, if it does.
     pub script_refusal: Option<String>,
     pub refuse_early: Option<Refusal>,
     pub refused_before: Option<Refusal>,
-    /// The master's answer to whether it still has the refused content.
+    /// The simulated result of checking whether the master still has the content that caused a refusal.
     pub held: Held,
-    /// The bytes that the other connection of the same sync offers.
+    /// The bytes that the other connection of a dual-channel sync offers when the two are paired.
     pub joined: Option<Bytes>,
-    /// The bytes that the other connection sends.
+    /// The bytes that the other connection of a dual-channel sync passes to this session after pairing.
     pub paired_bytes: Option<Bytes>,
-    /// The operator's own settings for this peer.
+    /// Settings that the operator configured for this specific peer.
     pub settings: Option<PeerSettings>,
     pub sent: [Vec<u8>; 2],
     pub notes: Vec<Note>,
@@ -59,12 +59,12 @@ const HINTS: Hints = Hints {
     nonce: [7; 20],
 };
 
-/// Returns what a server with this many databases tells.
+/// Returns the capabilities reported by a server with `count` databases.
 pub fn databases(count: u64) -> Capabilities {
     Capabilities::default().with(DATABASES, Fact::Number(count))
 }
 
-/// Returns what a server with these modules tells.
+/// Returns the capabilities reported by a server with the given modules loaded.
 pub fn modules(loaded: &[(&str, u64)]) -> Capabilities {
     let module = |&(name, version): &(&str, u64)| Module { name: name.to_owned(), version };
     Capabilities::default().with(MODULES, Fact::Modules(loaded.iter().map(module).collect()))
@@ -105,14 +105,14 @@ impl Link {
         }
     }
 
-    /// Opens a link as a sidecar at the replica's end sees it.
+    /// Opens a link from the perspective of the replica's sidecar.
     pub fn at_replica() -> Self {
         let mut link = Self::new(LossPolicy::Refuse);
         link.session = Redis.open(Hints { near: Side::Dialer, ..HINTS }, Limits::default());
         link
     }
 
-    /// Opens a link that allows syncs over two connections.
+    /// Opens a link that allows dual-channel syncs.
     pub fn with_two_connections(dialer: &'static str, listener: &'static str, mode: Mode) -> Self {
         Self::with_two_connections_and(dialer, listener, mode, LossPolicy::Refuse)
     }
@@ -133,7 +133,7 @@ impl Link {
         Self::open(Some("redis-6.0"), Some("redis-8.0.2"), Mode::Auto, on_loss)
     }
 
-    /// Opens a link on which the command stream flows from offset 100.
+    /// Opens a link that has completed a full sync and is streaming commands from offset 100.
     pub fn streaming(on_loss: LossPolicy) -> Self {
         let mut link = Self::new(on_loss);
         link.handshake("?", "-1");
@@ -236,7 +236,7 @@ impl Link {
         }
     }
 
-    /// Returns the state that a relay would have saved for the replica's own stream.
+    /// Returns the state that the relay would have saved under the replica's own replication ID.
     pub fn saved_own_stream(&self) -> Option<Bytes> {
         let mut state = None;
         for effect in &self.effects {
@@ -272,7 +272,8 @@ impl Link {
     }
 }
 
-/// Answers like a server whose other commands have their original names, which are in capitals in these tests.
+/// Looks up a command's original name, as a server with the given renames would. In these tests, the original names of commands are
+/// uppercase.
 fn original(renamed: RenamedCommands, name: &[u8]) -> Option<String> {
     let name = std::str::from_utf8(name).unwrap();
     match renamed.iter().find(|(_, new)| new.eq_ignore_ascii_case(name)) {
@@ -288,7 +289,7 @@ pub fn command(text: &str) -> String {
     format!("*{}\r\n{}", words.len(), arguments.collect::<String>())
 }
 
-/// Returns the key of the replica's state in its master's own stream.
+/// Returns the key under which the replica's state is saved while it uses its master's replication ID.
 pub fn master_key(stream: &str) -> StreamKey {
     StreamKey { stream: stream.into(), follower: "n2".into() }
 }

@@ -1,4 +1,4 @@
-//! Tests the session through the interface of the relay: bytes in, effects out.
+//! Tests the session through the interface that the relay uses: bytes in, effects out.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 

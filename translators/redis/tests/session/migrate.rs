@@ -1,11 +1,11 @@
-//! Tests the connection of a server that migrates keys as a client.
+//! Tests connections on which a server acts as a client to migrate keys.
 
 use bytes::{Bytes, BytesMut};
 use segue_core::{Effect, LossPolicy, Mode, Note, Question, Refusal, Side, Verdict};
 
 use crate::link::{Link, command};
 
-/// The DUMP of the string `a` on 8.0 and on 6.0.
+/// The `DUMP` payloads of the string `a` on Redis 8.0 and on 6.0.
 const STRING_12: &[u8] = b"\x00\x01a\x0c\x00t\x88\xdb[u\x1c\xe3\xfd";
 const STRING_9: &[u8] = b"\x00\x01a\x09\x00o\x0c\xbeW\xdb\xb0\x1e\x05";
 
@@ -29,12 +29,12 @@ fn migration(on_loss: LossPolicy) -> Link {
     Link::open(Some("redis-8.0.6"), Some("redis-6.0"), Mode::Auto, on_loss)
 }
 
-/// Builds the payload of an empty vector set, whose module no release before 8.0 has.
+/// Builds the `DUMP` payload of an empty vector set, a module type that doesn't exist before Redis 8.0.
 pub fn vector_set() -> Vec<u8> {
     module_value("vectorset", 0, 12, b"")
 }
 
-/// Builds the payload of a module's value, with a string as its content.
+/// Builds the `DUMP` payload of a module value whose content is a single string.
 pub fn module_value(type_name: &str, encoding: u64, rdb_version: u8, content: &[u8]) -> Vec<u8> {
     const SET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let at = |c: &u8| SET.iter().position(|b| b == c).unwrap() as u64;
@@ -62,7 +62,7 @@ fn payloads_are_rewritten_for_the_target() {
     assert!(link.replica_got().ends_with("BUSYKEY Target key name already exists.\r\n"));
 }
 
-/// The pin of an upgrade gives way to such content where the target replicates it.
+/// An upgrade's pin doesn't block the payload here. It is lifted for such content when the target server replicates it.
 #[test]
 fn an_upgrade_refuses_no_payload_that_the_target_can_load() {
     let upgrade = Mode::Upgrade("redis-7.0".parse().unwrap());
@@ -71,7 +71,7 @@ fn an_upgrade_refuses_no_payload_that_the_target_can_load() {
     assert_eq!(link.sent[1], restore("v", &vector_set()));
 }
 
-/// Opens a link between servers that have these modules. `None` stands for a server that doesn't tell.
+/// Opens a link between servers with the given modules loaded. `None` means that the server doesn't report its modules.
 fn with_modules(releases: [&'static str; 2], modules: [Option<&[(&str, u64)]>; 2]) -> Link {
     let mut link = Link::open(Some(releases[0]), Some(releases[1]), Mode::Auto, LossPolicy::Refuse);
     link.capabilities = modules.map(|loaded| loaded.map(crate::link::modules).unwrap_or_default());

@@ -1,5 +1,4 @@
-//! Simulates a master and a replica that count like real ones, with a session between them, for link after
-//! link.
+//! Simulates a master and a replica that track offsets like real servers, connected through a session across repeated reconnects.
 
 use std::collections::BTreeMap;
 
@@ -15,38 +14,37 @@ use crate::link::{self, EMPTY_12, ID, MARK, command};
 /// The master's offset at the start of its stream.
 pub const START: usize = 100;
 
-/// The place where a link breaks.
+/// The point at which a link breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
     Never,
-    /// After this many bytes to the replica.
+    /// The link breaks after this many bytes have been sent to the replica.
     AtReplica(usize),
-    /// After this many bytes of the master's stream, once the replica has received their translation.
+    /// The link breaks after this many bytes of the master's stream have been translated and delivered to the replica.
     AtMaster(usize),
 }
 
-/// The fate of the sidecar when the link breaks.
+/// What happens to the sidecar when the link breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sidecar {
-    /// The sidecar notices the end.
+    /// The sidecar keeps running and notices the disconnect.
     Lives,
-    /// The sidecar crashes. Only state saved before the last byte was sent is left.
+    /// The sidecar crashes, keeping only the state that it saved before sending the last byte.
     Dies,
 }
 
 pub struct Site {
-    /// The releases of the replica and of the master, each with its number of databases if that matters:
-    /// `redis-7.4/1`.
+    /// The replica's and the master's release, each optionally followed by its number of databases, as in `redis-7.4/1`.
     releases: [&'static str; 2],
     pub stream: Vec<u8>,
-    /// Bytes that the session gets in one call.
+    /// Number of bytes fed to the session per call.
     pub piece: usize,
     pub replica: Replica,
     pub full_syncs: usize,
     pub partial_syncs: usize,
-    /// The replica's offset that the master knows, in the master's count.
+    /// The last offset that the replica acknowledged to the master, in terms of the master's stream.
     pub acknowledged: usize,
-    /// Links on which the replica had no offset to continue from.
+    /// Number of links on which the replica had no offset to resume from.
     pub from_nothing: usize,
     saved: BTreeMap<StreamKey, Vec<u8>>,
     links: u8,
@@ -68,7 +66,7 @@ impl Site {
         }
     }
 
-    /// Opens links until everything has been sent.
+    /// Reconnects until the whole stream has been delivered.
     pub fn finish(&mut self) {
         for _ in 0..5 {
             if !self.link(Cut::Never, Sidecar::Lives).closed {
@@ -78,7 +76,7 @@ impl Site {
         panic!("the session ends every link");
     }
 
-    /// Runs one link, from its handshake to the cut or to the end of all traffic.
+    /// Runs one link from its handshake until it breaks at `cut` or all traffic has been delivered.
     pub fn link(&mut self, cut: Cut, sidecar: Sidecar) -> Wire {
         self.links += 1;
         self.from_nothing += usize::from(self.replica.follows.is_none());
@@ -205,7 +203,7 @@ impl Site {
         }
     }
 
-    /// Returns the master's answers: a line, a snapshot, the stream from the requested offset.
+    /// Simulates the master's response to `requests`: a status line, a snapshot, and the stream from the requested offset.
     fn master(&mut self, requests: &[u8], cut: Cut) -> Vec<u8> {
         let mut answer = Vec::new();
         for words in commands(requests) {
@@ -245,13 +243,13 @@ impl Site {
     }
 }
 
-/// The path of one link to the replica.
+/// The simulated connection to the replica for one link.
 pub struct Wire {
     cut: Cut,
     sidecar: Sidecar,
     pub got: usize,
     broken: bool,
-    /// The session has closed the link.
+    /// Whether the session has closed the link.
     pub closed: bool,
 }
 
@@ -268,11 +266,11 @@ impl Wire {
     }
 }
 
-/// Counts as every release was observed to: blank lines only with the next command, a transaction only at its
-/// end.
+/// A simulated replica. It advances its offset as every real release was observed to: blank lines only count with the next command,
+/// and a transaction only counts once it is complete.
 #[derive(Default)]
 pub struct Replica {
-    /// The followed replication ID and the offset in it.
+    /// The replica's current replication ID and offset.
     pub follows: Option<(String, usize)>,
     /// The executed commands, each with its database.
     pub done: Vec<String>,
@@ -311,7 +309,7 @@ impl Replica {
         (self.queued, self.mark, self.phase) = (None, None, Phase::Handshake);
     }
 
-    /// Takes bytes and returns the replica's answer.
+    /// Processes bytes from the master, and returns the replica's response.
     fn take(&mut self, bytes: &[u8], full_syncs: usize) -> Vec<u8> {
         self.input.extend_from_slice(bytes);
         while match self.phase {
@@ -391,7 +389,7 @@ pub fn commands(mut bytes: &[u8]) -> Vec<Vec<String>> {
     all
 }
 
-/// Returns the words of the command at the front, and its length.
+/// Parses the first command in `bytes`, returning its arguments and its length in bytes.
 fn first_command(bytes: &[u8]) -> Option<(Vec<String>, usize)> {
     let mut at = 0;
     let mut line = || {

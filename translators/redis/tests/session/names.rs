@@ -12,7 +12,7 @@ fn streaming(replica: RenamedCommands, master: RenamedCommands, on_loss: LossPol
     link
 }
 
-/// Returns the names of each question about commands.
+/// Returns the command names in each name lookup that the session requested.
 fn questions(link: &Link) -> Vec<Vec<String>> {
     let names = link.effects.iter().filter_map(|effect| match effect {
         Effect::Ask(Question::CommandNames(names)) => Some(names),
@@ -45,7 +45,7 @@ fn a_name_can_be_as_long_as_a_hash() {
     assert_eq!(link.replica_got(), delete);
 }
 
-/// No client has used a renamed command yet.
+/// Covers the case in which no client has used a renamed command yet.
 #[test]
 fn the_first_command_is_right_if_only_the_replica_has_other_names() {
     let mut link = streaming(RENAMED, &[], LossPolicy::Refuse);
@@ -195,7 +195,7 @@ fn everything_before_a_question_is_sent_and_nothing_behind_it_is_taken() {
     assert_eq!(input, after);
 }
 
-/// A replica before 7.0 executes all other commands of its master even then.
+/// A replica before 7.0 keeps executing all other commands from its master even while it rejects scripts.
 #[test]
 fn a_replica_that_refuses_scripts_loses_none_in_silence() {
     let mut link = Link::streaming(LossPolicy::Refuse);

@@ -1,4 +1,4 @@
-//! Tests what a replica and its master may negotiate.
+//! Tests which replication options a replica and its master are allowed to negotiate.
 
 use segue_core::{Effect, LossPolicy, Mode, PeerSettings, Question};
 
@@ -46,7 +46,7 @@ fn every_offer_passes_on_a_link_that_is_not_rewritten() {
     }
 }
 
-/// The master refuses such a command, and agrees to nothing.
+/// The master rejects a `REPLCONF` with a missing value, so nothing is negotiated.
 #[test]
 fn an_option_without_a_value_passes_unchanged() {
     let mut link = link("redis-8.0.6", "redis-8.10");
@@ -55,7 +55,7 @@ fn an_option_without_a_value_passes_unchanged() {
     assert_eq!(link.master_got(), incomplete);
 }
 
-/// The replica announces its release only behind its other offers.
+/// The replica only announces its release after it has sent its other capabilities.
 #[test]
 fn nothing_is_negotiated_before_the_link_is_decided() {
     let mut link = Link::open(None, Some("valkey-9.1"), Mode::Auto, LossPolicy::Refuse);
@@ -71,7 +71,7 @@ fn nothing_is_negotiated_before_the_link_is_decided() {
     assert!(link.fault.is_none() && link.sent[0].ends_with(MARK.as_bytes()));
 }
 
-/// Its `PSYNC` would make the relay connect to whatever address it has announced.
+/// A `PSYNC` from an unauthenticated replica would otherwise make the relay connect to whatever address the replica announced.
 #[test]
 fn a_replica_that_has_not_logged_in_gets_nothing() {
     let mut link = link("redis-6.0", "redis-8.0");

@@ -1,5 +1,5 @@
-//! Tests links that are cut anywhere: the replica executes every command once and in order, it resumes with a
-//! partial resync, and the master never gets a higher offset than the replica has.
+//! Tests links that break at arbitrary points. The replica must execute every command exactly once and in order, and resume with a
+//! partial resync. The master must never be told an offset beyond what the replica has received.
 
 use std::sync::LazyLock;
 
@@ -13,8 +13,8 @@ use crate::{
 const TO_6_0: [&str; 2] = ["redis-6.0", "redis-8.0.2"];
 const TO_7_4: [&str; 2] = ["redis-7.4", "redis-8.0.2"];
 
-/// Every kind of translation: longer, shorter, of equal length, none, in a transaction. Also commands that
-/// absorb the shift.
+/// A command stream that covers every kind of translation: longer, shorter, same length, unchanged, and inside a transaction. It
+/// also includes commands that absorb the resulting offset difference.
 const STREAM: &[&str] = &[
     "SELECT 2",
     "SET k v",
@@ -43,14 +43,12 @@ const STREAM: &[&str] = &[
     "PING",
 ];
 
-/// Returns the stream with a blank line after each command, like that of a master whose own stream is
-/// translated.
+/// Encodes the commands with a blank line after each, like the stream of a master that itself replicates through a translated link.
 fn stream(texts: &[&str]) -> Vec<u8> {
     texts.iter().flat_map(|text| (command(text) + "\n").into_bytes()).collect()
 }
 
-/// The commands that the replica has executed in the end, and their number after each byte of the master's
-/// stream.
+/// The commands that the replica should end up executing, and how many of them are due after each byte of the master's stream.
 struct Expected {
     done: Vec<String>,
     after: Vec<usize>,
@@ -80,7 +78,7 @@ impl Expected {
         assert!(!needless, "{what}: {} full syncs, {} needed", site.full_syncs, site.from_nothing);
     }
 
-    /// Checks that the replica has everything that the master's offset covers.
+    /// Checks that the replica has executed every command up to the offset that was acknowledged to the master.
     fn assert_acknowledged(&self, site: &Site, what: &str) {
         let covered = site.acknowledged.saturating_sub(START).min(self.after.len() - 1);
         let done = site.replica.done.len();
@@ -88,7 +86,8 @@ impl Expected {
     }
 }
 
-/// Cuts a link at a place, in every way, after some links that were not cut. The replica then reconnects.
+/// Runs `before` intact links, then breaks the next one at `cut` and lets the replica reconnect. Repeats this with and without a
+/// sidecar crash, and with different chunk sizes.
 fn cut_at(releases: [&'static str; 2], stream: &[u8], expected: &Expected, before: usize, cut: Cut) {
     for sidecar in [Sidecar::Lives, Sidecar::Dies] {
         for piece in [usize::MAX, 7] {
@@ -107,7 +106,7 @@ fn cut_at(releases: [&'static str; 2], stream: &[u8], expected: &Expected, befor
     }
 }
 
-/// Cuts the first and the second link at each byte to the replica.
+/// Tests breaking the first and the second link after every byte sent to the replica.
 fn cut_everywhere(releases: [&'static str; 2], stream: &[u8], expected: &Expected) {
     let mut site = Site::new(releases, stream);
     for before in [0, 1] {

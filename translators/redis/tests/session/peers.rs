@@ -1,4 +1,4 @@
-//! Tests links with two sidecars, of which exactly one translates.
+//! Tests links that pass through two sidecars, exactly one of which must translate.
 
 use bytes::Bytes;
 use segue_core::{Effect, LossPolicy, Mode, Note, Verdict};

@@ -1,4 +1,4 @@
-//! Tests partial resyncs: which replication ID and offset a replica requests, and what it gets.
+//! Tests partial resyncs: the replication ID and offset that a replica requests, and the response that it gets.
 
 use bytes::Bytes;
 use segue_core::{Effect, Effects, LossPolicy, Mode, Refusal, Side, StreamKey};
@@ -7,10 +7,10 @@ use crate::link::{EMPTY_12, ID, Link, MARK, OWN_ID, command, databases, master_k
 
 const UNKNOWN: Bytes = Bytes::from_static(&[0]);
 const FORKED: Bytes = Bytes::from_static(&[2]);
-/// The state of a replica that follows by its master's ID and lacks content.
+/// The saved state of a replica that uses its master's replication ID but is missing some data.
 const INCOMPLETE: Bytes = Bytes::from_static(&[0x83]);
 
-/// Opens a link after a reconnect, with the saved state of the requested stream.
+/// Opens the link of a reconnecting replica, given the saved state for the stream that it requests.
 fn reconnected(saved: Option<Bytes>, id: &str, offset: usize) -> Link {
     let mut link = Link::new(LossPolicy::Refuse);
     link.saved[0] = saved;
@@ -153,7 +153,7 @@ fn state_is_saved_before_the_bytes_that_rely_on_it() {
     }
 }
 
-/// A full sync brings the key back that was deleted on the replica.
+/// A full sync restores the key that was deleted on the replica.
 #[test]
 fn a_replica_without_a_key_that_it_could_have_gets_a_full_sync() {
     // Only the offsets of the older replica differ from its master's.
@@ -310,7 +310,7 @@ fn a_master_hands_over_only_to_a_replica_whose_offset_never_differed() {
     }
 }
 
-/// The master may have sent the script itself to a link that left it out.
+/// The master may have sent the script's source on an earlier link, which dropped it.
 #[test]
 fn a_script_that_only_an_earlier_link_has_judged_leads_to_a_full_sync() {
     let run = command(&format!("EVALSHA {} 1 key", "a".repeat(40)));

@@ -1,4 +1,4 @@
-//! Tests replicas that were refused because of a loss, and try again.
+//! Tests replicas that reconnect after being refused because of a loss.
 
 use bytes::Bytes;
 use segue_core::{Content, Effect, Grade, Held, Loss, LossPolicy, Note, Question, Refusal};
@@ -8,7 +8,7 @@ use crate::{
     migrate::vector_set,
 };
 
-/// The payload of a string that every release can hold.
+/// The `DUMP` payload of a string that every release can load.
 const STRING: &[u8] = &[0, 1, b'v', 9, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
 fn loss(kind: &'static str, key: Option<&str>, db: u64) -> Refusal {
@@ -17,7 +17,7 @@ fn loss(kind: &'static str, key: Option<&str>, db: u64) -> Refusal {
     Refusal::Loss { to: "redis-6.0".parse().unwrap(), loss: Box::new(loss) }
 }
 
-/// Opens a link of a replica that was refused for this reason, and wants to continue where it stopped.
+/// Opens a link for a replica that was previously refused with `refusal`, and now requests a partial resync.
 fn retry(refusal: Refusal, held: Held) -> Link {
     let mut link = Link::new(LossPolicy::Refuse);
     link.capabilities[0] = databases(2);

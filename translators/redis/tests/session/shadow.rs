@@ -1,4 +1,4 @@
-//! A translation that nobody receives.
+//! Tests shadow translation, whose output is discarded instead of being sent.
 
 use segue_core::{Effect, LossPolicy, Mode, Note, Shadowed};
 
@@ -12,7 +12,7 @@ fn shadowed(dialer: &'static str) -> Link {
     link
 }
 
-/// Returns the rules and the kinds of losses that the shadow has reported.
+/// Returns the rules and the kinds of losses that the shadow translation has reported.
 fn reported(link: &Link) -> Vec<String> {
     let name = |note: &Note| match note {
         Note::Shadowed(Shadowed::Translated(rule)) => Some((*rule).to_owned()),

@@ -1,4 +1,4 @@
-//! Tests `SYNC`: from readers such as `redis-cli --rdb`, and from replicas whose `PSYNC` was refused.
+//! Tests `SYNC`, as sent by tools such as `redis-cli --rdb` and by replicas whose `PSYNC` was refused.
 
 use bytes::Bytes;
 use segue_core::{Effect, Fact, LossPolicy, Mode, Note, Refusal, Side, Verdict};
@@ -12,12 +12,12 @@ use crate::{
 
 const SYNC: &str = "SYNC\r\n";
 
-/// Opens a link with a reader of unknown release, pinned to 6.0.
+/// Opens a link for a client of unknown release, pinned to Redis 6.0.
 fn pinned(on_loss: LossPolicy) -> Link {
     Link::open(None, Some("redis-8.0.2"), Mode::Pin("redis-6.0".parse().unwrap()), on_loss)
 }
 
-/// Announces that the reader accepts a snapshot of unknown length.
+/// Makes the client announce that it accepts a snapshot of unknown length (`capa eof`).
 fn announce_eof(link: &mut Link) {
     link.replica(command("REPLCONF capa eof"));
     link.master("+OK\r\n");
@@ -97,7 +97,7 @@ fn a_pinned_reader_is_recognized_behind_other_commands() {
     }
 }
 
-/// The replies hold lines that look like answers to the request.
+/// The replies to the earlier commands contain lines that look like a reply to `SYNC`.
 #[test]
 fn a_pinned_client_can_request_a_snapshot_after_any_commands() {
     let requests =
@@ -139,14 +139,14 @@ fn a_reader_without_a_pin_gets_its_snapshot_unchanged() {
     }
 }
 
-/// The steps of tools that read by `PSYNC`: with any port, and with that of the connection itself.
+/// The handshakes of tools that use `PSYNC`. They announce either an arbitrary port or the connection's own port.
 const TOOLS: [&[&str]; 3] = [
     &["REPLCONF listening-port 0"],
     &["PING", "REPLCONF listening-port 10007", "REPLCONF CAPA EOF"],
     &["PING", "REPLCONF listening-port 40112", "REPLCONF capa eof", "REPLCONF capa psync2"],
 ];
 
-/// Plays the handshake of a tool at whose port no server answers, and returns what the master got.
+/// Simulates the handshake of a tool with no server listening on its announced port, and returns what the master received.
 fn read_by_psync(link: &mut Link, steps: &[&str]) -> String {
     for step in steps {
         link.replica(command(step));
@@ -192,7 +192,7 @@ fn a_pinned_tool_that_reads_by_psync_gets_the_pinned_form() {
     }
 }
 
-/// A replica of an older release would delete its data for a snapshot that it can't load.
+/// An older replica would discard its data before finding that it can't load the snapshot.
 #[test]
 fn a_replica_that_cannot_be_reached_is_not_taken_for_a_tool() {
     for mode in [Mode::Auto, Mode::Pin("redis-6.0".parse().unwrap())] {
@@ -231,7 +231,7 @@ fn a_pinned_reader_gets_the_values_of_its_masters_modules() {
     assert!(link.sent[0].windows(value.len()).any(|part| part == value), "{}", link.sent[0].escape_ascii());
 }
 
-/// A Valkey master writes an older form, or fails, for a reader that announces no version.
+/// If a client announces no version, a Valkey master either writes an older format or fails.
 #[test]
 fn a_valkey_master_is_asked_for_its_own_form() {
     let pin = Mode::Pin("redis-6.0".parse().unwrap());

@@ -1,4 +1,4 @@
-//! Tests links with servers whose release no table has.
+//! Tests links to servers whose release isn't in any of Segue's tables.
 
 use segue_core::{Effect, LossPolicy, Mode, Note, Refusal, Verdict};
 
@@ -18,7 +18,7 @@ fn verdict(link: &Link) -> &Verdict {
     decided.unwrap()
 }
 
-/// Opens a link from a master that is newer than the tables, with an empty snapshot whose header they know.
+/// Opens a link to a master that is newer than any known release, and syncs an empty snapshot in a known RDB version.
 fn streaming(on_loss: LossPolicy) -> Link {
     let mut link = asked("redis-8.10", "redis-99.1", on_loss);
     assert_eq!(*verdict(&link), Verdict::Rewrite);

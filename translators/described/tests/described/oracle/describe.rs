@@ -1,4 +1,4 @@
-//! Writes generated fields as a Kaitai Struct file.
+//! Renders generated fields as a Kaitai Struct file.
 
 use super::{DEFAULT, Dependent, Field, Filler, Int, Length, MARKED_BYTES, SLOT_BYTES, Shape};
 
@@ -81,7 +81,7 @@ struct Types {
     count: usize,
 }
 
-/// The fields for one generated field, each with a condition besides its release.
+/// The `seq` entries for one generated field, each with an optional condition that applies on top of the release check.
 type Entries = Vec<(String, Option<String>)>;
 
 impl Types {
@@ -190,7 +190,8 @@ impl Types {
         self.add(&[format!("id: mark, {MARK}"), content])
     }
 
-    /// Describes a field with its length and what depends on that. `keys` end with the key for the length.
+    /// Returns the entries for a field, its length, and any field that depends on the length. `keys` must end with the name of the
+    /// key that takes the length.
     fn measured(&mut self, at: usize, keys: &str, length: Length, dependent: Dependent) -> Entries {
         let (mut entries, length) = self.length(at, length);
         let guard = (dependent == Dependent::Guard).then(|| format!("{length} > 0"));
@@ -220,7 +221,7 @@ impl Types {
         entries
     }
 
-    /// Returns the fields of a length, and its expression.
+    /// Returns the entries that encode a length, and the expression that computes it from them.
     fn length(&mut self, at: usize, length: Length) -> (Entries, String) {
         let field = |id: &str, kind: &str| (format!("id: {id}{at}, type: {kind}"), None);
         let only = |(keys, _), release: &str| (keys, Some(release.to_owned()));

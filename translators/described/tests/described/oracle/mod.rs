@@ -16,9 +16,9 @@ pub use write::Written;
 pub const OLD: usize = 0;
 pub const NEW: usize = 1;
 pub const RELEASES: [&str; 2] = ["generated-1.0", "generated-2.0"];
-/// The default of every integer that holds data.
+/// Default value of every integer data field.
 const DEFAULT: u64 = 7;
-/// The size above which a part has a marker.
+/// Size in bytes above which a sized field is followed by a marker field.
 const MARKED_BYTES: usize = 6;
 /// The size of a [`Shape::Slot`] in each release.
 const SLOT_BYTES: [usize; 2] = [40, 36];
@@ -26,13 +26,13 @@ const SLOT_BYTES: [usize; 2] = [40, 36];
 #[derive(Debug)]
 struct Field {
     shape: Shape,
-    /// Presence in the old and in the new release.
+    /// Whether the field exists in the old and in the new release.
     exists: [bool; 2],
-    /// An integer that may be dropped, which is then counted as a loss.
+    /// Whether the field is an integer that may be dropped in translation, which counts as a loss.
     may_be_lost: bool,
 }
 
-/// An encoding of an integer, and whether it is little-endian.
+/// An integer encoding. The flag is true for little-endian.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Int {
     Bytes(u8, bool),
@@ -40,40 +40,40 @@ enum Int {
     Varint(bool),
 }
 
-/// An encoding of a size or a count.
+/// The way a size or count is encoded.
 #[derive(Clone, Copy, Debug)]
 enum Length {
-    /// An integer that exceeds the length by this much in each release.
+    /// An integer that holds the length plus a bias. The array has the bias for each release.
     Plain(Int, [u8; 2]),
     /// Two bytes in the old release, four in the new one.
     Widened,
-    /// Two bytes in the old release, and in the new one another field, a varint.
+    /// A two-byte field in the old release, replaced by a separate varint field in the new one.
     Replaced,
     /// The low bits of an integer whose high bits are flags.
     Masked,
-    /// A bit field beside flags.
+    /// A bit field that is packed together with flags.
     Packed,
-    /// Two fields, for the high and the low bits.
+    /// Two fields, which hold the high and the low bits of the length.
     Split,
-    /// A tag selects the width.
+    /// An integer whose width is selected by a tag.
     Tagged,
     Zigzag,
     /// A field in a header that has its own checksum.
     Sealed,
 }
 
-/// A second field that depends on a length.
+/// An additional field or condition that depends on a length.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Dependent {
     Nothing,
     Padding,
-    /// Bytes whose size is a total minus the length.
+    /// A byte field whose size is a total minus the length.
     Remainder,
-    /// A field that is present above a certain length.
+    /// A field that is only present if the length exceeds a threshold.
     Marker,
-    /// The field itself is absent if the length is 0.
+    /// The measured field itself is absent if the length is 0.
     Guard,
-    /// A list with the same count, which only the new release has.
+    /// A second list with the same count, which only the new release has.
     Parallel,
 }
 
@@ -90,35 +90,36 @@ enum Shape {
     Float(u8),
     Text(Length, Dependent),
     TerminatedText,
-    /// A text of a fixed size in each release.
+    /// A fixed-size string, with its size in each release.
     Fixed([usize; 2], Filler),
-    /// Bit fields, little-endian if true. The new release has a flag in a reserved bit, and a wider counter.
+    /// Bit fields, little-endian if the flag is true. The new release uses a reserved bit as a flag, and has a wider counter.
     Bits(bool),
     /// Padding to a multiple of this many bytes.
     Align(usize),
     Part(Vec<Field>),
     Sized(Vec<Field>, Length, Dependent),
-    /// A part of a fixed size, whose rest is reserved.
+    /// A fixed-size nested type whose unused bytes are reserved.
     Slot(Vec<Field>),
-    /// A part with a checksum, which an earlier checksum covers.
+    /// A nested type with a checksum that is itself covered by an earlier checksum.
     Summed(Vec<Field>),
-    /// If true, elements start with a mark that one release may lack.
+    /// A list. If the flag is true, each element starts with an enum tag whose value may exist in only one release.
     List(Vec<Field>, Length, Dependent, bool),
     ListToEnd(Vec<Field>),
     ListUntil(Vec<Field>),
-    /// The case 1, and the case for all other values.
+    /// A type switch, with the fields for case 1 and for the default case.
     Choice(Vec<Field>, Vec<Field>),
 }
 
-/// The content of a field. Each shape uses some of it.
+/// The generated content of a field. Each shape uses only some of the members.
 #[derive(Debug, Default)]
 struct Value {
     number: u64,
-    /// Bits beside a length, or the selector of a choice.
+    /// Flag bits stored alongside a length, or the value that a type switch selects on.
     flags: u8,
     text: Vec<u8>,
     fields: Vec<Value>,
-    /// For each element, whether only the sender's release has its mark, and its fields.
+    /// The list elements, each as a flag and its field values. The flag is true if the element's tag exists only in the sender's
+    /// release.
     elements: Vec<(bool, Vec<Value>)>,
 }
 
@@ -131,9 +132,9 @@ pub struct Generated {
 }
 
 pub struct Message {
-    /// The kind has another number in the new release.
+    /// Whether the new release uses a different number for the message's kind.
     pub is_renumbered: bool,
-    /// Bytes at the end of the body that no field describes. Only a frame can hold them.
+    /// Number of trailing body bytes that no field describes. Only a length-framed message can have any.
     pub undescribed: usize,
     values: Vec<Value>,
 }
@@ -167,8 +168,8 @@ impl Generated {
         }
     }
 
-    /// Sends messages in both directions, through the fast paths and through the interpreter, and compares what arrives. Returns
-    /// each translation with the position of its release.
+    /// Sends messages in both directions, through both the fast paths and the interpreter, and checks the output. Returns each
+    /// translated message with the index of its release.
     pub fn translate(&mut self, count: usize) -> Vec<(usize, Written)> {
         let messages: Vec<Message> = (0..count).map(|_| self.message()).collect();
         let protocols = [("fast paths", self.read()), ("interpreter", self.read().without_fast_paths())];
@@ -289,7 +290,7 @@ impl Maker<'_> {
     }
 }
 
-/// Returns values for fields. A field that one release lacks has its default, unless it may be lost.
+/// Generates values for the fields. A field that exists in only one release gets its default value, unless it may be lost.
 fn values(fields: &[Field], rng: &mut Rng, are_default: bool) -> Vec<Value> {
     let value = |field: &Field| {
         let is_default = are_default || field.exists != [true; 2] && !field.may_be_lost;

@@ -1,4 +1,4 @@
-//! Encodes generated values, and lists what a reader of the bytes must find.
+//! Encodes generated values, and records the fields that a parser should find in the result.
 
 use std::fmt::Display;
 
@@ -18,12 +18,12 @@ pub struct Written {
     pub bytes: Vec<u8>,
     /// Every field of the message, as compact JSON.
     pub json: String,
-    /// Number of values that the receiver doesn't get.
+    /// Number of values that are lost in translation.
     pub losses: usize,
 }
 
 impl Generated {
-    /// Encodes a message of the first release as it reaches the second.
+    /// Encodes a message from release `sender` as it should arrive at `release`.
     pub fn write(&self, message: &Message, [sender, release]: [usize; 2]) -> Written {
         let mut writer = Writer { sender, release, bytes: Vec::new(), json: Vec::new(), losses: 0 };
         let kind = if message.is_renumbered { release } else { 2 };
@@ -50,9 +50,9 @@ impl Generated {
 struct Writer {
     sender: usize,
     release: usize,
-    /// The innermost part that has a size.
+    /// The encoded bytes of the innermost sized field.
     bytes: Vec<u8>,
-    /// The fields of the innermost type.
+    /// The fields of the innermost type, as JSON members.
     json: Vec<String>,
     losses: usize,
 }
@@ -92,7 +92,7 @@ impl Writer {
         self.bytes.extend(digits);
     }
 
-    /// Packs bit fields, given with their widths.
+    /// Packs bit fields, each given as a name, a width and a value.
     fn bits(&mut self, at: usize, is_little: bool, fields: &[(&str, u32, u64)]) {
         let (mut packed, mut width) = (0, 0);
         for (id, bits, value) in fields.iter().filter(|(_, bits, _)| *bits > 0) {
@@ -116,7 +116,7 @@ impl Writer {
         format!("{{{}}}", std::mem::replace(&mut self.json, outer).join(","))
     }
 
-    /// Writes the content of a field with a size.
+    /// Encodes the content of a sized field into a separate buffer, and returns its bytes and its JSON.
     fn apart(&mut self, write: impl FnOnce(&mut Self) -> String) -> (Vec<u8>, String) {
         let outer = std::mem::take(&mut self.bytes);
         let json = write(self);
