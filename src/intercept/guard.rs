@@ -8,11 +8,12 @@
 use std::{
     fs::{File, TryLockError},
     io::{self, BufRead, BufReader, Read, Write},
-    os::unix::process::{CommandExt, ExitStatusExt},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, Stdio},
     sync::{
         Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
         mpsc::{RecvTimeoutError, Sender, channel},
     },
     thread,
@@ -20,7 +21,7 @@ use std::{
 };
 
 use prometheus::IntCounter;
-use rustix::{io::ioctl_fionbio, process::Signal};
+use rustix::io::ioctl_fionbio;
 use segue_config::{Config, FailMode};
 
 use super::{
@@ -36,8 +37,8 @@ pub use crate::legacy::guard::*;
 const LOCK_FILE: &str = "intercept.lock";
 /// How long to wait for the kernel to release an exited process's file locks.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long a sidecar may take to shut down before the exit of its guard is reported. This exceeds the default `drain_ms`.
-const SHUTDOWN_WAIT: Duration = Duration::from_secs(15);
+/// How much later than its guard a sidecar may react to a signal that was sent to both.
+const SIGNAL_SKEW_MAX: Duration = Duration::from_secs(1);
 const END_CHECK_PERIOD: Duration = Duration::from_millis(10);
 /// Interval between a sidecar's heartbeats to its guard.
 pub const HEARTBEAT_PERIOD: Duration = Duration::from_millis(250);
@@ -50,6 +51,23 @@ pub struct RunLock {
     _locked: File,
     /// The guard's stdin. EOF on this pipe signals to the guard that this sidecar has exited.
     guard: Option<Arc<ChildStdin>>,
+    shutdown: ShutdownFlag,
+}
+
+/// Records that the sidecar is shutting down. The guard's exit is then no fault, because systemd stops a unit by signalling all of
+/// its processes.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct ShutdownFlag(Arc<AtomicBool>);
+
+impl ShutdownFlag {
+    pub fn raise(&self) {
+        self.0.store(true, Relaxed);
+    }
+
+    fn is_raised(&self) -> bool {
+        self.0.load(Relaxed)
+    }
 }
 
 impl RunLock {
@@ -60,7 +78,13 @@ impl RunLock {
     pub fn acquire(state_dir: &Path) -> Result<Self, InterceptError> {
         let (path, file) = open(state_dir)?;
         file.lock_shared().map_err(|error| InterceptError::Io(path.display().to_string(), error))?;
-        Ok(Self { _locked: file, guard: None })
+        Ok(Self { _locked: file, guard: None, shutdown: ShutdownFlag::default() })
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shutdown_flag(&self) -> ShutdownFlag {
+        self.shutdown.clone()
     }
 
     /// Sends a heartbeat to the guard. After the first one, the guard expects another every [`HEARTBEAT_PERIOD`].
@@ -92,6 +116,7 @@ pub fn start_guarded(
     // A hung guard must not stop the sidecar.
     run_lock.guard = guard.stdin.take().filter(|input| ioctl_fionbio(input, true).is_ok()).map(Arc::new);
     let input = run_lock.guard.as_ref().map(Arc::downgrade);
+    let shutdown = run_lock.shutdown_flag();
     let follow = move || {
         let lines = guard.stdout.take().map(BufReader::new).into_iter().flat_map(BufRead::lines);
         for line in lines.map_while(Result::ok) {
@@ -103,17 +128,15 @@ pub fn start_guarded(
             }
         }
         let status = guard.wait();
-        // systemd stops a unit by signalling all its processes, so the sidecar is probably about to exit as well.
-        if status.as_ref().is_ok_and(|status| status.signal() == Some(Signal::TERM.as_raw())) {
-            thread::sleep(SHUTDOWN_WAIT);
-        }
-        if input.is_some_and(|input| input.strong_count() == 0) {
+        thread::sleep(SIGNAL_SKEW_MAX);
+        let is_released = input.is_some_and(|input| input.strong_count() == 0);
+        if is_released || shutdown.is_raised() {
             return;
         }
         tracing::warn!(
             ?status,
-            "the guard has ended: if the sidecar dies or a firewall removes the interception rules, nothing is done; restart \
-             the sidecar to start a new guard"
+            "the guard has exited, so the interception rules are neither restored after a firewall reload nor removed if the sidecar \
+             dies; restart the sidecar to start a new guard"
         );
     };
     let following = thread::Builder::new().name("guard".to_owned()).spawn(follow);

@@ -231,6 +231,7 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
 
     let replaced = CancellationToken::new();
     let watched = std::env::var_os("WATCHDOG_USEC").map(|_| notifier.clone());
+    let shutdown_flag = run_lock.as_ref().map(RunLock::shutdown_flag);
     let heartbeat = tokio::spawn(beat(handle.relay.clone(), run_lock, watched, replaced.clone()));
 
     let end = wait_for_end(&mut signals, &mut successors, &handle, &options.program).await;
@@ -239,6 +240,9 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
         End::Signal(signal) => {
             tracing::info!(signal, "draining links");
             notifier.stopping();
+            if let Some(flag) = shutdown_flag {
+                flag.raise();
+            }
         }
         End::Replaced(pid) => {
             tracing::info!(successor = pid, "handed over to the successor, draining links");
