@@ -313,14 +313,14 @@ async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreE
         "no" => Ok(Some(false)),
         "yes" => {
             let server: String = connection.ask(redis::cmd("INFO").arg("server")).await?;
-            Ok(Some(!(is_open(&bind) && binds_before_protecting(&Info::from(server)))))
+            Ok(Some(!(binds_remotely(&bind) && binds_before_protecting(&Info::from(server)))))
         }
         _ => Ok(None),
     }
 }
 
 /// Returns whether a `bind` value lists any address other than loopback.
-fn is_open(bind: &str) -> bool {
+pub fn binds_remotely(bind: &str) -> bool {
     let is_loopback = |address: &str| {
         address.eq_ignore_ascii_case("localhost")
             || address.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
@@ -409,10 +409,10 @@ mod tests {
     #[test]
     fn every_spelling_of_loopback_keeps_a_server_closed() {
         for bind in ["", "127.0.0.1 -::1", "127.0.0.2", "localhost", "0:0:0:0:0:0:0:1", "::ffff:127.0.0.1"] {
-            assert!(!is_open(bind), "{bind}");
+            assert!(!binds_remotely(bind), "{bind}");
         }
         for bind in ["*", "0.0.0.0", "127.0.0.1 10.0.0.1", "127.example.org", "-::*"] {
-            assert!(is_open(bind), "{bind}");
+            assert!(binds_remotely(bind), "{bind}");
         }
     }
 

@@ -15,6 +15,7 @@ use crate::{
     connection::{Connection, StoreError, connect, not_yet},
     effective::{Effective, config_command, is_ignored},
     info::Info,
+    probe::binds_remotely,
     survey, write_refusal,
 };
 
@@ -276,10 +277,7 @@ fn check_protection(own: &Effective, roles: &Roles<'_>, found: &mut Readiness) {
     let default_user = own.users.as_ref().and_then(|users| users.get("default"));
     let is_open = default_user
         .map_or(own.text("requirepass").is_empty(), |user| user.split(' ').any(|rule| rule == "nopass"));
-    let is_remote =
-        |address: &str| !address.starts_with("127.") && !["::1", "-::1", "localhost"].contains(&address);
-    let is_exposed =
-        is_open && own.text("protected-mode") == "yes" && own.text("bind").split_whitespace().any(is_remote);
+    let is_exposed = is_open && own.text("protected-mode") == "yes" && binds_remotely(&own.text("bind"));
     if is_exposed && !is_ignored("protected-mode", roles.ignored) {
         found.obstacles.push(Obstacle {
             problem:
