@@ -35,7 +35,8 @@ impl Saved {
 /// a broken sidecar must remain removable. Call this before the confirmation, so that the operator can still decline.
 pub async fn fetch(cluster: &Cluster, operator: &Operator) -> Option<Record> {
     try_fetch(cluster, operator).await.unwrap_or_else(|failure| {
-        progress::notify(&warning(&failure));
+        progress::notify(&failure.message);
+        progress::notify("warning: no report can be saved. If the sidecars have the record of an upgrade, it is deleted with them");
         None
     })
 }
@@ -50,14 +51,6 @@ async fn try_fetch(cluster: &Cluster, operator: &Operator) -> Result<Option<Reco
     Record::fetch_for(&sidecar, status).await.map(Some)
 }
 
-fn warning(failure: &Failure) -> String {
-    let first_cause = failure.message.lines().next().unwrap_or_default();
-    let cause = first_cause.strip_prefix("segue: ").unwrap_or(first_cause);
-    format!(
-        "warning: the report of the last upgrade can't be saved, and is deleted with the sidecars: {cause}"
-    )
-}
-
 /// Writes the report next to the inventory.
 ///
 /// # Errors
@@ -69,15 +62,4 @@ pub fn save(record: Record, cluster: &Cluster, operator: &Operator) -> Result<Sa
     atomic_file::write(&operator.clusters, &file, markdown.as_bytes())
         .map_err(Error::cannot("write", &file))?;
     Ok(Saved { file, snapshots: record.report.snapshots })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_warning_has_the_actual_cause() {
-        let warning = warning(&Failure::failed("the token was refused\nsegue: db2 is down"));
-        assert!(warning.ends_with("is deleted with the sidecars: the token was refused"), "{warning}");
-    }
 }
