@@ -110,15 +110,25 @@ struct Running {
     last_wait: Option<String>,
 }
 
+/// The time that a restarting node is out of service.
+struct Absence {
+    stopped_at_ms: u64,
+    caught_up_at_ms: Option<u64>,
+}
+
+impl Absence {
+    fn duration_ms(&self, now_ms: u64) -> u64 {
+        self.caught_up_at_ms.unwrap_or(now_ms).saturating_sub(self.stopped_at_ms)
+    }
+}
+
 /// Turns journal lines into events. Lines must be fed in chronological order.
 #[derive(Default)]
 pub(super) struct Narrator {
     /// The current step of each node.
     running: BTreeMap<String, Running>,
-    /// When each restarting node went out of service.
-    stopped_at_ms: BTreeMap<String, u64>,
-    /// When each restarted node was back in sync.
-    caught_up_at_ms: BTreeMap<String, u64>,
+    /// The nodes that are being restarted.
+    absences: BTreeMap<String, Absence>,
     /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
     /// The node and reason of each failure since the last operator command, kept for deduplication because retries usually fail
@@ -209,18 +219,19 @@ impl Narrator {
             Step::Notify => {
                 // Sidecars before 0.4 don't report the release.
                 let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
-                let back_at_ms = self.caught_up_at_ms.remove(&node).unwrap_or(at_ms);
-                let away_ms =
-                    self.stopped_at_ms.remove(&node).map(|stopped| back_at_ms.saturating_sub(stopped));
+                let away_ms = self.absences.remove(&node).map(|absence| absence.duration_ms(at_ms));
                 let away = away_ms.map(|ms| format!(" after {}", seconds(ms.div_ceil(1000))));
                 emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
             }
             Step::Stop => {
-                self.stopped_at_ms.entry(node).or_insert(began_at_ms.unwrap_or(at_ms));
+                let stopped_at_ms = began_at_ms.unwrap_or(at_ms);
+                self.absences.entry(node).or_insert(Absence { stopped_at_ms, caught_up_at_ms: None });
                 self.emit_output(step, output, emit);
             }
             Step::CatchUp => {
-                self.caught_up_at_ms.insert(node, at_ms);
+                if let Some(absence) = self.absences.get_mut(&node) {
+                    absence.caught_up_at_ms = Some(at_ms);
+                }
                 self.emit_output(step, output, emit);
             }
             _ => self.emit_output(step, output, emit),
