@@ -48,7 +48,10 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     text += "\n";
     if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
-        text += "A link that predates the sidecars moves to them when it reconnects. An upgrade takes care of that.\n";
+        text += &format!(
+            "\"{}\": the link is older than Segue; an upgrade reconnects it\n",
+            bypass_label(is_mixed)
+        );
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
@@ -66,11 +69,8 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     let id = escape_control(&own.node.id);
     let translation = &own.translation;
-    text += &format!(
-        "translation on {id}: {}\n{}",
-        render::settings(translation),
-        render::peer_settings(translation)
-    );
+    text += &format!("translation on {id}: {}\n", render::explained_settings(translation));
+    text += &render::peer_settings(translation);
     let own = attention(own.clone(), now_unix_s);
     text += &(render::certificates(&own.certificates, now_unix_s) + &render::config_problems(&own));
     for limit in &own.limits {
@@ -106,7 +106,11 @@ fn link(node: &UpgradeNode) -> Option<LinkState> {
     node.replication.as_ref()?.link
 }
 
-/// Builds a node's table row. A link that bypasses the sidecars is flagged only if the cluster runs mixed releases (`is_mixed`).
+/// Describes a link that bypasses the sidecars. That is only a risk if the cluster runs mixed releases (`is_mixed`).
+const fn bypass_label(is_mixed: bool) -> &'static str {
+    if is_mixed { "bypasses Segue" } else { "direct" }
+}
+
 fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();
@@ -117,8 +121,7 @@ fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
         None if node.role != NodeRole::Secondary => "-".to_owned(),
         Some(LinkState::Translated) => source + "translated",
         Some(LinkState::PassedThrough) => source + "passed through",
-        Some(LinkState::Bypassing) if is_mixed => source + "bypasses Segue",
-        Some(LinkState::Bypassing) => source + "direct",
+        Some(LinkState::Bypassing) => source + bypass_label(is_mixed),
         Some(LinkState::Down) => source + "down",
         Some(LinkState::Unknown) | None => source + "not reported",
     };

@@ -10,6 +10,7 @@ use segue_api::{
     CertificateStatus, EndStatus, KnownRelease, LimitStatus, LinkStatus, LossesStatus, NodeStatus,
     PeerTranslation, PinStatus, RefusalStatus, SettingEnd, Status, TranslationStatus,
 };
+use segue_core::LossPolicy;
 
 use super::{
     advice,
@@ -107,13 +108,29 @@ pub(super) fn certificates(certificates: &[CertificateStatus], now_unix_s: u64) 
 
 /// Describes the translation mode and loss policy, including any release that an upgrade has pinned the links to.
 pub(super) fn settings(translation: &TranslationStatus) -> String {
-    let TranslationStatus { mode, loss, mode_ends, loss_ends, without_rules, rules_end, .. } = translation;
+    settings_with(translation, &format!(", loss {}", escape_control(&translation.loss)))
+}
+
+/// Like [`settings`], but states the effect of the loss policy instead of its name.
+pub(super) fn explained_settings(translation: &TranslationStatus) -> String {
+    match LossPolicy::named(&translation.loss) {
+        Some(LossPolicy::Refuse) => {
+            settings_with(translation, "; refuses content that an older release can't hold")
+        }
+        Some(LossPolicy::Degrade) => {
+            settings_with(translation, "; omits content that an older release can't hold")
+        }
+        None => settings(translation),
+    }
+}
+
+fn settings_with(translation: &TranslationStatus, loss: &str) -> String {
+    let TranslationStatus { mode, mode_ends, loss_ends, without_rules, rules_end, .. } = translation;
     format!(
-        "{}{}{}, loss {}{}{}",
+        "{}{}{}{loss}{}{}",
         escape_control(mode),
         ends(mode_ends.as_ref()),
         pin(translation),
-        escape_control(loss),
         ends(loss_ends.as_ref()),
         rules(without_rules, rules_end.as_ref())
     )

@@ -205,8 +205,8 @@ async fn an_unreachable_sidecar_is_reported_with_a_remedy() {
         failure.message,
         format!(
             "segue: cannot reach the sidecar at {free}: Connection refused (os error 111); check that it is running, \
-             and name its [admin] address with --admin HOST:PORT or --config FILE. For a cluster that another machine has \
-             deployed, attach with segue deploy --store HOST"
+             and specify its [admin] address with --admin HOST:PORT or --config FILE. To set up a cluster from this \
+             machine, or to attach to one, run segue deploy --store HOST"
         )
     );
 }

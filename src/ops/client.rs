@@ -300,8 +300,8 @@ async fn connect(admin: &Sidecar) -> Result<Connected, Error> {
         Err(_) => format!("no connection within {CONNECT_TIME_MAX:?}"),
     };
     Err(Error::failed(format_args!(
-        "cannot reach the sidecar at {admin}: {reason}; check that it is running, and name its [admin] address with \
-         --admin HOST:PORT or --config FILE. For a cluster that another machine has deployed, attach with segue deploy --store HOST"
+        "cannot reach the sidecar at {admin}: {reason}; check that it is running, and specify its [admin] address with \
+         --admin HOST:PORT or --config FILE. To set up a cluster from this machine, or to attach to one, run segue deploy --store HOST"
     )))
 }
 

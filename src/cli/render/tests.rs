@@ -104,6 +104,10 @@ fn a_setting_that_ends_by_itself_is_shown_with_its_end() {
     let (then, who) = ("auto".to_owned(), "operator".to_owned());
     status.translation.mode_ends = Some(SettingEnd { in_s: 1790, then, who });
     assert_eq!(settings(&status.translation), "off (for 29m 50s, then auto), loss refuse");
+    assert_eq!(
+        explained_settings(&status.translation),
+        "off (for 29m 50s, then auto); refuses content that an older release can't hold"
+    );
 
     let (peer, loss) = ("n2".to_owned(), "refuse".to_owned());
     let mode_ends = status.translation.mode_ends.take();
