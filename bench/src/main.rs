@@ -57,22 +57,22 @@ struct Arguments {
     /// Number of rounds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Take only these measures
+    /// Run only these measurements
     #[arg(long, value_enum)]
     only: Vec<Measure>,
-    /// Take short measures in one round, to check that everything works
+    /// Run one short round, to check that everything works
     #[arg(long)]
     quick: bool,
-    /// The segue program to measure, instead of the one built from this tree
+    /// The segue binary to measure, instead of the one built from this tree
     #[arg(long)]
     segue: Option<PathBuf>,
-    /// File for the numbers, instead of target/bench-peers.json
+    /// File for the results, instead of target/bench-peers.json
     #[arg(long)]
     json: Option<PathBuf>,
-    /// File for a picture of the goals
+    /// File for a chart of the results against their targets
     #[arg(long)]
     svg: Option<PathBuf>,
-    /// Be the bare proxy for these pairs of ports: each from which, and to which
+    /// Run as the bare proxy, with pairs of a listening port and a target port
     #[arg(long, hide = true, num_args = 2..)]
     bare: Vec<u16>,
 }

@@ -43,10 +43,10 @@ const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue deploy --store db1 --ssh admin   find the cluster of db1, and set up a sidecar on each host
-  segue deploy --store db1:6380          the same for one of several clusters on db1
-  segue deploy --store db1 --dry-run     only show what would be done
-  segue deploy                           again: add new nodes, update Segue, renew the certificates
+  segue deploy --store db1 --ssh admin  set up the cluster that db1 belongs to
+  segue deploy --store db1:6380         select one of several clusters on db1
+  segue deploy --store db1 --dry-run    only show what would be done
+  segue deploy                          update nodes, Segue and certificates
 
 Each host needs systemd and nftables. The servers are neither restarted nor reconfigured.")]
 pub struct DeployArgs {

@@ -112,20 +112,20 @@ const TERM_MIN: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
 Examples:
-  segue deploy --store db1 --ssh admin           set up a running cluster from this machine
-  segue init --store 10.0.0.1:6379               or write the files for configuration management
-  segue check --config /etc/segue/segue.toml     check the config file
-  segue check --live --to redis-8.0              check that the cluster is ready for an upgrade
-  segue run --config /etc/segue/segue.toml       run the sidecar
-  segue run --takeover --config FILE             replace the running sidecar, to update Segue
-  segue status --watch                           watch the nodes and their links
-  segue translate redis-6.0 --reason 'rollback'  send nothing newer than redis-6.0
-  segue rehearse                                 show what a rollback would keep of the data
-  segue upgrade start --to redis-8.0 --watch     upgrade the whole cluster, node by node
-  segue convert --to redis-6.0 dump.rdb old.rdb  make a snapshot readable for redis-6.0
-  segue prepare /data -- valkey-server           convert the files if needed, then start the server
-  segue inject --image IMAGE                     make rollbacks safe in Kubernetes
-  segue verdicts redis --to redis-6.0            list what redis-6.0 can receive from each release
+  segue deploy --store db1 --ssh admin        set up a cluster over SSH
+  segue init --store 10.0.0.1:6379            or only write its files
+  segue check --config FILE                   check a config file
+  segue check --live --to redis-8.0           check before an upgrade
+  segue run --config FILE                     run the sidecar
+  segue run --takeover --config FILE          replace the running sidecar
+  segue status --watch                        watch the nodes and their links
+  segue translate redis-6.0                   send nothing newer than redis-6.0
+  segue rehearse                              show what a rollback would keep
+  segue upgrade start --to redis-8.0 --watch  upgrade the cluster, node by node
+  segue convert --to redis-6.0 IN OUT         make a file readable for redis-6.0
+  segue prepare /data -- valkey-server        convert the files, then start
+  segue inject --image IMAGE                  make Kubernetes rollbacks safe
+  segue verdicts redis --to redis-6.0         list what redis-6.0 can receive
 
 Exit codes: 0 done; 1 failed or refused; 2 wrong command line or config file. With --wait, segue upgrade has more.";
 
@@ -235,9 +235,9 @@ pub struct SendLaterArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Signals:
-  SIGTERM, SIGINT   save the state of all links, close them, and exit
-  SIGHUP            reload the config file
-  SIGUSR2           start the binary again with --takeover, and exit once the new process is ready")]
+  SIGTERM, SIGINT  save the state of all links, close them, and exit
+  SIGHUP           reload the config file
+  SIGUSR2          start the binary with --takeover, and exit once it is ready")]
 pub struct RunArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
@@ -275,8 +275,8 @@ pub struct ConfigArgs {
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
---live logs in to all servers, reaches all sidecars and tries a start, as an upgrade does. It changes nothing.
-Run it as the user of the sidecar. Exit code 1: a check has failed.")]
+--live logs in to all servers, reaches all sidecars and tries a start, as an upgrade does. It changes nothing. Run it as the \
+sidecar's user. The exit code is 1 if a check has failed.")]
 pub struct CheckArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
@@ -344,13 +344,13 @@ pub struct AuditArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue translate auto                         send each server what its release understands
-  segue translate off --reason 'all upgraded'  pass all bytes unchanged; see also --force
-  segue translate redis-6.0 --loss degrade     omit and count what redis-6.0 can't represent
-  segue translate auto --loss refuse --all     apply it on all nodes of the mesh
-  segue translate redis-6.0 --for 30m          return to the present setting after that time
-  segue translate redis-6.0 --peer n2          send nothing newer to n2 only
-  segue translate shadow:redis-6.0             only show what redis-6.0 would lose; see segue losses
+  segue translate auto                      adapt to each server's release
+  segue translate off --reason 'all on 8'   pass all bytes unchanged
+  segue translate redis-6.0 --loss degrade  omit what redis-6.0 can't hold
+  segue translate auto --loss refuse --all  apply it on all nodes
+  segue translate redis-6.0 --for 30m       revert after 30 minutes
+  segue translate redis-6.0 --peer n2       send nothing newer to n2 only
+  segue translate shadow:redis-6.0          only count what redis-6.0 would lose
 
 Every change is recorded with its author, time and reason; see `segue audit`.")]
 pub struct TranslateArgs {
@@ -395,11 +395,11 @@ Examples:
   segue convert --to redis-6.0 dump.rdb dump.rdb      replace the file
   ssh db2 cat dump.rdb | segue convert --to redis-7.0 --loss degrade - old.rdb
   segue convert --from redis-8.0 --to redis-6.2 appendonlydir appendonly.aof
-  segue convert --from redis-8.0 --to redis-7.0 appendonlydir older/appendonlydir
+  segue convert --from redis-8.0 --to redis-7.0 appendonlydir old/appendonlydir
 
-Stop the server first: what it appends to an AOF meanwhile may be missing in OUT.
-OUT is written completely or not at all. An AOF directory is never replaced: OUT must be a new one.
-With `-` as OUT, the output is complete only if the exit code is 0.")]
+Stop the server first, because anything that it appends to an AOF meanwhile may be missing from OUT. OUT is written completely or \
+not at all. An AOF directory is never replaced, so OUT must be a new one. With `-` as OUT, the output is complete only if the exit \
+code is 0.")]
 pub struct ConvertArgs {
     /// Release that will load OUT.
     #[arg(long, value_name = "RELEASE")]
@@ -434,7 +434,7 @@ pub struct ConvertArgs {
 #[command(after_help = "\
 Examples:
   segue verdicts redis                                  all pairs of releases
-  segue verdicts redis --from redis-8.0                 all receivers of redis-8.0
+  segue verdicts redis --from redis-8.0                 all of its receivers
   segue verdicts redis --from redis-8.0 --to redis-6.0  one pair, in detail")]
 pub struct VerdictsArgs {
     /// Protocol, as in node.protocol of the config file, such as redis.

@@ -40,17 +40,16 @@ const KEYS_MAX: u64 = rehearse::commands::KEYS_MAX as u64;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue rehearse                 the release from before the latest upgrade, obtained as for a rollback
-  segue rehearse --to redis-6.0 --scratch '/opt/redis-6.0/bin/redis-server --port {port}'
+  segue rehearse    try the release from before the latest upgrade
+  segue rehearse --to redis-6.0 --scratch '/opt/6.0/redis-server --port {port}'
 
-It starts a scratch server on this host, which replicates from the server of the config file
-through a sidecar of its own. It compares all keys, then those that clients write meanwhile,
-and cleans up. Run it on a replica's node, which then takes the load of
-the snapshot.
+It starts a scratch server on this host, which replicates from this node's server through a temporary sidecar. It compares all \
+keys, then those that clients have written meanwhile, and cleans up. Run it on a replica's node, because the server must make a \
+snapshot.
 
-Memory: two scratch servers hold the data, the one of the older release and a reference server
-of the live release. The second one needs the live server's binary on this host, or --reference.
-Without it, a sample of keys is compared while clients write, which is less exact.
+The host needs memory for two copies of the data: one in the older release, and one in a reference server of the live release. The \
+reference needs the live server's binary on this host, or --reference. Without it, only a sample of keys is compared while clients \
+write, which is less exact.
 
 The exit code is 0 if nothing differs and no data is lost, and 1 otherwise.")]
 pub struct RehearseArgs {

@@ -17,11 +17,11 @@ const TIME_MAX_MS: u64 = 253_402_300_799_999;
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Examples:
-  segue tap                             show the next 100 messages that a rule rewrites or omits
-  segue tap --peer n2 --rule set-pxat   only those to or from n2 that this rule rewrites
+  segue tap                            the next 100 messages that a rule changes
+  segue tap --peer n2 --rule set-pxat  only those of one peer and one rule
 
-Command names, keys and options are shown, and the length of values. Passwords are never shown.
-Only the commands of replication are watched, not snapshots and cluster buses.")]
+Command names, keys and options are shown, but only the length of values, and never passwords. Only the replication stream is \
+watched, not snapshots or cluster buses.")]
 pub struct TapArgs {
     /// Only this link, by its ID in segue status.
     #[arg(long, value_name = "ID", conflicts_with = "peer")]

@@ -196,6 +196,19 @@ async fn status_and_losses_are_fetched() {
     }
 }
 
+/// clap wraps an overlong line at the left margin, which would break up an example.
+#[test]
+fn the_examples_in_the_help_fit_80_columns() {
+    let mut commands = vec![laptop::command()];
+    while let Some(command) = commands.pop() {
+        let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        for line in text.lines().filter(|line| line.starts_with(' ')) {
+            assert!(line.chars().count() <= 80, "{line}");
+        }
+        commands.extend(command.get_subcommands().cloned());
+    }
+}
+
 #[tokio::test]
 async fn an_unreachable_sidecar_is_reported_with_a_remedy() {
     let free = SocketAddr::from(([127, 0, 0, 1], port::free().unwrap()));

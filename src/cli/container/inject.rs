@@ -14,19 +14,26 @@ use crate::cli::{Failure, print};
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue inject --image IMAGE | kubectl apply -f -      for each namespace with the label segue=enabled
-  helm template … | segue inject --image IMAGE -       for clusters without admission policies
+  segue inject --image IMAGE | kubectl apply -f -
+  helm template … | segue inject --image IMAGE -
+
+The first form applies to every namespace with the label segue=enabled. The second is for clusters without admission policies.
 
 Annotations of a pod:
-  segue/inject: \"false\"       leave the pod alone
-  segue/hand-over: \"false\"    don't move the master role; \"true\" does so even under an operator
-  segue/mode                  intercept or front
-  segue/loss                  degrade drops content that the release can't hold
-  segue/container             the server's container [default: the one with a Redis or Valkey image]
-  segue/port                  [default: 6379 or the first that the container declares, or else its --port]
-  segue/cpu, segue/memory     the sidecar's request and limit [default: 10m to 250m, and 32Mi to 128Mi]
-  segue/metrics-port          [default: 9464, or 29464 beside other applications]
-  segue/data-dir              [default: the mount that ends in /data, or else that of the first claim]")]
+  segue/inject: \"false\"     leave the pod alone
+  segue/hand-over: \"false\"  don't move the master role; \"true\" does so even
+                            under an operator
+  segue/mode                intercept or front
+  segue/loss                degrade drops content that the release can't hold
+  segue/container           the server's container [default: the one with a
+                            Redis or Valkey image]
+  segue/port                [default: 6379 or the first that the container
+                            declares, or else its --port]
+  segue/cpu, segue/memory   the sidecar's request and limit [default: 10m to
+                            250m, and 32Mi to 128Mi]
+  segue/metrics-port        [default: 9464, or 29464 beside other applications]
+  segue/data-dir            [default: the mount that ends in /data, or else
+                            that of the first claim]")]
 pub struct InjectArgs {
     /// Image with the segue binary and nft.
     #[arg(long, value_name = "IMAGE", default_value = concat!("segue:", env!("CARGO_PKG_VERSION")))]

@@ -73,8 +73,8 @@ pub struct ReadyArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue hand-over                            on a master with Sentinel, or of a cluster
-  segue hand-over --to 10.0.0.2:6379         to this replica, also without Sentinel
+  segue hand-over                     under Sentinel, or in a Redis Cluster
+  segue hand-over --to 10.0.0.2:6379  to this replica, also without Sentinel
 
 A replica, or a master that has no replica, is left as it is.")]
 pub struct HandOverArgs {

@@ -22,11 +22,11 @@ use crate::cli::{
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue pods -n cache                    each server, and what would stop its next pod
-  segue pods -n cache --to redis-7.0     also whether that release can hold the data
+  segue pods -n cache                 list the servers and their problems
+  segue pods -n cache --to redis-7.0  also check that the data fits redis-7.0
 
-It uses your kubectl, and changes nothing. With --to, each master makes one snapshot, as for a backup.
-The exit code is 0 if no problem was found, and otherwise 1.")]
+It uses your kubectl, and changes nothing. With --to, each master makes one snapshot, as for a backup. The exit code is 0 if no \
+problem was found, and otherwise 1.")]
 pub struct PodsArgs {
     /// Namespace of the servers [default: that of the context].
     #[arg(short, long, value_name = "NAME")]

@@ -29,10 +29,10 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue prepare /data -- valkey-server --appendonly yes    as a container's entrypoint
-  segue prepare /data --program redis-server               in an init container
+  segue prepare /data -- valkey-server --appendonly yes  as the entrypoint
+  segue prepare /data --program redis-server             in an init container
 
-Files that the server can load are left alone. Others are converted once no server uses them, and their originals are kept in DIR.
+Files that the server can load are left alone. Others are converted once no server uses them, and their originals are kept in DIR. \
 If content would be lost, nothing changes and the command is not run.")]
 pub struct PrepareArgs {
     /// Data directory of the server.

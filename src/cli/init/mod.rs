@@ -28,11 +28,11 @@ const PROTOCOL: &str = "redis";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue init --store 10.0.0.1:6379                                 write a directory for each node to segue-nodes
-  segue init --store 10.0.0.1:6379 --password-file redis.password  the same, for servers with a password
-  segue init --store 10.0.0.1:6379 --witness 10.0.0.9              for two nodes: a third sidecar, which only votes
-  segue init --store 127.0.0.1:6401 --program /opt/redis-VERSION/bin/redis-server
-  segue init --renew                                               new certificates for the directories in segue-nodes
+  segue init --store 10.0.0.1                       write segue-nodes/NODE
+  segue init --store 10.0.0.1 --password-file FILE  log in to the servers
+  segue init --store 10.0.0.1 --witness 10.0.0.9    add a vote to two nodes
+  segue init --store 127.0.0.1:6401 --program /opt/redis-VERSION/redis-server
+  segue init --renew                                renew the certificates
 
 It changes nothing in the cluster. For anything that it can't detect, it prompts or suggests an option.")]
 pub struct InitArgs {

@@ -16,17 +16,17 @@ use crate::registry;
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
-  segue upgrade plan --to redis-8.0           list all steps, and change nothing
-  segue upgrade start --to redis-8.0 --watch  upgrade the cluster, and show the progress
-  segue upgrade start --to redis-8.0 --wait   the same for scripts: returns once all nodes are upgraded
-  segue upgrade explain                       list what the upgrade waits for, with remedies
-  segue upgrade rollback                      return all nodes to the old release, keep all writes
-  segue upgrade finalize                      complete the upgrade, which rules out a rollback
-  segue upgrade report > change.md            keep a record of it
+  segue upgrade plan --to redis-8.0           show the plan, and change nothing
+  segue upgrade start --to redis-8.0 --watch  upgrade, with a live view
+  segue upgrade start --to redis-8.0 --wait   upgrade, with a line per event
+  segue upgrade explain                       list problems and their remedies
+  segue upgrade rollback                      return to the old release
+  segue upgrade finalize                      make the new release final
+  segue upgrade report > change.md            keep a record of the upgrade
 
-Any sidecar of the mesh accepts these commands. Each one is recorded with its author and time.")]
+Any sidecar of the mesh accepts these commands. Each change is recorded with its author and time.")]
 pub struct UpgradeArgs {
-    /// Reason for the command, which `segue audit` shows.
+    /// Reason to record if the command changes the upgrade; see `segue audit`.
     #[arg(long, value_name = "TEXT", global = true)]
     pub reason: Option<String>,
     #[command(subcommand)]
@@ -108,7 +108,7 @@ pub struct RequestArgs {
     /// Accept a release that this Segue does not know, such as one that is newer than it.
     #[arg(long)]
     pub force: bool,
-    /// After `start`, show the progress until the upgrade ends.
+    /// After `start`, show the progress until all nodes are upgraded, or on a node until the upgrade ends.
     #[arg(long)]
     pub watch: bool,
     /// List every node and step, also for more than 20 nodes.
@@ -133,7 +133,8 @@ pub struct StartArgs {
 /// Help text that lists the exit codes of commands run with `--wait`.
 const WAIT_EXITS: &str = "\
 Exit codes with --wait:
-  0  the goal is reached: `upgraded` after start and resume, `rolled-back` after rollback, `done` after finalize
+  0  the goal is reached: `upgraded` after start and resume, `rolled-back` after
+     rollback, `done` after finalize
   1  the command was refused
   2  the command line is wrong
   3  the upgrade is paused, and waits for you: see segue upgrade explain

@@ -38,16 +38,16 @@ const LOST_SHOWN_MAX: usize = 10;
 #[derive(Parser)]
 #[command(name = "cargo demo")]
 struct Arguments {
-    /// Writes a second
+    /// Writes per second
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rate: u32,
-    /// Seconds that all nodes run the new release before the upgrade may be finalized
+    /// How long all nodes must run the new release before the upgrade can be finalized
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(0..=600))]
     soak_seconds: u64,
     /// Upgrade a Redis Cluster of three shards, from 7.0 to 8.0, instead of a master with its replicas
     #[arg(long)]
     cluster: bool,
-    /// The segue program to use, instead of the one built from this tree
+    /// The segue binary to use, instead of the one built from this tree
     #[arg(long, value_name = "FILE")]
     sidecar: Option<PathBuf>,
 }
