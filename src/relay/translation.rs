@@ -228,7 +228,8 @@ impl Translation {
         self.save_temporary(&inner);
     }
 
-    /// Removes the expired temporary settings. A mode that `dependants` rely on is made permanent instead.
+    /// Reverts the temporary settings that have expired. If reverting the mode would disconnect one of the older peers in
+    /// `dependants`, the mode stays in effect.
     pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
         let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {

@@ -595,8 +595,8 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Completes the upgrade after the last batch: upgrades any node still on the old release, waits for unreachable nodes, and
-    /// returns the master roles if requested. Returns true once all of that is done.
+    /// Runs the work that follows the last batch: upgrades any node still on the old release, waits for unreachable nodes, and
+    /// moves master roles back to their original nodes if requested. Returns whether all of that is done.
     fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         !self.upgrade_straggler(index, now, actions)
             && self.await_answers(now)

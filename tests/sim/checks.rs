@@ -43,7 +43,7 @@ pub enum Seen {
     FinishedByAnother,
     Elected,
     ElectedAfterEnd,
-    /// A command sent within the lease raced with a failover that started after it was sent.
+    /// Sentinel or Redis Cluster began a failover while a command from the current leader was still in flight.
     RaceWithManager,
     /// A master failed between the last check and the stop of a replica.
     StoppedWithoutMaster,

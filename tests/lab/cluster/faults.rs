@@ -84,7 +84,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Creates a clock for the binary at `segue`.
+    /// Writes a wrapper script that runs the `segue` binary with an adjustable system time.
     pub fn new(segue: &Path) -> Result<Self> {
         let clock = Self { folder: tempfile::Builder::new().prefix("segue-clock-").tempdir()? };
         let library = clock.folder.path().join("clock.so");

@@ -49,7 +49,8 @@ impl<const N: usize> Group<N> {
         config
     }
 
-    /// Like [`Self::config`], with a link to every server, so that one sidecar carries all replication in the group.
+    /// Like [`Self::config`], with a link to every server, so that one sidecar carries all replication in the group. In a
+    /// pair, the link to its own server also specifies the only possible `peer`.
     pub fn linked_config(&self, own: usize) -> Config {
         let mut config = self.config(own).link(self.links[own], "store");
         if let [only_peer] = *others::<N>(own).collect::<Vec<_>>() {

@@ -41,7 +41,7 @@ pub(super) struct Lengths {
     computed: BTreeSet<Slot>,
     /// Slots whose value can't be patched in place in the output.
     pub unpatchable: BTreeSet<Slot>,
-    /// Slots that may be covered by a checksum that has already been computed.
+    /// Output fields that must no longer change, because an already computed checksum may cover them.
     pub sealed: BTreeSet<Slot>,
     /// The slot of the current field's length, if only that field's content can change the length.
     pub enclosing: Option<Slot>,
