@@ -271,7 +271,9 @@ impl RelayContext {
 
     /// Allows or forbids lossy translation on new links. It is allowed during a rollback whose losses the operator has accepted.
     pub fn accept_losses(&self, accepts_losses: bool) {
-        self.sessions.translation.accept_losses(accepts_losses);
+        if self.sessions.translation.accept_losses(accepts_losses) {
+            self.sessions.refusals.clear();
+        }
     }
 
     /// Returns the number of user-visible data losses since startup, including those that a rollback would cause.

@@ -38,6 +38,8 @@ struct Inner {
     /// Recent refusals, newest first. Identical refusals are merged into one entry with a count.
     recent: VecDeque<RefusalStatus>,
     backoffs: HashMap<PeerName, Backoff>,
+    /// When the backoffs were last cleared. An attempt that began earlier was judged by outdated settings.
+    cleared_at: Option<Instant>,
     /// The latest refusal of each peer, kept separately so that refusals of unknown dialers can't evict it.
     by_peer: HashMap<PeerName, Newest>,
 }
@@ -105,6 +107,9 @@ impl Refusals {
     /// attempt started.
     pub fn back_off(&self, peer: &PeerName, refusal: &Refusal, began: Instant, now: Instant) {
         let mut inner = self.inner.lock();
+        if inner.cleared_at.is_some_and(|cleared_at| began < cleared_at) {
+            return;
+        }
         if inner.backoffs.len() >= PEERS_MAX {
             inner.backoffs.clear();
         }
@@ -175,7 +180,9 @@ impl Refusals {
 
     /// Clears all backoffs, after a change that may allow the refused peers to connect.
     pub fn clear(&self) {
-        self.inner.lock().backoffs.clear();
+        let mut inner = self.inner.lock();
+        inner.backoffs.clear();
+        inner.cleared_at = Some(Instant::now());
     }
 
     /// Clears a peer's backoff once it has connected successfully.
@@ -239,6 +246,16 @@ mod tests {
         assert_eq!(refusals.last(&"n2".into(), None, now), Some(LastRefusal::Due(REFUSAL)));
         refusals.clear();
         assert_eq!(refusals.last(&"n2".into(), None, now), None);
+    }
+
+    #[test]
+    fn an_attempt_from_before_a_change_of_the_settings_starts_no_backoff() {
+        let refusals = Refusals::default();
+        let began = Instant::now() - Duration::from_millis(1);
+        refusals.clear();
+        assert_eq!(refused(&refusals, began, Instant::now()), 0);
+        assert_eq!(refusals.last(&"n2".into(), None, Instant::now()), None);
+        assert_eq!(refused(&refusals, Instant::now(), Instant::now()), 2);
     }
 
     #[test]

@@ -146,9 +146,9 @@ impl Translation {
     }
 
     /// Allows or forbids new links to drop content that an older release can't hold. It is allowed during a rollback whose losses
-    /// the operator has accepted.
-    pub fn accept_losses(&self, accepts_losses: bool) {
-        self.inner.lock().accepts_losses = accepts_losses;
+    /// the operator has accepted. Returns whether this changed the policy.
+    pub fn accept_losses(&self, accepts_losses: bool) -> bool {
+        std::mem::replace(&mut self.inner.lock().accepts_losses, accepts_losses) != accepts_losses
     }
 
     pub fn status(&self) -> TranslationStatus {

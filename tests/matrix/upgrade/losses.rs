@@ -107,3 +107,32 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     ensure!(newest.as_deref() == Some("kept"), "a key that the old release can hold is lost: {newest:?}");
     Ok(())
 }
+
+/// A sidecar repeats a refusal for as long as the master has the content, unless it notices that the losses were accepted since.
+#[test]
+fn a_rollback_that_accepts_losses_readmits_a_replica_that_was_refused_for_them() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    lab.stores[0].block("stop")?;
+    lab.start_upgrade(0, "redis-8.0")?;
+    lab.await_blocked_hook("n1", "stop")?;
+    let master = lab.master()?;
+    lab.await_follows(0, master)?;
+    lab.await_follows(3 - master, master)?;
+    let mut client = client::connect(lab.ports()[master])?;
+    data::fill_newer(&mut client, Newer::VectorSets)?;
+    redis::cmd("SET").arg("newest").arg("kept").exec(&mut client)?;
+    lab.await_status("a refused replica and a counted loss", |status| {
+        let nodes = status["nodes"].as_array().into_iter().flatten();
+        let mut problems = nodes.flat_map(|node| node["problems"].as_array().into_iter().flatten());
+        total(status) > 0 && problems.any(|problem| problem["reason"] == "loss")
+    })?;
+
+    lab.command(1, &["rollback", "--accept-losses"])?;
+    lab.stores[0].unblock("stop")?;
+    lab.await_phase("rolled-back")?;
+    let master = lab.await_in_sync()?;
+    let newest: Option<String> =
+        redis::cmd("GET").arg("newest").query(&mut client::connect(lab.ports()[master])?)?;
+    ensure!(newest.as_deref() == Some("kept"), "a key that the old release can hold is lost: {newest:?}");
+    Ok(())
+}
