@@ -55,17 +55,17 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
-    match upgrade::problem_count(cluster) {
+    let problems = upgrade::problem_count(cluster);
+    match problems {
         0 => {}
         1 => text += "1 problem: see segue upgrade explain\n",
         count => text += &format!("{count} problems: see segue upgrade explain\n"),
     }
-    if cluster
-        .transaction
-        .as_ref()
-        .is_some_and(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded)
+    if let Some(transaction) = &cluster.transaction
+        && PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded
+        && problems == 0
     {
-        text += "next: segue upgrade finalize, or segue upgrade rollback\n";
+        text += &format!("next: segue upgrade finalize, or {}\n", upgrade::rollback_command(transaction));
     }
     let id = escape_control(&own.node.id);
     let translation = &own.translation;

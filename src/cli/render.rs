@@ -186,8 +186,7 @@ fn pin(translation: &TranslationStatus) -> String {
     let who = escape_control(who);
     if let Some(content) = exceeded_by {
         return format!(
-            ", no longer pinned to {release} by {who}, which can't hold {}: a rollback would lose it, and all such \
-             content since then",
+            ", no longer pinned by {who}, because {release} can't hold {}; a rollback would lose all such content",
             escape_control(content)
         );
     }
@@ -408,7 +407,11 @@ pub(super) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
     });
     let text = match losses.total {
         0 => "nothing was omitted\n".to_owned(),
-        _ => loss_report(losses, "content omitted since the sidecar started", now_unix_s),
+        _ => loss_report(
+            losses,
+            "content omitted, or lost by a rollback, since the sidecar started",
+            now_unix_s,
+        ),
     };
     text + &shadow.unwrap_or_default()
 }

@@ -99,8 +99,8 @@ pub enum Rejected {
     #[error("{0} losses were let through since the start: going back keeps them lost; add --accept-losses")]
     Losses(u64),
     #[error(
-        "{losses} losses were counted since the start, {rollback_only} of them only because going back would lose what \
-         upgraded nodes have; add --accept-losses"
+        "{losses} losses were counted since the start, per replica and sync; {rollback_only} of them concern content that only \
+         a rollback would lose; add --accept-losses"
     )]
     RollbackLosses { losses: u64, rollback_only: u64 },
     #[error("the upgrade is not paused")]

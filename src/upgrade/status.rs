@@ -309,7 +309,7 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
         (.., PauseCause::Gate)
             if matches!(transaction.phase, Phase::Finalizing | Phase::RollingBack { .. }) =>
         {
-            "see what it waits for, then run segue upgrade resume".to_owned()
+            "fix what it waits for, then run segue upgrade resume".to_owned()
         }
         _ => pause.cause.advice().to_owned(),
     }
@@ -436,6 +436,8 @@ fn describe(event: &ForecastEvent, transaction: &Transaction) -> String {
         ForecastEvent::Decide(Some(time)) => {
             format!("wait for {}, then finalize automatically", rounded(*time))
         }
+        ForecastEvent::End(Phase::RollingBack { .. }) => "continue the rollback".to_owned(),
+        ForecastEvent::End(phase) if !phase.is_over() => "continue the upgrade".to_owned(),
         ForecastEvent::End(phase) => format!("the upgrade is {}", phase.label()),
     }
 }

@@ -231,7 +231,7 @@ impl PauseCause {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::Operator | Self::Barrier => "segue upgrade resume",
-            Self::Gate => "see what it waits for, then run segue upgrade resume or rollback",
+            Self::Gate => "fix what it waits for, then run segue upgrade resume or rollback",
             Self::Failed => "repair the cause, then run segue upgrade resume",
             Self::TakenBack => {
                 "the node returns to the old release; repair the cause, then run segue upgrade resume or rollback"

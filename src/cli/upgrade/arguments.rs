@@ -47,9 +47,9 @@ pub enum UpgradeCommand {
     Resume(LongActionArgs),
     /// Cancel the upgrade; possible only before a node was changed.
     Abort(ActionArgs),
-    /// Return all nodes to the old release.
+    /// Return all nodes to the old release. On the deploying machine, this implies --wait.
     Rollback(RollbackArgs),
-    /// Switch all links to the new release. No rollback is possible afterwards.
+    /// Switch all links to the new release. No rollback is possible afterwards. On the deploying machine, this implies --wait.
     Finalize(LongActionArgs),
     /// List what the upgrade waits for, with remedies.
     Explain(ShowArgs),

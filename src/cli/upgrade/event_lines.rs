@@ -110,13 +110,14 @@ impl EventLines {
     fn slow_steps(&mut self, status: &UpgradeStatus) -> Vec<String> {
         let mut lines = Vec::new();
         for pending in status.transaction.iter().flat_map(|transaction| &transaction.pending) {
-            let PendingStatus { id, node, step, waits_for, deadline_ms, .. } = pending;
+            let PendingStatus { id, node, step, claimed, waits_for, deadline_ms, .. } = pending;
             if !render::is_slow(pending, status) || !self.slow_steps.insert(id.clone()) {
                 continue;
             }
             let state = match waits_for {
                 Some(why) => format!("{step} is waiting: {why}"),
-                None => format!("{step} is still running"),
+                None if *claimed => format!("{step} is still running"),
+                None => format!("its sidecar has not started {step} yet"),
             };
             let left = render::since(status.at_ms, *deadline_ms);
             lines.push(format!(

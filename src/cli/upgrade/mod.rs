@@ -45,7 +45,7 @@ pub use arguments::{
     WaitArgs,
 };
 pub(super) use problems::lone_masters;
-pub(super) use render::{alarm, headline, problem_count};
+pub(super) use render::{alarm, headline, problem_count, rollback_command};
 use view::View;
 use wait::{Goal, Waiting};
 pub(super) use watch::{Caller, Until, fetch as fetch_status, shutdown_signal};

@@ -319,8 +319,14 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
         let left = since(status.at_ms, until);
         format!("; without a command, it is finalized in {left}")
     });
-    let choice = "segue upgrade finalize (no rollback is possible afterwards), or segue upgrade rollback";
-    Some((state, choice.to_owned() + &automatic.unwrap_or_default()))
+    let rollback = rollback_command(transaction);
+    let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
+    Some((state, choice + &automatic.unwrap_or_default()))
+}
+
+/// Returns the rollback command that would be accepted now.
+pub(in crate::cli) const fn rollback_command(transaction: &TransactionStatus) -> &'static str {
+    if transaction.losses == 0 { "segue upgrade rollback" } else { "segue upgrade rollback --accept-losses" }
 }
 
 /// Lists the nodes that can't continue, each with a remedy. A node whose problem caused the current pause is skipped, because the
@@ -328,7 +334,8 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
 fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<Cause> {
     let can_turn_back =
         !matches!(PhaseKind::of(&transaction.phase), PhaseKind::Finalizing | PhaseKind::RollingBack);
-    let alternative = if can_turn_back { ", or segue upgrade rollback" } else { "" };
+    let alternative =
+        if can_turn_back { format!(", or {}", rollback_command(transaction)) } else { String::new() };
     let mut found = Vec::new();
     for node in &status.nodes {
         let Some(progress) = &node.part else { continue };
@@ -371,7 +378,7 @@ fn abandoned_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> V
     let cause = |node: &UpgradeNode| {
         let (step, why) = journal::last_failure(status, &node.id)?;
         let problem = format!("{} was not upgraded, because {} failed: {why}", node.id, step.label());
-        let remedy = "repair that, then segue upgrade resume, or segue upgrade rollback";
+        let remedy = format!("repair that, then segue upgrade resume, or {}", rollback_command(transaction));
         Some(Cause::new(Code::StepFailed.label(), escape_control(&problem), remedy))
     };
     status.nodes.iter().filter(is_idle_and_old).filter_map(cause).collect()
@@ -493,7 +500,7 @@ pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
         // A loss of the last seconds may still be on its way here, and then stops the rollback.
         0 => "Rollback: no data would be lost, according to the latest reports\n".to_owned(),
         losses => format!(
-            "losses that a rollback would cause or keep: {losses}; segue losses on each node lists them\n"
+            "losses that a rollback would cause or keep: {losses}, counted per replica and sync; segue losses on each node lists them\n"
         ),
     })
 }
@@ -602,7 +609,11 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     }
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
-        if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
+        let is_restarting =
+            running.is_some() && node.part.as_ref().is_some_and(|progress| progress.heading.is_some());
+        // Without its sidecar, nothing is known about the server.
+        let is_unobserved = unreachable.contains(&escape_control(&node.id));
+        if !is_restarting && !is_unobserved {
             let problem = format!("The server of {} does not answer", escape_control(&node.id));
             found.push(Cause::new(
                 Code::StoreSilent.label(),

@@ -94,10 +94,10 @@ impl Record {
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
         rows.push((
-            "Content dropped for older nodes",
+            "Losses on older nodes, per replica and sync",
             report.losses.saturating_sub(report.rollback_only).to_string(),
         ));
-        rows.push(("Content that only a rollback loses", report.rollback_only.to_string()));
+        rows.push(("Losses only in a rollback, per replica and sync", report.rollback_only.to_string()));
         table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
     }
 

@@ -412,7 +412,7 @@ fn every_obstacle_is_explained_with_a_remedy() {
     let text = render::explain(&status_of(&control));
     assert!(text.contains("The upgrade is paused: gate-before of n2 took too long"), "{text}");
     assert!(
-        text.contains("what to do: see what it waits for, then run segue upgrade resume or rollback"),
+        text.contains("what to do: fix what it waits for, then run segue upgrade resume or rollback"),
         "{text}"
     );
     assert_eq!(text.matches("gate-before of n2 took too long").count(), 1, "{text}");

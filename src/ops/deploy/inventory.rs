@@ -131,7 +131,7 @@ impl Cluster {
         if selected.is_empty() {
             let known = self.hosts.iter().map(|host| &*host.id).collect::<Vec<_>>().join(", ");
             return Err(Error::invalid(format_args!(
-                "{} has no node {}, only {known}",
+                "cluster {} has no node {}, only {known}",
                 self.name,
                 node.unwrap_or_default()
             )));
