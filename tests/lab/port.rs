@@ -64,10 +64,26 @@ fn first_free(offsets: &[u16]) -> Result<u16> {
     let start = blocks.keys().next().map_or_else(|| fastrand::u16(PORTS), |block| block * BLOCK_PORTS);
     let mut candidates = (start..PORTS.end).chain(PORTS.start..start);
     let found = candidates.find(|first| {
-        let mut ports = offsets.iter().map(|offset| first.saturating_add(*offset));
-        ports.clone().all(|port| PORTS.contains(&port)) && ports.all(|port| take(&mut blocks, port).is_some())
+        let ports: Vec<_> = offsets.iter().map(|offset| first.saturating_add(*offset)).collect();
+        ports.iter().all(|port| PORTS.contains(port)) && take_all(&mut blocks, &ports)
     });
+    // Other processes may need the blocks that the search has only looked at.
+    blocks.retain(|_, block| !block.returned.is_empty());
     found.context("no free port on loopback")
+}
+
+/// Takes all of these ports or none of them, so that a failed attempt doesn't use any up.
+fn take_all(blocks: &mut BTreeMap<u16, Block>, ports: &[u16]) -> bool {
+    let taken = ports.iter().take_while(|port| take(blocks, **port).is_some()).count();
+    if taken == ports.len() {
+        return true;
+    }
+    for port in &ports[..taken] {
+        if let Some(block) = blocks.get_mut(&(port / BLOCK_PORTS)) {
+            block.returned.retain(|returned| returned != port);
+        }
+    }
+    false
 }
 
 /// Marks a port as allocated. Returns `None` if it is in use, was allocated before, or belongs to another process.
@@ -128,6 +144,19 @@ mod tests {
         for port in [15_001, 15_002, 16_379, 16_380, 26_379, 26_380, 29_464, 29_465] {
             assert_eq!(take(&mut BTreeMap::new(), port), None, "{port}");
         }
+    }
+
+    #[test]
+    fn a_port_stays_free_if_its_partner_is_not() {
+        let mut blocks = BTreeMap::new();
+        let first = PORTS
+            .clone()
+            .step_by(BLOCK_PORTS.into())
+            .find(|port| take(&mut blocks, *port).is_some())
+            .unwrap();
+        let port = (first + 1..first + BLOCK_PORTS).find(|port| is_unused(*port)).unwrap();
+        assert!(!take_all(&mut blocks, &[port, first]));
+        assert!(take_all(&mut blocks, &[port]));
     }
 
     #[test]

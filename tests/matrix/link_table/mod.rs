@@ -118,7 +118,7 @@ fn try_row(row: &Row) -> Result<Vec<String>> {
     println!("{master:12} {mode:12} {native:2} of {} link natively, {} fail", replicas.len(), failed.len());
     // A row in which nothing links shows nothing.
     let is_whole = replicas.len() > 1 && (*mode != Mode::Modules || loads_modules(master));
-    ensure!(native > 0 || !is_whole, "{master} has no replica without Segue in the mode {mode}");
+    ensure!(native > 0 || !is_whole, "{master} has no replica without Segue in the mode {mode}: {failed:?}");
     let described = failed.into_iter().map(|(replica, problem)| {
             format!(
                 "{master} to {replica}, {mode}: {problem}\nto repeat it: SEGUE_ONLY={master}/{mode}/{replica} cargo \
