@@ -7,15 +7,17 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use segue_core::PeerName;
+use segue_store::dataset::Dataset;
 
 use super::{context::RelayContext, link::Link};
 
 /// The `reason` label for links refused because the master is empty.
 pub const REASON: &str = "empty-master";
 
-/// The run ID of each master that was found empty. Syncs from that run keep being refused even after clients have written to it.
+/// The dataset of each master at the time that it was found empty. Syncs from it keep being refused even after clients have written
+/// to it, until it restarts or gets the data from another server.
 #[derive(Debug, Default)]
-pub struct EmptyMasters(Mutex<HashMap<PeerName, String>>);
+pub struct EmptyMasters(Mutex<HashMap<PeerName, Dataset>>);
 
 /// Checks a replica that is about to request the replication stream. If a full sync would wipe its data, returns the reason for
 /// refusing it.
@@ -31,13 +33,12 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
     else {
         return None;
     };
-    let was_empty = known.lock().get(&master) == Some(&offered.run);
-    let is_unrelated = own.keys > 0 && own.history != offered.history;
-    if !(own.is_wiped_by(&offered) || was_empty && is_unrelated) {
+    let was_empty = known.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
+    if !(own.is_wiped_by(&offered) || was_empty && own.would_be_replaced_by(&offered)) {
         return None;
     }
     if directory.store_of(&master).is_some() {
-        known.lock().insert(master.clone(), offered.run);
+        known.lock().insert(master.clone(), offered);
     }
     Some(format!(
         "{master} has come up without the data of {replica}, which a full sync would delete; to accept that, run segue translate \

@@ -25,18 +25,53 @@ impl Dataset {
     pub fn is_wiped_by(&self, master: &Self) -> bool {
         /// Tolerance for comparing uptimes, which servers report in whole seconds.
         const ROUNDING: Duration = Duration::from_secs(2);
-        let is_related =
-            master.history == self.history || master.earlier_history.as_ref() == Some(&self.history);
         let has_started_anew =
             master.earlier_history.is_none() && master.uptime <= self.unlinked_for.saturating_add(ROUNDING);
         let is_empty = master.keys == 0 || has_started_anew && master.keys < self.keys / 2;
-        self.keys > 0 && !is_related && is_empty
+        self.would_be_replaced_by(master) && is_empty
+    }
+
+    /// Returns whether this dataset has keys, and `master` doesn't continue its history.
+    #[must_use]
+    pub fn would_be_replaced_by(&self, master: &Self) -> bool {
+        let is_related =
+            master.history == self.history || master.earlier_history.as_ref() == Some(&self.history);
+        self.keys > 0 && !is_related
+    }
+
+    /// Returns whether this is still the dataset that was seen as `before`, apart from clients' writes. It isn't if the server
+    /// has restarted since, or was promoted after a sync from another server.
+    #[must_use]
+    pub fn descends_from(&self, before: &Self) -> bool {
+        let is_own =
+            |history: &String| *history == before.history || before.earlier_history.as_ref() == Some(history);
+        self.run == before.run && self.earlier_history.as_ref().is_none_or(is_own)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_started_empty_has_other_data_once_it_has_synced() {
+        let seen = |run: &str, history: &str, earlier: Option<&str>| Dataset {
+            run: run.into(),
+            history: history.into(),
+            earlier_history: earlier.map(Into::into),
+            ..Dataset::default()
+        };
+        let empty = seen("1", "b", None);
+        for (later, descends, what) in [
+            (seen("1", "b", None), true, "written to"),
+            (seen("1", "c", None), true, "changed its ID for its first replica"),
+            (seen("1", "c", Some("b")), true, "promoted without a sync"),
+            (seen("1", "c", Some("a")), false, "synced, then promoted"),
+            (seen("2", "b", None), false, "restarted"),
+        ] {
+            assert_eq!(later.descends_from(&empty), descends, "{what}");
+        }
+    }
 
     #[test]
     fn only_a_master_that_has_lost_the_data_would_wipe_a_replica() {
