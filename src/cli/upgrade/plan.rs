@@ -22,7 +22,8 @@ pub(super) fn by_node(plan: &PlanStatus) -> String {
                 }
                 None => format!("{}, and restart", planned.does),
             }
-        } else if planned.step == Step::MoveMaster.label() || planned.node.is_none() {
+        } else if planned.step == Step::MoveMaster.label() || planned.node.is_none() || is_risk(plan, planned)
+        {
             planned.does.clone()
         } else {
             return None;
@@ -32,6 +33,16 @@ pub(super) fn by_node(plan: &PlanStatus) -> String {
     let rows: Vec<_> = plan.steps.iter().filter_map(row).collect();
     let steps = table([("NODE", Align::Left), ("ACTION (--details lists every step)", Align::Left)], &rows);
     order(plan) + &full_notes(plan) + &steps + &end(plan)
+}
+
+/// Returns whether a step interrupts service because the master restarts in place, or rules out a rollback.
+fn is_risk(plan: &PlanStatus, planned: &PlannedStep) -> bool {
+    if planned.step == Step::Stop.label() {
+        let is_master = planned.node.as_ref() == Some(&plan.master);
+        is_master && plan.steps.iter().all(|other| other.step != Step::MoveMaster.label())
+    } else {
+        planned.step == Step::CatchUp.label() && planned.node == plan.no_return_after
+    }
 }
 
 /// Renders the plan with a row for each step.
