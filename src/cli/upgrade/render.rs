@@ -609,11 +609,7 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     }
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
-        let is_restarting =
-            running.is_some() && node.part.as_ref().is_some_and(|progress| progress.heading.is_some());
-        // Without its sidecar, nothing is known about the server.
-        let is_unobserved = unreachable.contains(&escape_control(&node.id));
-        if !is_restarting && !is_unobserved {
+        if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
             let problem = format!("The server of {} does not answer", escape_control(&node.id));
             found.push(Cause::new(
                 Code::StoreSilent.label(),
