@@ -80,7 +80,7 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["newer-snapshot"], "The master is newer than this Segue, which can't read its snapshot. The replica keeps its data.",
         "install a newer Segue, which knows the master's release, or give the replica the master's release"),
     advice(&["loss"], "The master has content that the replica can't hold, and `loss` is `\"refuse\"`.",
-        "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade"),
+        "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade, with the current mode (usually auto)"),
     advice(&["empty-master"], "During an upgrade, the master has restarted empty. The replica keeps its data.",
         "stop the empty master, and promote the replica with the newest data unless a failover does (REPLICAOF NO ONE, or in a Redis \
          Cluster CLUSTER FAILOVER FORCE); or accept the loss with the command in the message"),

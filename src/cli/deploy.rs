@@ -46,7 +46,8 @@ Examples:
   segue deploy --store db1 --ssh admin  set up the cluster that db1 belongs to
   segue deploy --store db1:6380         select one of several clusters on db1
   segue deploy --store db1 --dry-run    only show what would be done
-  segue deploy                          update nodes, Segue and certificates
+  segue deploy                          run again to add new nodes, update
+                                        Segue and renew the certificates
 
 Each host needs systemd and nftables. The servers are neither restarted nor reconfigured.")]
 pub struct DeployArgs {

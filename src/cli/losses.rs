@@ -4,7 +4,7 @@ use segue_api::LossesStatus;
 use segue_ops::client;
 use segue_ops::client::typed;
 
-use super::{Failure, LossesArgs, print, render, status::now_unix_s};
+use super::{Failure, LossesArgs, print, print_prose, render, status::now_unix_s};
 
 /// Prints the content that translation has dropped since the sidecar started.
 ///
@@ -16,5 +16,5 @@ pub async fn run(args: &LossesArgs) -> Result<(), Failure> {
         return print(&format!("{response:#}\n"));
     }
     let losses: LossesStatus = typed(response)?;
-    print(&render::losses(&losses, now_unix_s()))
+    print_prose(&render::losses(&losses, now_unix_s())).map(drop)
 }

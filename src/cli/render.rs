@@ -407,11 +407,7 @@ pub(super) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
     });
     let text = match losses.total {
         0 => "nothing was omitted\n".to_owned(),
-        _ => loss_report(
-            losses,
-            "content omitted, or lost by a rollback, since the sidecar started",
-            now_unix_s,
-        ),
+        _ => loss_report(losses, "omitted since the sidecar started, or at risk in a rollback", now_unix_s),
     };
     text + &shadow.unwrap_or_default()
 }
@@ -431,9 +427,9 @@ fn loss_report(losses: &LossesStatus, heading: &str, now_unix_s: u64) -> String 
     let kinds: BTreeSet<&str> = losses.counts.iter().map(|each| &*each.kind).collect();
     // Only the author of a description knows what its losses mean.
     let known = kinds.into_iter().filter_map(|kind| Some((kind, advice::for_loss(kind)?)));
-    let advice: String = known.map(|(kind, advice)| format!("  {kind}: {advice}\n")).collect();
+    let advice: String = known.map(|(kind, advice)| format!("what to do about {kind}: {advice}\n")).collect();
     if !advice.is_empty() {
-        text.push_str(&format!("\nwhat to do:\n{advice}"));
+        text.push_str(&format!("\n{advice}"));
     }
     text.push_str("\nnewest first:\n");
     for loss in losses.recent.iter().take(LOSSES_SHOWN_MAX) {

@@ -287,14 +287,13 @@ fn losses_by_kind_and_one_by_one() {
     let (head, tail) = text.split_once("newest first:\n").unwrap();
     assert_eq!(
         head,
-        "content omitted, or lost by a rollback, since the sidecar started: 23\n\n\
+        "omitted since the sidecar started, or at risk in a rollback: 23\n\n\
          KIND             GRADE        PEER  COUNT\n\
          hash-field-ttl   data         n2       22\n\
          stream-counters  bookkeeping  -         1\n\n\
-         what to do:\n  \
-         hash-field-ttl: nothing while the master stays, because it deletes expired fields on the replica, too; set \
-         the TTLs again after a rollback, or if the replica becomes master\n  \
-         stream-counters: nothing, because no command of the older release shows these values\n\n"
+         what to do about hash-field-ttl: nothing while the master stays, because it deletes expired fields on the replica, too; set \
+         the TTLs again after a rollback, or if the replica becomes master\n\
+         what to do about stream-counters: nothing, because no command of the older release shows these values\n\n"
     );
     let lines: Vec<_> = tail.lines().collect();
     assert_eq!(lines.len(), LOSSES_SHOWN_MAX + 1);
