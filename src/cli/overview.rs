@@ -35,11 +35,17 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     if cluster.transaction.is_some() {
         text += &format!("{}\n", upgrade::headline(cluster));
     }
-    let mut listed: Vec<_> = nodes.iter().collect();
+    // The table shows the roles that the servers have, even if the sidecars haven't adopted them.
+    let promoted: BTreeSet<_> =
+        upgrade::takeovers(cluster).iter().map(|takeover| &takeover.promoted.id).collect();
+    let mut listed = nodes.clone();
+    for node in listed.iter_mut().filter(|node| promoted.contains(&node.id)) {
+        node.role = NodeRole::Master;
+    }
     if nodes.len() > ROWS_MAX {
         listed.sort_by_key(|node| (node.reachable && node.in_sync, node.role != NodeRole::Master));
     }
-    let rows: Vec<_> = listed.into_iter().take(ROWS_MAX).map(|node| row(node, is_mixed)).collect();
+    let rows: Vec<_> = listed.iter().take(ROWS_MAX).map(|node| row(node, is_mixed)).collect();
     let [node, server, role, release, replication] =
         ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|header| (header, Align::Left));
     text += &format!("\n{}", table([node, server, role, release, ("LAG", Align::Right), replication], &rows));
@@ -49,7 +55,7 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     text += "\n";
     if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
         text += &format!(
-            "\"{}\": the link is older than Segue; an upgrade reconnects it\n",
+            "\"{}\": the link predates the sidecars; the next upgrade reconnects it\n",
             bypass_label(is_mixed)
         );
     }

@@ -23,8 +23,12 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
         return single_is_down(single, status);
     }
     let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
-    let command = if has_shards { "CLUSTER FAILOVER FORCE" } else { "REPLICAOF NO ONE" };
-    let promote = format!("promote the replica with the newest data ({command})");
+    let promote = if has_shards {
+        "promote the replica with the newest data (CLUSTER FAILOVER FORCE)"
+    } else {
+        "promote the replica with the newest data (REPLICAOF NO ONE); under Sentinel, start the Sentinels instead, or run \
+         SENTINEL FAILOVER"
+    };
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
     let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER);
     let (problem, remedy) = match reports.min_by_key(|problem| problem.peer.is_none()) {
@@ -41,13 +45,16 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
                 ),
             },
         ),
-        None => (
-            unreachable_masters(status)?,
-            format!(
-                "check the master's server and sidecar, and start whichever is down; if the server is lost and no failover \
-                 replaces it, {promote}"
+        None => match unreplaced_masters(status) {
+            Some(problem) => (
+                problem,
+                format!(
+                    "check the master's server and sidecar, and start whichever is down; if the server is lost and no \
+                     failover replaces it, {promote}"
+                ),
             ),
-        ),
+            None => return takeovers(status).first().map(Takeover::cause),
+        },
     };
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
 }
@@ -64,16 +71,60 @@ fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause>
     Some(Cause::new(NodeProblem::NO_MASTER, problem, "see its log, and start it".to_owned()))
 }
 
-/// Describes the masters that are unreachable and haven't been replaced. Such a master may still be accepting writes, because the
-/// status can't distinguish an unreachable server from an unreachable sidecar.
-fn unreachable_masters(status: &UpgradeStatus) -> Option<String> {
+/// Returns the agreed masters that are unreachable, in shards that have no other. Such a master may still be accepting writes,
+/// because the status can't distinguish an unreachable server from an unreachable sidecar.
+fn unreachable_masters(status: &UpgradeStatus) -> Vec<&UpgradeNode> {
     // The status of a sidecar that has left the mesh is outdated.
     if status.mesh.failed.is_some() {
-        return None;
+        return Vec::new();
     }
     let masters = || status.nodes.iter().filter(|node| node.role == NodeRole::Master);
     let served: BTreeSet<_> = masters().filter(|node| node.reachable).map(|node| node.shard).collect();
-    let away: Vec<_> = masters().filter(|node| !served.contains(&node.shard)).collect();
+    masters().filter(|node| !served.contains(&node.shard)).collect()
+}
+
+/// A server that reports the master role while the agreed master is unreachable. The sidecars may not have adopted it, for example
+/// because no Sentinel confirms it.
+pub(in crate::cli) struct Takeover<'a> {
+    agreed: &'a UpgradeNode,
+    pub promoted: &'a UpgradeNode,
+}
+
+impl Takeover<'_> {
+    fn cause(&self) -> Cause {
+        let agreed = escape_control(&self.agreed.id);
+        let promoted = escape_control(&self.promoted.id);
+        Cause::new(
+            NodeProblem::NO_MASTER,
+            format!(
+                "{promoted} has been promoted, but the agreed master is still {agreed}, which does not answer"
+            ),
+            format!(
+                "promote no other server, and keep that of {agreed} down, because it would be a second master. Start any \
+                 Sentinels that are down. If {agreed} is lost, run segue upgrade forget {agreed}"
+            ),
+        )
+    }
+}
+
+pub(in crate::cli) fn takeovers(status: &UpgradeStatus) -> Vec<Takeover<'_>> {
+    let agreed: BTreeMap<_, _> =
+        unreachable_masters(status).into_iter().map(|node| (node.shard, node)).collect();
+    // Only a master reports no link.
+    let reports_master = |node: &&UpgradeNode| {
+        node.reachable && node.replication.as_ref().is_some_and(|state| state.link.is_none())
+    };
+    let promoted = status.nodes.iter().filter(reports_master);
+    promoted
+        .filter_map(|promoted| Some(Takeover { agreed: agreed.get(&promoted.shard)?, promoted }))
+        .collect()
+}
+
+/// Describes the unreachable masters that no other server has replaced.
+fn unreplaced_masters(status: &UpgradeStatus) -> Option<String> {
+    let replaced: BTreeSet<_> = takeovers(status).iter().map(|takeover| takeover.agreed.shard).collect();
+    let mut away = unreachable_masters(status);
+    away.retain(|node| !replaced.contains(&node.shard));
     let who = names(away.iter().map(|node| &node.id));
     let shards: BTreeSet<_> = away.iter().filter_map(|node| node.shard).collect();
     let scope = match (shards.first(), shards.len()) {
@@ -220,7 +271,24 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
 
 #[cfg(test)]
 mod tests {
+    use segue_api::upgrade::{LinkState, Replication};
+
     use super::{super::tests::upgrading, *};
+
+    #[test]
+    fn a_promotion_is_not_suggested_again_once_a_replica_has_taken_over() {
+        let mut status = upgrading();
+        status.nodes.iter_mut().for_each(|node| node.reachable = node.role != NodeRole::Master);
+        let mut cause_with = |link| {
+            status.nodes[1].replication =
+                Some(Replication { at_ms: 0, offset: 1, lag_bytes: None, source: None, link });
+            no_master(&status).unwrap()
+        };
+        assert!(cause_with(Some(LinkState::Down)).remedy.contains("REPLICAOF NO ONE"));
+        let Cause { problem, remedy, .. } = cause_with(None);
+        assert_eq!(problem, "n2 has been promoted, but the agreed master is still n1, which does not answer");
+        assert!(!remedy.contains("REPLICAOF") && remedy.ends_with("segue upgrade forget n1"), "{remedy}");
+    }
 
     #[test]
     fn a_single_server_is_missed_only_outside_its_planned_restart() {

@@ -533,6 +533,7 @@ pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
 /// Lists everything that the upgrade is waiting for, each with a remedy.
 pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     let mut found = Vec::from_iter(problems::no_master(status));
+    let has_master = found.is_empty();
     let mut add = |code: &str, problem: String, remedy: &str| found.push(Cause::new(code, problem, remedy));
     if status.mesh.failed.is_some() {
         add(
@@ -621,7 +622,8 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     found.extend(problems::reported(&status.nodes));
     let looped = problems::loop_of_stores(&status.nodes);
     found.extend(looped.map(|(problem, remedy)| Cause::new(Code::StoreLoop.label(), problem, remedy)));
-    let decision = decision(status);
+    // Neither choice is possible without a master.
+    let decision = decision(status).filter(|_| has_master);
     found.extend(
         decision.map(|(state, remedy)| Cause::new(Code::Decision.label(), capitalized(&state), remedy)),
     );
