@@ -88,6 +88,8 @@ pub(super) enum Topic {
     /// A phase change, a node restart, a failure, or a change made outside Segue.
     Progress,
     Switchover,
+    /// A change of master that wasn't one of the upgrade's steps.
+    Failover,
     /// A minor event, which is included in the upgrade report but omitted from a command's progress output.
     Detail,
 }
@@ -179,7 +181,7 @@ impl Narrator {
             Line::Paused(why) => emit(Topic::Detail, format!("paused: {}", self.abbreviate(why))),
             Line::Resumed => emit(Topic::Progress, "the upgrade continues".to_owned()),
             Line::Appointed if self.running.values().any(|running| running.is_switchover) => {}
-            Line::Appointed => emit(Topic::Switchover, "is the master now".to_owned()),
+            Line::Appointed => emit(Topic::Failover, "is the master now, unplanned".to_owned()),
             Line::Command => {
                 self.failures.clear();
                 emit(Topic::Detail, line.text.clone());

@@ -60,7 +60,7 @@ impl Record {
             ("Snapshots", self.snapshots()),
             ("Timeline", timeline(&events, hosts)),
         ];
-        let mut markdown = format!("# {}\n\n{}", text(&self.title(hosts)), self.summary());
+        let mut markdown = format!("# {}\n\n{}", text(&self.title(hosts)), self.summary(&events));
         for (heading, content) in sections {
             if !content.is_empty() {
                 markdown += &format!("\n## {heading}\n\n{content}");
@@ -77,7 +77,7 @@ impl Record {
         }
     }
 
-    fn summary(&self) -> String {
+    fn summary(&self, events: &[Event]) -> String {
         let report = &self.report;
         let ended = match report.ended_at_ms {
             Some(at) => format!("{}, after {}", clock(at), duration(at.saturating_sub(report.started_at_ms))),
@@ -88,16 +88,23 @@ impl Record {
             ("Result", result(&report.phase, report.reason.as_deref())),
             ("Started", clock(report.started_at_ms)),
             ("Ended", ended),
-            ("Longest pause of writes", pause),
         ];
+        match events.iter().filter(|event| event.topic == Topic::Failover).count() {
+            0 => rows.push(("Longest pause of writes", pause)),
+            failovers => rows.extend([
+                (
+                    "Unplanned changes of master",
+                    format!("{failovers}; writes that only the old master had are lost"),
+                ),
+                ("Longest pause of writes, planned or not", pause),
+            ]),
+        }
         rows.extend(
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
-        rows.push((
-            "Losses on older nodes, per replica and sync",
-            report.losses.saturating_sub(report.rollback_only).to_string(),
-        ));
-        rows.push(("Losses only in a rollback, per replica and sync", report.rollback_only.to_string()));
+        let omitted = report.losses.saturating_sub(report.rollback_only);
+        rows.push(("Content omitted for older nodes", loss_count(omitted)));
+        rows.push(("Content that only a rollback loses", loss_count(report.rollback_only)));
         table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
     }
 
@@ -191,8 +198,16 @@ fn result(phase: &str, reason: Option<&str>) -> String {
     reason.map_or_else(|| state.to_owned(), |reason| format!("{state}: {reason}"))
 }
 
+fn loss_count(count: u64) -> String {
+    match count {
+        0 => "none".to_owned(),
+        count => format!("{count}, counted again for each replica and sync"),
+    }
+}
+
 fn switchovers(events: &[Event], hosts: &HostNames) -> String {
-    let moves: Vec<_> = events.iter().filter(|event| event.topic == Topic::Switchover).cloned().collect();
+    let is_move = |event: &&Event| matches!(event.topic, Topic::Switchover | Topic::Failover);
+    let moves: Vec<_> = events.iter().filter(is_move).cloned().collect();
     if moves.is_empty() { "Segue did not move it.\n".to_owned() } else { timeline(&moves, hosts) }
 }
 
