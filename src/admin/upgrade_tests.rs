@@ -242,7 +242,7 @@ async fn an_upgrade_runs_from_start_to_finalize() {
 
     let over = post(&server, "rollback", "{}").await;
     assert_eq!(over.status(), "409");
-    assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start`");
+    assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start --to RELEASE`");
 }
 
 /// A start waits for fresh reports, because a server that has just come into sync may not have reported that yet.

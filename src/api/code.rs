@@ -45,7 +45,7 @@ codes! {
     ConfigCheck = "config-check": "A release would not start with the node's config." => "Correct the option in the message.",
     Decision = "decision": "All nodes run the new release." => "Run `segue upgrade finalize` or `rollback`.",
     DialSilent = "dial-silent": "The server could not reach a peer's server or `dial` address." => "After a timeout, open the firewall. Otherwise start that node, or correct the address.",
-    DiskFull = "disk-full": "There is too little free space." => "Free some in `state.dir` or `data_dir`, or lower `disk_free_bytes_min`.",
+    DiskFull = "disk-full": "There is too little free space." => "Free space in `state.dir` or `data_dir`. If there is enough, lower `disk_free_bytes_min`.",
     FixedRelease = "fixed-release": "`[node]` has a fixed `release`." => "Set it to `\"auto\"` and reload.",
     ForeignOrders = "foreign-orders": "Something keeps sending `REPLICAOF` to the server." => "Pause the operator or script that does so.",
     GateKeys = "gate-keys": "Keys differ from the master's." => "Compare them, and stop any client that writes to the replica.",

@@ -57,7 +57,9 @@ impl<'a> Connection<'a> {
         match client::get(&connection.sidecar().without_token(), "/livez").await {
             Ok(_) => Ok(connection),
             Err(_) => Err(Error::failed(format_args!(
-                "the sidecar on {} doesn't answer: start it with segue deploy, and check that sshd has AllowTcpForwarding",
+                "the sidecar of {} doesn't answer: run systemctl start {} on {}, and check that sshd has AllowTcpForwarding",
+                host.id,
+                host.instance.name(),
                 host.ssh.host
             ))),
         }

@@ -66,7 +66,8 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
     if let Some(first) = lost.first() {
         let instances: Vec<_> = lost.iter().map(|host| host.instance).collect();
         steps.push(format!(
-            "if {} returns, add it again with segue deploy, or run this there as root: {}",
+            "if {} returns, keep clients away from any server that starts there as a master, because they would lose their writes. \
+             Then add it again with segue deploy, or run this there as root: {}",
             first.ssh.host,
             deploy::manual_removal(&instances)
         ));

@@ -91,7 +91,7 @@ pub enum Rejected {
     #[error("the upgrade is over ({0}); start another")]
     Over(&'static str),
     #[error(
-        "finalize is possible only once all nodes are upgraded and `soak` is over ({0}); see `segue upgrade status`"
+        "finalize is possible only once all nodes are upgraded and any `soak` is over, but the phase is {0}; see `segue upgrade status`"
     )]
     NotUpgraded(&'static str),
     #[error("finalize has begun; a rollback is no longer possible")]
@@ -103,7 +103,7 @@ pub enum Rejected {
          a rollback would lose; add --accept-losses"
     )]
     RollbackLosses { losses: u64, rollback_only: u64 },
-    #[error("the upgrade is not paused")]
+    #[error("the upgrade is not paused; follow it with `segue upgrade status --watch`")]
     NotPaused,
     #[error(
         "{master} has served with {to}, and {from} can't read what it has stored since: there is no way back; see `segue \

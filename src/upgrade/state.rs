@@ -308,7 +308,7 @@ const fn first_format() -> u32 {
 }
 
 fn no_transaction() -> EntryResponse {
-    EntryResponse::Rejected("no upgrade runs; begin one with `segue upgrade start`".to_owned())
+    EntryResponse::Rejected("no upgrade runs; begin one with `segue upgrade start --to RELEASE`".to_owned())
 }
 
 impl State {

@@ -77,7 +77,7 @@ impl EventLines {
         if std::mem::replace(&mut self.is_silent, true) {
             return String::new();
         }
-        format!("{}\n", failure.message)
+        format!("{}\nstill waiting\n", failure.message)
     }
 
     /// Shortens `message` by replacing a failure reason that has already been printed with "(see above)".

@@ -30,7 +30,7 @@ fn each_event_is_printed_once_and_in_order() {
     );
     let failure = Failure::failed("gone");
     let printed = [(); 2].map(|()| events.on_failure(&failure));
-    assert_eq!(printed, ["segue: gone\n", ""]);
+    assert_eq!(printed, ["segue: gone\nstill waiting\n", ""]);
 }
 
 #[test]

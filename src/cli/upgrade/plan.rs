@@ -115,7 +115,7 @@ pub(super) fn end(plan: &PlanStatus) -> String {
         None => "until finalize".to_owned(),
     };
     format!(
-        "\nNothing was changed. Start the upgrade with segue upgrade start; a rollback is possible {until}.\n"
+        "\nNothing was changed. To begin, run this command with start instead of plan; a rollback is possible {until}.\n"
     )
 }
 
