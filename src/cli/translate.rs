@@ -6,7 +6,7 @@ use segue_core::LossPolicy;
 use segue_ops::client;
 use segue_ops::client::typed;
 
-use super::{Failure, TranslateArgs, print, render};
+use super::{Failure, TranslateArgs, print, print_prose, render};
 
 /// Changes the translation mode of one sidecar, or of all sidecars with `--all`. `user` is recorded as the author of the change.
 ///
@@ -38,5 +38,6 @@ pub async fn run(args: &TranslateArgs, user: Option<String>) -> Result<(), Failu
         return print(&format!("{response:#}\n"));
     }
     let status: TranslationStatus = typed(response)?;
-    print(&format!("translation {}\n{}", render::settings(&status), render::peer_settings(&status)))
+    let text = format!("translation {}\n{}", render::settings(&status), render::peer_settings(&status));
+    print_prose(&text).map(drop)
 }

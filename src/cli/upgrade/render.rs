@@ -611,7 +611,12 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
         if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
-            let problem = format!("The server of {} does not answer", escape_control(&node.id));
+            let id = escape_control(&node.id);
+            let problem = if unreachable.contains(&id) {
+                format!("The server of {id} may be running, but can't be observed without its sidecar")
+            } else {
+                format!("The server of {id} does not answer")
+            };
             found.push(Cause::new(
                 Code::StoreSilent.label(),
                 problem,
