@@ -627,7 +627,7 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     found.extend(problems::reported(&status.nodes));
     let looped = problems::loop_of_stores(&status.nodes);
     found.extend(looped.map(|(problem, remedy)| Cause::new(Code::StoreLoop.label(), problem, remedy)));
-    // Neither choice is possible without a master.
+    // Restoring a master comes before any decision.
     let decision = decision(status).filter(|_| has_master);
     found.extend(
         decision.map(|(state, remedy)| Cause::new(Code::Decision.label(), capitalized(&state), remedy)),
