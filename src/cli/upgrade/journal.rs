@@ -32,6 +32,8 @@ enum Line<'a> {
     Resumed,
     /// The node was recorded as the master in the agreed state.
     Appointed,
+    /// The node replaced the master outside a switchover. Sidecars before 0.4 don't record this.
+    FailedOver,
     /// An operator's command, other than `start` and `forget`.
     Command,
     FormatLevel,
@@ -53,6 +55,7 @@ impl<'a> Line<'a> {
         match text {
             "no longer paused" => Self::Resumed,
             "it is the agreed master now" => Self::Appointed,
+            _ if text.ends_with(JournalLine::UNPLANNED_FAILOVER) => Self::FailedOver,
             _ if text.starts_with("format level ") => Self::FormatLevel,
             _ if text.rsplit_once(": ").is_some_and(|(_, last)| Command::LABELS.contains(&last)) => {
                 Self::Command
@@ -137,6 +140,8 @@ pub(super) struct Narrator {
     /// the same way.
     failures: BTreeSet<(String, String)>,
     has_passed_preflight: bool,
+    /// The node that the previous line appointed. The next line may record the same failover again.
+    just_appointed: Option<String>,
 }
 
 impl Narrator {
@@ -146,6 +151,7 @@ impl Narrator {
         let mut emit = |topic, text: String| {
             events.push(Event { at_ms: line.at_ms, node: line.node.clone(), text, topic });
         };
+        let just_appointed = self.just_appointed.take();
         match Line::parse(line) {
             Line::Begins(step) => {
                 let is_switchover = step == Step::MoveMaster;
@@ -181,7 +187,12 @@ impl Narrator {
             Line::Paused(why) => emit(Topic::Detail, format!("paused: {}", self.abbreviate(why))),
             Line::Resumed => emit(Topic::Progress, "the upgrade continues".to_owned()),
             Line::Appointed if self.running.values().any(|running| running.is_switchover) => {}
-            Line::Appointed => emit(Topic::Failover, "is the master now, unplanned".to_owned()),
+            Line::Appointed => {
+                self.just_appointed = Some(node);
+                emit(Topic::Failover, format!("became the master {}", JournalLine::UNPLANNED_FAILOVER));
+            }
+            Line::FailedOver if just_appointed == line.node => {}
+            Line::FailedOver => emit(Topic::Failover, line.text.clone()),
             Line::Command => {
                 self.failures.clear();
                 emit(Topic::Detail, line.text.clone());
@@ -345,6 +356,21 @@ pub(super) mod tests {
             waited(NORMAL_WAIT_MS_MAX + 1),
             [(Topic::Detail, "catch-up waited for 10s: loading".to_owned())]
         );
+    }
+
+    #[test]
+    fn a_failover_is_one_event_however_it_was_recorded() {
+        let of_node = |node, text: &str| JournalLine { action: None, ..of_step(0, node, text) };
+        let appointed = |node| of_node(node, "it is the agreed master now");
+        let observed =
+            |node| of_node(node, &format!("it has replaced n1 {}", JournalLine::UNPLANNED_FAILOVER));
+        let failovers = |lines: &[JournalLine]| {
+            events(lines).iter().filter(|event| event.topic == Topic::Failover).count()
+        };
+        assert_eq!(failovers(&[appointed("n2")]), 1);
+        assert_eq!(failovers(&[observed("n2")]), 1);
+        assert_eq!(failovers(&[appointed("n2"), observed("n2")]), 1);
+        assert_eq!(failovers(&[appointed("n2"), observed("n2"), observed("n3"), observed("n2")]), 3);
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl Record {
             failovers => rows.extend([
                 (
                     "Unplanned changes of master",
-                    format!("{failovers}; writes that only the old master had are lost"),
+                    format!("{failovers}; writes that only the old master had may be lost"),
                 ),
                 ("Longest pause of writes, planned or not", pause),
             ]),
