@@ -12,17 +12,29 @@ use super::{
     format,
     state::{PastTransaction, State},
     status::{journal_line, transaction_status},
-    steps::Timestamp,
+    steps::{Step, Timestamp},
     transaction::{Phase, Transaction},
 };
+
+/// Reduces a version such as `redis-7.0.15` to its release, `redis-7.0`.
+fn release_of(version: &str) -> Option<Release> {
+    version.parse::<Release>().ok().map(|release| release.short())
+}
 
 /// Returns a node's statistics with `version_after` corrected to match `release`, the node's release in the agreed state. The
 /// statistics may predate the node's last restart, whereas the agreed state is always current.
 fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
-    let short = |version: &str| version.parse::<Release>().ok().map(|release| release.short());
-    let is_current = |version: &&String| release.is_none_or(|release| short(release) == short(version));
+    let is_current =
+        |version: &&String| release.is_none_or(|release| release_of(release) == release_of(version));
     let version_after = tally.version_after.iter().chain(&tally.version_before).find(is_current).cloned();
     Tally { version_after, ..tally.clone() }
+}
+
+/// Returns whether a node's sidecar first saw its server only after the install, because the sidecar was set up again. The
+/// version from before the upgrade is then unknown.
+fn was_first_seen_upgraded(first_seen: &str, steps: &[StepRecord], from: &Release, to: &Release) -> bool {
+    let was_installed = steps.iter().any(|done| done.step == Step::Install.label());
+    was_installed && from.short() != to.short() && release_of(first_seen) == Some(to.short())
 }
 
 /// Builds the report for the latest upgrade, if there has been one.
@@ -44,16 +56,20 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
             .push(StepRecord { step: step.label.clone(), took_ms: step.took_ms });
     }
     let nodes = state.nodes.values().filter(|node| transaction.nodes.contains_key(&node.node)).map(|node| {
+        let steps = steps.remove(&node.node).unwrap_or_default();
+        let tally = tallies.get(&node.node).filter(|tally| tally.transaction == id);
+        let mut tally = tally.map(|tally| up_to_date(tally, node.release.as_deref()));
+        if let Some(tally) = &mut tally {
+            let Transaction { from, to, .. } = transaction;
+            tally.version_before.take_if(|first_seen| was_first_seen_upgraded(first_seen, &steps, from, to));
+        }
         NodeRecord {
             id: node.node.to_string(),
             store: node.store.clone(),
             release: node.release.clone(),
             sidecar: format::split_version(&node.sidecar).0.to_owned(),
-            steps: steps.remove(&node.node).unwrap_or_default(),
-            tally: tallies
-                .get(&node.node)
-                .filter(|tally| tally.transaction == id)
-                .map(|tally| up_to_date(tally, node.release.as_deref())),
+            steps,
+            tally,
         }
     });
     let end =
@@ -102,8 +118,9 @@ pub fn earlier(state: &State) -> Vec<EarlierUpgrade> {
 #[must_use]
 pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) -> Vec<Event> {
     let before = before.filter(|before| before.id == now.id);
-    let is_upgraded =
-        |it: &Transaction| matches!(it.phase, Phase::Upgraded { .. } | Phase::Finalizing | Phase::Done);
+    let is_upgraded = |transaction: &Transaction| {
+        matches!(transaction.phase, Phase::Upgraded { .. } | Phase::Finalizing | Phase::Done)
+    };
     let pause = now
         .paused
         .as_ref()
@@ -157,6 +174,21 @@ mod tests {
         assert_eq!(after(Some("redis-8.0")), tally.version_after);
         assert_eq!(after(None), tally.version_after);
         assert_eq!(after(Some("valkey-8.1")), None);
+    }
+
+    #[test]
+    fn the_new_version_is_not_reported_as_the_one_before_an_install() {
+        let installed = [StepRecord { step: Step::Install.label().to_owned(), took_ms: 1 }];
+        let is_late = |first_seen, steps, from: &str, to: &str| {
+            was_first_seen_upgraded(first_seen, steps, &from.parse().unwrap(), &to.parse().unwrap())
+        };
+        assert!(!is_late("redis-7.0.15", &installed, "redis-7.0", "valkey-8.1"));
+        assert!(is_late("valkey-8.1.1", &installed, "redis-7.0", "valkey-8.1"));
+        assert!(
+            !is_late("valkey-8.1.1", &[], "redis-7.0", "valkey-8.1"),
+            "the node started on the new release"
+        );
+        assert!(!is_late("redis-8.0.2", &installed, "redis-8.0.2", "redis-8.0.6"));
     }
 
     #[test]

@@ -2,10 +2,9 @@
 
 use segue_api::{
     remarks::{EarlierUpgrade, Remarked, Remarks},
-    report::{NodeRecord, Report, StepRecord, Tally},
+    report::{NodeRecord, Report, Tally},
     upgrade::UpgradeStatus,
 };
-use segue_core::Release;
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
 
@@ -136,8 +135,6 @@ impl Record {
             let tally = node.tally.as_ref();
             let after = tally.and_then(|tally| tally.version_after.as_ref()).or(node.release.as_ref());
             let before = tally.and_then(|tally| tally.version_before.as_ref());
-            let before = before
-                .filter(|before| is_version_before(before, &node.steps, &self.report.from, &self.report.to));
             let current = self.status.nodes.iter().find(|current| current.id == node.id);
             let role = current.map_or("unknown", |current| render::role(current.role));
             let away = node.steps.iter().filter(|done| AWAY.iter().any(|step| step.label() == done.step));
@@ -189,15 +186,6 @@ impl Record {
             snapshots => list(snapshots),
         }
     }
-}
-
-/// Returns whether the first version that a node's sidecar saw can be the one from before the upgrade. A sidecar that was set up
-/// again after the install has seen only the new one.
-fn is_version_before(first_seen: &str, steps: &[StepRecord], from: &str, to: &str) -> bool {
-    let was_installed = steps.iter().any(|done| done.step == Step::Install.label());
-    let short = |text: &str| text.parse::<Release>().ok().map(|release| release.short());
-    let is_target = short(first_seen) == short(to) && short(from) != short(to);
-    !(was_installed && is_target)
 }
 
 fn result(phase: &str, reason: Option<&str>) -> String {
@@ -270,16 +258,6 @@ fn duration(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_new_version_is_not_reported_as_the_one_before_an_install() {
-        let installed = [StepRecord { step: Step::Install.label().to_owned(), took_ms: 1 }];
-        let is_before = |first_seen, steps| is_version_before(first_seen, steps, "redis-7.0", "valkey-8.1");
-        assert!(is_before("redis-7.0.15", &installed));
-        assert!(!is_before("valkey-8.1.1", &installed));
-        assert!(is_before("valkey-8.1.1", &[]), "the node started on the new release");
-        assert!(is_version_before("redis-8.0.2", &installed, "redis-8.0.2", "redis-8.0.6"));
-    }
 
     #[test]
     fn text_stays_in_its_cell() {
