@@ -74,7 +74,7 @@ codes! {
     MissingDial = "missing-dial": "A `[[peer]]` has no `dial`." => "Add the address at which that node's sidecar accepts replicas.",
     MissingPeer = "missing-peer": "The config lacks the master." => "Add it as a `[[peer]]`.",
     MissingUpgrade = "missing-upgrade": "The config has no `[upgrade]`." => "Add it and reload.",
-    NoMaster = "no-master": "No server accepts writes, or the master or its sidecar doesn't answer." => "Start or reconnect the node in the message, and allow the sidecars a few seconds. As a last resort, stop the sidecars, keep the missing server down, and run `REPLICAOF NO ONE` and `CLIENT UNPAUSE` on the server with the newest data; writes that it hasn't received are lost. Point the others at it, and run `CONFIG SET replica-read-only yes` and then `CLIENT UNPAUSE` on them.",
+    NoMaster = "no-master": "No server accepts writes, or the master or its sidecar doesn't answer." => "Start or reconnect the node in the message, and allow the sidecars a few seconds. Under Sentinel, start a majority of the Sentinels. As a last resort, stop the sidecars, keep the missing server down, and run `REPLICAOF NO ONE` and `CLIENT UNPAUSE` on the server with the newest data; writes that it hasn't received are lost. Point the others at it, and run `CONFIG SET replica-read-only yes` and then `CLIENT UNPAUSE` on them.",
     RoleUnfit = "role-unfit": "The server could not replicate from a peer, or replace its master." => "Run the command in the message.",
     SecondMaster = "second-master": "The server was started as a master." => "Make the `start` hook start it as a replica.",
     ShardsUnknown = "shards-unknown": "The cluster's shards were not known yet." => "Start again once `segue upgrade plan` lists them.",

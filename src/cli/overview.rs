@@ -36,16 +36,13 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         text += &format!("{}\n", upgrade::headline(cluster));
     }
     // The table shows the roles that the servers have, even if the sidecars haven't adopted them.
-    let promoted: BTreeSet<_> =
-        upgrade::takeovers(cluster).iter().map(|takeover| &takeover.promoted.id).collect();
-    let mut listed = nodes.clone();
-    for node in listed.iter_mut().filter(|node| promoted.contains(&node.id)) {
-        node.role = NodeRole::Master;
-    }
+    let unadopted = upgrade::unadopted_masters(cluster);
+    let role = |node: &UpgradeNode| if unadopted.contains(&*node.id) { NodeRole::Master } else { node.role };
+    let mut listed: Vec<_> = nodes.iter().collect();
     if nodes.len() > ROWS_MAX {
-        listed.sort_by_key(|node| (node.reachable && node.in_sync, node.role != NodeRole::Master));
+        listed.sort_by_key(|node| (node.reachable && node.in_sync, role(node) != NodeRole::Master));
     }
-    let rows: Vec<_> = listed.iter().take(ROWS_MAX).map(|node| row(node, is_mixed)).collect();
+    let rows: Vec<_> = listed.iter().take(ROWS_MAX).map(|node| row(node, role(node), is_mixed)).collect();
     let [node, server, role, release, replication] =
         ["NODE", "SERVER", "ROLE", "RELEASE", "REPLICATION"].map(|header| (header, Align::Left));
     text += &format!("\n{}", table([node, server, role, release, ("LAG", Align::Right), replication], &rows));
@@ -117,21 +114,21 @@ const fn bypass_label(is_mixed: bool) -> &'static str {
     if is_mixed { "bypasses Segue" } else { "direct" }
 }
 
-fn row(node: &UpgradeNode, is_mixed: bool) -> [String; 6] {
+fn row(node: &UpgradeNode, role: NodeRole, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();
     let source = replication.and_then(|state| state.source.as_deref()).or(node.follows.as_deref());
     let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
     let state = match link(node) {
         _ if !node.reachable => "doesn't answer".to_owned(),
-        None if node.role != NodeRole::Secondary => "-".to_owned(),
+        None if role != NodeRole::Secondary => "-".to_owned(),
         Some(LinkState::Translated) => source + "translated",
         Some(LinkState::PassedThrough) => source + "passed through",
         Some(LinkState::Bypassing) => source + bypass_label(is_mixed),
         Some(LinkState::Down) => source + "down",
         Some(LinkState::Unknown) | None => source + "not reported",
     };
-    let role = match node.role {
+    let role = match role {
         NodeRole::Master => "master",
         NodeRole::Secondary => "replica",
         NodeRole::Witness => "witness",

@@ -22,8 +22,8 @@ pub fn start_or_forget(node: &str) -> String {
 #[must_use]
 pub fn master_is_needed(node: &str) -> String {
     format!(
-        "{node} is the master, and no other node has taken over: wait for a failover, or promote the replica with the newest \
-         data and point the others at it, then try again"
+        "{node} is the master, and no other node has taken over: wait for a failover (under Sentinel, start a majority of the \
+         Sentinels), or promote the replica with the newest data and point the others at it, then try again"
     )
 }
 

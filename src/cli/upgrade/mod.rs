@@ -44,7 +44,7 @@ pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
 };
-pub(super) use problems::{lone_masters, takeovers};
+pub(super) use problems::{lone_masters, unadopted_masters};
 pub(super) use render::{alarm, headline, problem_count, rollback_command};
 use view::View;
 use wait::{Goal, Waiting};

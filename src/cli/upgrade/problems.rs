@@ -45,16 +45,20 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
                 ),
             },
         ),
-        None => match unreplaced_masters(status) {
-            Some(problem) => (
-                problem,
+        None => {
+            let (replaced, vacant): (Vec<_>, Vec<_>) =
+                absent_masters(status).into_iter().partition(|absent| !absent.claimants.is_empty());
+            if vacant.is_empty() {
+                return replaced.first().map(AbsentMaster::takeover);
+            }
+            (
+                describe_vacancies(&vacant),
                 format!(
                     "check the master's server and sidecar, and start whichever is down; if the server is lost and no \
                      failover replaces it, {promote}"
                 ),
-            ),
-            None => return takeovers(status).first().map(Takeover::cause),
-        },
+            )
+        }
     };
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
 }
@@ -71,73 +75,83 @@ fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause>
     Some(Cause::new(NodeProblem::NO_MASTER, problem, "see its log, and start it".to_owned()))
 }
 
-/// Returns the agreed masters that are unreachable, in shards that have no other. Such a master may still be accepting writes,
-/// because the status can't distinguish an unreachable server from an unreachable sidecar.
-fn unreachable_masters(status: &UpgradeStatus) -> Vec<&UpgradeNode> {
-    // The status of a sidecar that has left the mesh is outdated.
-    if status.mesh.failed.is_some() {
-        return Vec::new();
-    }
-    let masters = || status.nodes.iter().filter(|node| node.role == NodeRole::Master);
-    let served: BTreeSet<_> = masters().filter(|node| node.reachable).map(|node| node.shard).collect();
-    masters().filter(|node| !served.contains(&node.shard)).collect()
-}
-
-/// A server that reports the master role while the agreed master is unreachable. The sidecars may not have adopted it, for example
-/// because no Sentinel confirms it.
-pub(in crate::cli) struct Takeover<'a> {
+/// An agreed master that is unreachable, in a shard that has no other. It may still be accepting writes, because the status
+/// can't distinguish an unreachable server from an unreachable sidecar.
+struct AbsentMaster<'a> {
     agreed: &'a UpgradeNode,
-    pub promoted: &'a UpgradeNode,
+    /// The servers of its shard that report the master role. The sidecars haven't adopted them, for example because no Sentinel
+    /// confirms the change.
+    claimants: Vec<&'a UpgradeNode>,
 }
 
-impl Takeover<'_> {
-    fn cause(&self) -> Cause {
+impl AbsentMaster<'_> {
+    fn takeover(&self) -> Cause {
         let agreed = escape_control(&self.agreed.id);
-        let promoted = escape_control(&self.promoted.id);
+        let claimants = names(self.claimants.iter().map(|node| &node.id));
+        let (verb, first_step) = match self.claimants.len() {
+            1 => (
+                "reports",
+                format!("check that {claimants} has the newest data, and promote no other server"),
+            ),
+            _ => ("report", "keep the one with the newest data, and make the others its replicas".to_owned()),
+        };
         Cause::new(
             NodeProblem::NO_MASTER,
             format!(
-                "{promoted} has been promoted, but the agreed master is still {agreed}, which does not answer"
+                "{claimants} {verb} the master role, but the agreed master is still {agreed}, which does not answer"
             ),
             format!(
-                "promote no other server, and keep that of {agreed} down, because it would be a second master. Start any \
+                "{first_step}. Don't start the server of {agreed}, because it would be a second master. Start any \
                  Sentinels that are down. If {agreed} is lost, run segue upgrade forget {agreed}"
             ),
         )
     }
 }
 
-pub(in crate::cli) fn takeovers(status: &UpgradeStatus) -> Vec<Takeover<'_>> {
-    let agreed: BTreeMap<_, _> =
-        unreachable_masters(status).into_iter().map(|node| (node.shard, node)).collect();
-    // Only a master reports no link.
-    let reports_master = |node: &&UpgradeNode| {
-        node.reachable && node.replication.as_ref().is_some_and(|state| state.link.is_none())
-    };
-    let promoted = status.nodes.iter().filter(reports_master);
-    promoted
-        .filter_map(|promoted| Some(Takeover { agreed: agreed.get(&promoted.shard)?, promoted }))
+fn absent_masters(status: &UpgradeStatus) -> Vec<AbsentMaster<'_>> {
+    // The status of a sidecar that has left the mesh is outdated.
+    if status.mesh.failed.is_some() {
+        return Vec::new();
+    }
+    let mut claimants: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for node in status.nodes.iter().filter(|node| reports_master_role(node)) {
+        claimants.entry(node.shard).or_default().push(node);
+    }
+    let masters = || status.nodes.iter().filter(|node| node.role == NodeRole::Master);
+    let served: BTreeSet<_> = masters().filter(|node| node.reachable).map(|node| node.shard).collect();
+    masters()
+        .filter(|node| !served.contains(&node.shard))
+        .map(|agreed| AbsentMaster {
+            agreed,
+            claimants: claimants.get(&agreed.shard).cloned().unwrap_or_default(),
+        })
         .collect()
 }
 
+/// Only a master reports its replication without a link.
+fn reports_master_role(node: &UpgradeNode) -> bool {
+    node.reachable && node.replication.as_ref().is_some_and(|state| state.link.is_none())
+}
+
+/// Returns the IDs of the nodes that report the master role in place of an unreachable master.
+pub(in crate::cli) fn unadopted_masters(status: &UpgradeStatus) -> BTreeSet<&str> {
+    let claimants = absent_masters(status).into_iter().flat_map(|absent| absent.claimants);
+    claimants.map(|node| node.id.as_str()).collect()
+}
+
 /// Describes the unreachable masters that no other server has replaced.
-fn unreplaced_masters(status: &UpgradeStatus) -> Option<String> {
-    let replaced: BTreeSet<_> = takeovers(status).iter().map(|takeover| takeover.agreed.shard).collect();
-    let mut away = unreachable_masters(status);
-    away.retain(|node| !replaced.contains(&node.shard));
-    let who = names(away.iter().map(|node| &node.id));
-    let shards: BTreeSet<_> = away.iter().filter_map(|node| node.shard).collect();
+fn describe_vacancies(vacant: &[AbsentMaster<'_>]) -> String {
+    let who = names(vacant.iter().map(|absent| &absent.agreed.id));
+    let shards: BTreeSet<_> = vacant.iter().filter_map(|absent| absent.agreed.shard).collect();
     let scope = match (shards.first(), shards.len()) {
         (None, _) => String::new(),
         (Some(shard), 1) => format!(" in shard {shard}"),
         (_, count) => format!(" in {count} shards"),
     };
-    (!away.is_empty()).then(|| {
-        format!(
-            "No master is known to accept writes{scope}: the server or the sidecar of {who} does not answer, and no other node \
-             has taken over"
-        )
-    })
+    format!(
+        "No master is known to accept writes{scope}: the server or the sidecar of {who} does not answer, and no other node \
+         has taken over"
+    )
 }
 
 /// Returns the masters that have no replicas, and therefore can't be switched over.
@@ -286,8 +300,15 @@ mod tests {
         };
         assert!(cause_with(Some(LinkState::Down)).remedy.contains("REPLICAOF NO ONE"));
         let Cause { problem, remedy, .. } = cause_with(None);
-        assert_eq!(problem, "n2 has been promoted, but the agreed master is still n1, which does not answer");
+        assert_eq!(
+            problem,
+            "n2 reports the master role, but the agreed master is still n1, which does not answer"
+        );
         assert!(!remedy.contains("REPLICAOF") && remedy.ends_with("segue upgrade forget n1"), "{remedy}");
+
+        status.nodes[2].replication = status.nodes[1].replication.clone();
+        assert_eq!(unadopted_masters(&status), ["n2", "n3"].into());
+        assert!(no_master(&status).unwrap().remedy.starts_with("keep the one with the newest data"));
     }
 
     #[test]
