@@ -84,7 +84,7 @@ fn route(given: &ArgMatches) -> Result<(), Failure> {
     {
         wait(confirm::ask(args))?;
     }
-    dispatch(command)
+    dispatch(command, given)
 }
 
 fn operator() -> Operator {
@@ -101,7 +101,7 @@ fn operator() -> Operator {
     }
 }
 
-fn dispatch(command: Command) -> Result<(), Failure> {
+fn dispatch(command: Command, given: &ArgMatches) -> Result<(), Failure> {
     if let Some(file) = command.config_file()
         && let Some(protocol) = Config::protocol_of(file)
     {
@@ -133,7 +133,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Losses(args) => wait(cli::losses::run(&args)),
         Command::Tap(args) => wait(cli::tap::run(&args)),
         Command::Audit(args) => wait(cli::audit::run(&args)),
-        Command::Translate(args) => wait(cli::translate::run(&args, env::var("USER").ok())),
+        Command::Translate(args) => wait(cli::translate::run_as_given(&args, given, env::var("USER").ok())),
         Command::Rehearse(args) => wait(cli::rehearse::run(&args, &known, &own_program()?)),
         Command::Upgrade(args) => wait(cli::upgrade::run(&args, env::var("USER").ok(), terminal())),
         Command::Intercept(args) => cli::intercept::run(&args, &known),

@@ -80,10 +80,11 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["newer-snapshot"], "The master is newer than this Segue, which can't read its snapshot. The replica keeps its data.",
         "install a newer Segue, which knows the master's release, or give the replica the master's release"),
     advice(&["loss"], "The master has content that the replica can't hold, and `loss` is `\"refuse\"`.",
-        "delete that content on the master, or accept that it is omitted: segue translate MODE --loss degrade, with the current mode (usually auto)"),
+        "delete that content on the master, or accept that it is omitted: run segue translate --loss degrade on the \
+         refusing node, or select that with --node. An open upgrade then waits until you raise losses_max on every node"),
     advice(&["empty-master"], "During an upgrade, the master has restarted empty. The replica keeps its data.",
-        "stop the empty master, and promote the replica with the newest data unless a failover does (REPLICAOF NO ONE, or in a Redis \
-         Cluster CLUSTER FAILOVER FORCE); or accept the loss with the command in the message"),
+        "stop the empty master, and let Sentinel or the Redis Cluster fail over; if nothing does, promote the replica with the \
+         newest data (REPLICAOF NO ONE, or in a Redis Cluster CLUSTER FAILOVER FORCE); or accept the loss with the command in the message"),
     advice(&["undescribed"], "A protocol description has no replacement for a value or field.",
         "complete the description of the protocol where the message indicates, copy it to all nodes, and restart their sidecars"),
     advice(&["missing-capability"], "The replica lacks a capability that a rewritten snapshot needs. Backups need `redis-cli` 6.0 or later.",

@@ -77,6 +77,7 @@ fn with_added_options(command: clap::Command) -> clap::Command {
     match command.get_name() {
         "remove" => command.arg(super::deploy::skip_option()),
         "rehearse" => command.mut_arg("to", optional).mut_arg("scratch", optional),
+        "translate" => command.mut_arg("mode", translate::optional_mode),
         "upgrade" => command.mut_subcommands(confirm::with_yes_option),
         _ => command,
     }
@@ -166,7 +167,7 @@ impl Target {
             Command::Losses(args) => losses::run(&args).await,
             Command::Tap(args) => tap::run(&args).await,
             Command::Audit(args) => audit::run(&args).await,
-            Command::Translate(args) => translate::run(&args, operator.user.clone()).await,
+            Command::Translate(args) => translate::run_as_given(&args, given, operator.user.clone()).await,
             Command::Upgrade(mut args) => {
                 // The operator's next command depends on the outcome.
                 match &mut args.command {

@@ -356,7 +356,7 @@ Every change is recorded with its author, time and reason; see `segue audit`.")]
 pub struct TranslateArgs {
     /// auto, off, or the newest release whose format may be sent, such as redis-6.0. shadow:redis-6.0 acts as auto, and
     /// shows what redis-6.0 would lose.
-    /// With --peer, inherit lets the peer follow the settings of the node again.
+    /// With --peer, inherit lets the peer follow the settings of the node again. With --loss, the mode may be omitted to keep it.
     #[arg(value_name = "auto|off|RELEASE", value_parser = mode)]
     pub mode: ModeChoice,
     /// Handling of content that an older release can't represent [default: unchanged].

@@ -465,7 +465,7 @@ fn a_replica_returns_once_the_loss_is_accepted() -> Result<()> {
     let cluster = Plan::new("redis-8.0", "redis-6.0").link()?;
     let mut master = cluster.master.client()?;
     data::fill_newer(&mut master, Newer::VectorSets)?;
-    await_refusal(&cluster.sidecar, "loss", "vector-set", "segue translate MODE --loss degrade")?;
+    await_refusal(&cluster.sidecar, "loss", "vector-set", "segue translate --loss degrade")?;
     segue(&cluster.sidecar, &["translate", "auto", "--loss", "degrade"])?;
     let up = wait_for(RETURN_TIME_MAX, || Ok(link_is_up(&cluster.replica)?.then_some(())))?;
     up.with_context(|| format!("the replica does not return\n{}", cluster.sidecar.log_text()))?;

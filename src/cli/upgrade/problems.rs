@@ -236,19 +236,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
     let remedy = advice::for_refused_link(reason, detail).unwrap_or("see segue status there");
     let reason = escape_control(reason);
     let detail = escape_control(detail);
-    (
-        format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"),
-        for_sidecar_of(node, remedy),
-    )
-}
-
-/// Adds where to run a remedy's `segue translate`, which changes only the sidecar that it reaches.
-fn for_sidecar_of(node: &str, remedy: &str) -> String {
-    if remedy.contains("segue translate") {
-        format!("{remedy}. Run that on {node}, or add --node {node} on the deploying machine")
-    } else {
-        remedy.to_owned()
-    }
+    (format!("The sidecar of {node} refuses links of {peer} ({reason}): {detail}"), remedy.to_owned())
 }
 
 /// Detects a replication loop that leaves the cluster without a master, and returns the problem and its remedy. Returns `None` if
@@ -342,8 +330,7 @@ mod tests {
             found[0].problem,
             "The sidecar of n1 refuses links of n2 (loss): redis-6.0 cannot represent vector-set: a key"
         );
-        assert!(found[0].remedy.contains("segue translate MODE --loss degrade"), "{found:?}");
-        assert!(found[0].remedy.contains("--node n1"), "{found:?}");
+        assert!(found[0].remedy.contains("segue translate --loss degrade"), "{found:?}");
         assert!(found[1].problem.starts_with("The config of n1 has no dial for n2: "), "{found:?}");
         assert_eq!(found[0].code, "loss");
         assert!(found[2].problem.contains("the master of n1 (REPLICAOF, 5 times"), "{found:?}");
