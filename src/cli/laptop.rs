@@ -26,7 +26,7 @@ use super::{
     connection::{Access, Connection},
     host_names::HostNames,
     init::questions::Prompts,
-    losses, print, progress, status,
+    losses, print, print_prose, progress, status,
     table::escape_control,
     tap, translate,
     upgrade::{self, Caller, StartArgs, Until, UpgradeCommand, confirm},
@@ -147,6 +147,10 @@ impl Target {
             return print_findings(&findings, hosts.len(), *json);
         }
         let has_own_token = admin_of(&mut command).is_some_and(|admin| admin.token_file.is_some());
+        let wants_all_losses = self.node.is_none() && matches!(&command, Command::Losses(args) if !args.json);
+        if wants_all_losses && !has_own_token {
+            return print_all_losses(&self.cluster, operator).await;
+        }
         let access = if has_own_token { Access::Read } else { access_of(&command) };
         let connection = Connection::open(&self.cluster, self.node.as_deref(), access, operator).await?;
         let names = HostNames::of(&self.cluster);
@@ -234,6 +238,28 @@ impl Target {
         let questions = Prompts::new(operator.asks);
         Ok(upgrade_sentinels(&self.cluster, &witnesses, &release, &questions, &progress::on_stderr())?)
     }
+}
+
+/// Prints the losses of every node of a deployed cluster, because each sidecar knows only its own.
+async fn print_all_losses(cluster: &Cluster, operator: &Operator) -> Result<(), Failure> {
+    let mut has_answer = false;
+    for host in cluster.hosts.iter().filter(|host| !host.is_witness()) {
+        let node = escape_control(&host.id);
+        let described = match Connection::open(cluster, Some(&host.id), Access::Read, operator).await {
+            Ok(connection) => losses::describe(&connection.sidecar()).await,
+            Err(failure) => Err(failure),
+        };
+        match described {
+            Ok(losses) => {
+                has_answer = true;
+                print_prose(&format!("{node}: {losses}")).map(drop)?;
+            }
+            Err(failure) => {
+                progress::notify(&format!("{}; the losses of {node} are unknown", failure.message))
+            }
+        }
+    }
+    if has_answer { Ok(()) } else { Err(Failure::failed("no sidecar answers")) }
 }
 
 fn admin_of(command: &mut Command) -> Option<&mut AdminArgs> {

@@ -1,20 +1,25 @@
 //! `segue losses`: lists the content that translation has dropped.
 
 use segue_api::LossesStatus;
-use segue_ops::client;
-use segue_ops::client::typed;
+use segue_ops::client::{self, Sidecar, typed};
 
 use super::{Failure, LossesArgs, print, print_prose, render, status::now_unix_s};
+
+const PATH: &str = "/v1/losses";
 
 /// Prints the content that translation has dropped since the sidecar started.
 ///
 /// # Errors
 /// Fails if the sidecar is unreachable or its response can't be parsed.
 pub async fn run(args: &LossesArgs) -> Result<(), Failure> {
-    let response = client::get(&args.admin.sidecar()?, "/v1/losses").await?;
+    let admin = args.admin.sidecar()?;
     if args.json {
-        return print(&format!("{response:#}\n"));
+        return print(&format!("{:#}\n", client::get(&admin, PATH).await?));
     }
-    let losses: LossesStatus = typed(response)?;
-    print_prose(&render::losses(&losses, now_unix_s())).map(drop)
+    print_prose(&describe(&admin).await?).map(drop)
+}
+
+pub(super) async fn describe(admin: &Sidecar) -> Result<String, Failure> {
+    let losses: LossesStatus = typed(client::get(admin, PATH).await?)?;
+    Ok(render::losses(&losses, now_unix_s()))
 }
