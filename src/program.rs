@@ -42,7 +42,10 @@ use tracing_subscriber::{
 pub fn main() -> ExitCode {
     let result = match cli::container::as_stand_in(&variable) {
         Some(start) => wait(start),
-        None => route(&laptop::command().get_matches()),
+        None => match laptop::command().try_get_matches() {
+            Ok(given) => route(&given),
+            Err(error) => laptop::with_upgrade_hint(error).exit(),
+        },
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -254,7 +254,9 @@ pub fn nearest_releases(protocol: &dyn Protocol, name: &str) -> String {
         let numbers = wanted
             .as_ref()
             .map(|wanted| (wanted.major().abs_diff(known.major()), wanted.minor().abs_diff(known.minor())));
-        (strsim::levenshtein(name, &known.to_string()), numbers)
+        let known = known.to_string();
+        let lacks_only_server = known.ends_with(&format!("-{name}"));
+        (!lacks_only_server, strsim::levenshtein(name, &known), numbers)
     };
     let mut nearest: Vec<&Release> = protocol.releases().iter().collect();
     nearest.sort_by_key(|known| distance(known));
@@ -268,6 +270,11 @@ mod tests {
     use segue_redis::Redis;
 
     use super::*;
+
+    #[test]
+    fn a_bare_version_suggests_the_releases_that_have_it() {
+        assert!(nearest_releases(&Redis, "8.1").starts_with("valkey-8.1, "));
+    }
 
     #[test]
     fn the_config_on_the_page_of_described_protocols_loads() {

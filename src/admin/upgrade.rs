@@ -256,13 +256,16 @@ fn control(sidecar: &dyn AdminBackend) -> Result<Arc<dyn UpgradeControl>, ApiErr
 /// Rejects a target release that is missing from the protocol's release table, since it may be a typo. `force` skips the check.
 fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError> {
     let Ok(to) = request.to.parse() else { return Ok(()) };
-    let unknown = registry::protocol(protocol)
-        .filter(|_| !request.force)
-        .and_then(|protocol| registry::unknown_release(&*protocol, &to));
-    unknown.map_or(Ok(()), |why| {
-        let message = format!("{why}; to upgrade to {to} nevertheless, add --force");
-        Err(ApiError(StatusCode::BAD_REQUEST, message))
-    })
+    let Some(protocol) = registry::protocol(protocol) else { return Ok(()) };
+    if request.force {
+        return Ok(());
+    }
+    let Some(mut message) = registry::unknown_release(&*protocol, &to) else { return Ok(()) };
+    // An unknown version may just be new, but an unknown server is a typo.
+    if protocol.releases().iter().any(|known| known.store() == to.store()) {
+        message += &format!("; to upgrade to {to} nevertheless, add --force");
+    }
+    Err(ApiError(StatusCode::BAD_REQUEST, message))
 }
 
 /// Refuses an upgrade in which a server's replication would bypass the sidecars. `segue check --live` makes the same check.

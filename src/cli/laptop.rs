@@ -7,7 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, parser::ValueSource};
+use clap::{
+    Arg, ArgMatches, CommandFactory, FromArgMatches,
+    error::{ContextKind, ContextValue},
+    parser::ValueSource,
+};
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use segue_ops::{
@@ -81,6 +85,17 @@ fn with_added_options(command: clap::Command) -> clap::Command {
         "upgrade" => command.mut_subcommands(confirm::with_yes_option),
         _ => command,
     }
+}
+
+/// Suggests `upgrade rollback` for `segue rollback`, and likewise for the other subcommands of `upgrade`.
+pub(crate) fn with_upgrade_hint(mut error: clap::Error) -> clap::Error {
+    let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand) else { return error };
+    let definition = command();
+    if definition.find_subcommand("upgrade").is_some_and(|upgrade| upgrade.find_subcommand(name).is_some()) {
+        let suggestion = ContextValue::String(format!("upgrade {name}"));
+        error.insert(ContextKind::SuggestedSubcommand, suggestion);
+    }
+    error
 }
 
 pub struct Target {
@@ -379,6 +394,15 @@ fn problems(findings: &[Finding]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subcommand_of_upgrade_is_suggested_with_its_parent() {
+        let message = |name| {
+            with_upgrade_hint(command().try_get_matches_from(["segue", name]).unwrap_err()).to_string()
+        };
+        assert!(message("rollback").contains("'upgrade rollback'"), "{}", message("rollback"));
+        assert!(!message("sideways").contains("upgrade sideways"));
+    }
 
     #[test]
     fn only_commands_without_a_sidecar_of_their_own_go_to_the_cluster() {

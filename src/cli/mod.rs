@@ -434,7 +434,7 @@ pub struct ConvertArgs {
 #[command(after_help = "\
 Examples:
   segue verdicts redis                                  all pairs of releases
-  segue verdicts redis --from redis-8.0                 pairs with that sender
+  segue verdicts redis --from redis-8.0                 only that sender
   segue verdicts redis --from redis-8.0 --to redis-6.0  one pair, in detail")]
 pub struct VerdictsArgs {
     /// Protocol, as in node.protocol of the config file, such as redis.

@@ -7,7 +7,6 @@ use segue_api::{
     Status,
     upgrade::{LinkState, NodeRole, UpgradeNode, UpgradeStatus},
 };
-use segue_upgrade::phase_kind::PhaseKind;
 
 use super::{
     brief::{fit, names},
@@ -64,11 +63,10 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         1 => text += "1 problem: see segue upgrade explain\n",
         count => text += &format!("{count} problems: see segue upgrade explain\n"),
     }
-    if let Some(transaction) = &cluster.transaction
-        && PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded
-        && problems == 0
+    if problems == 0
+        && let Some(choice) = cluster.transaction.as_ref().and_then(upgrade::planned_choice)
     {
-        text += &format!("next: segue upgrade finalize, or {}\n", upgrade::rollback_command(transaction));
+        text += &format!("next: {choice}\n");
     }
     let id = escape_control(&own.node.id);
     let translation = &own.translation;

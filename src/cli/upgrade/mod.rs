@@ -45,7 +45,7 @@ pub use arguments::{
     WaitArgs,
 };
 pub(super) use problems::{lone_masters, unadopted_masters};
-pub(super) use render::{alarm, headline, problem_count, rollback_command};
+pub(super) use render::{alarm, headline, planned_choice, problem_count};
 use view::View;
 use wait::{Goal, Waiting};
 pub(super) use watch::{Caller, Until, fetch as fetch_status, shutdown_signal};

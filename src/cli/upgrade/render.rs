@@ -325,7 +325,7 @@ fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
 }
 
 /// Returns the rollback command that would be accepted now.
-pub(in crate::cli) const fn rollback_command(transaction: &TransactionStatus) -> &'static str {
+pub(super) const fn rollback_command(transaction: &TransactionStatus) -> &'static str {
     if transaction.losses == 0 { "segue upgrade rollback" } else { "segue upgrade rollback --accept-losses" }
 }
 
@@ -635,14 +635,26 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     found
 }
 
-/// Counts the causes that need operator action. Steps that are progressing normally and the final finalize-or-rollback decision
-/// are excluded.
+/// Counts the causes that need operator action. Steps that are progressing normally are excluded, and so are the decisions
+/// that the operator has planned to make: continuing with the master, and finalizing.
 pub(in crate::cli) fn problem_count(status: &UpgradeStatus) -> usize {
     let mut settled = status.clone();
     if let Some(transaction) = &mut settled.transaction {
         transaction.pending.retain(|step| step.waits_for.is_some() && is_slow(step, status));
     }
-    obstacles(&settled).iter().filter(|cause| cause.code != Code::Decision.label()).count()
+    let planned = [Code::Decision.label(), PauseCause::Barrier.label()];
+    obstacles(&settled).iter().filter(|cause| !planned.contains(&&*cause.code)).count()
+}
+
+/// Returns the commands that the operator can choose from, if the upgrade is waiting for a planned decision.
+pub(in crate::cli) fn planned_choice(transaction: &TransactionStatus) -> Option<String> {
+    let is_held = transaction.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Barrier.label());
+    let forward = match PhaseKind::of(&transaction.phase) {
+        PhaseKind::Upgraded => "finalize",
+        _ if is_held => "resume",
+        _ => return None,
+    };
+    Some(format!("segue upgrade {forward}, or {}", rollback_command(transaction)))
 }
 
 pub(super) fn silent_sidecars(names: &str) -> String {
