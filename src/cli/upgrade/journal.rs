@@ -134,6 +134,8 @@ pub(super) struct Narrator {
     running: BTreeMap<String, Running>,
     /// The nodes that are being restarted.
     absences: BTreeMap<String, Absence>,
+    /// The total length of each node's completed absences, including failed attempts.
+    absent_ms: BTreeMap<String, u64>,
     /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
     /// The node and reason of each failure since the last operator command, kept for deduplication because retries usually fail
@@ -233,6 +235,7 @@ impl Narrator {
                 // Sidecars before 0.4 don't report the release.
                 let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
                 let away_ms = self.absences.remove(&node).map(|absence| absence.duration_ms(at_ms));
+                *self.absent_ms.entry(node).or_default() += away_ms.unwrap_or_default();
                 let away = away_ms.map(|ms| format!(" after {}", seconds(ms.div_ceil(1000))));
                 emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
             }
@@ -269,7 +272,8 @@ impl Narrator {
     fn enter_phase(&mut self, phase: PhaseKind) -> Option<(Topic, &'static str)> {
         let had_passed = std::mem::replace(&mut self.has_passed_preflight, true);
         if phase.is_over() {
-            *self = Self { failures: std::mem::take(&mut self.failures), ..Self::default() };
+            let Self { failures, absent_ms, .. } = std::mem::take(self);
+            *self = Self { failures, absent_ms, ..Self::default() };
         }
         Some(match phase {
             PhaseKind::Rolling if had_passed => (Topic::Progress, "the next nodes are upgraded"),
@@ -288,8 +292,22 @@ impl Narrator {
 
 /// Converts journal lines, which must be in chronological order, into events.
 pub(super) fn events<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Vec<Event> {
+    let mut lines: Vec<_> = lines.into_iter().collect();
+    // The journal records a command after its effects, with the same time.
+    for simultaneous in lines.chunk_by_mut(|a, b| a.at_ms == b.at_ms) {
+        simultaneous.sort_by_key(|line| Line::parse(line) != Line::Command);
+    }
     let mut narrator = Narrator::default();
     lines.into_iter().flat_map(|line| narrator.read(line)).collect()
+}
+
+/// Returns how long each node was out of service, according to the journal of one upgrade in chronological order.
+pub(super) fn absent_ms(lines: &[JournalLine]) -> BTreeMap<String, u64> {
+    let mut narrator = Narrator::default();
+    for line in lines {
+        narrator.read(line);
+    }
+    narrator.absent_ms
 }
 
 /// Returns the events of the latest upgrade, newest first.
@@ -344,6 +362,30 @@ pub(super) mod tests {
             (3400, "notify is done"),
         ]);
         assert_eq!(events, [(Topic::Progress, "runs redis-8.0.6, back in service after 3s".to_owned())]);
+    }
+
+    #[test]
+    fn the_time_out_of_service_includes_failed_attempts() {
+        let lines = [
+            (0, "stop begins"),
+            (500, "stop is done"),
+            (9000, "install failed: no space"),
+            (20_000, "catch-up is done"),
+            (20_100, "notify is done"),
+            (60_000, "stop begins"),
+            (60_500, "stop is done"),
+            (63_000, "catch-up is done"),
+            (63_100, "notify is done"),
+        ];
+        assert_eq!(absent_ms(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text)))["n2"], 23_000);
+    }
+
+    #[test]
+    fn a_command_precedes_its_effect() {
+        let of_cluster = |text| JournalLine { node: None, action: None, ..of_step(7, "", text) };
+        let lines = ["no longer paused", "op: resume"].map(of_cluster);
+        let texts: Vec<_> = events(&lines).into_iter().map(|event| event.text).collect();
+        assert_eq!(texts, ["op: resume", "the upgrade continues"]);
     }
 
     #[test]

@@ -131,6 +131,7 @@ impl Record {
 
     fn nodes(&self, hosts: &HostNames) -> String {
         let known = |text: Option<&String>| text.map_or("unknown", String::as_str).to_owned();
+        let absent_ms = journal::absent_ms(&self.report.journal);
         let row = |node: &NodeRecord| {
             let tally = node.tally.as_ref();
             let after = tally.and_then(|tally| tally.version_after.as_ref()).or(node.release.as_ref());
@@ -138,13 +139,16 @@ impl Record {
             let current = self.status.nodes.iter().find(|current| current.id == node.id);
             let role = current.map_or("unknown", |current| render::role(current.role));
             let away = node.steps.iter().filter(|done| AWAY.iter().any(|step| step.label() == done.step));
+            // The steps omit failed attempts, and a long journal has lost its first lines.
+            let steps_ms: u64 = away.map(|done| done.took_ms).sum();
+            let away_ms = steps_ms.max(absent_ms.get(&node.id).copied().unwrap_or_default());
             [
                 hosts.label(&node.id),
                 known(node.store.as_ref()),
                 role.to_owned(),
                 known(before),
                 known(after),
-                duration(away.map(|done| done.took_ms).sum()),
+                duration(away_ms),
                 node.sidecar.clone(),
             ]
         };
