@@ -101,8 +101,8 @@ impl AbsentMaster<'_> {
                 "{claimants} {verb} the master role, but the agreed master is still {agreed}, which does not answer"
             ),
             format!(
-                "{first_step}. Don't start the server of {agreed}, because it would be a second master. Start any \
-                 Sentinels that are down. If {agreed} is lost, run segue upgrade forget {agreed}"
+                "{first_step}. Don't start the server of {agreed}, because it would be a second master. Sentinels that \
+                 are down may choose another master when they return. If {agreed} is lost, run segue upgrade forget {agreed}"
             ),
         )
     }
