@@ -440,14 +440,14 @@ fn loss_report(losses: &LossesStatus, heading: &str, now_unix_s: u64) -> String 
         };
         let peer = loss.peer.as_deref().map(|peer| format!(", {}", escape_control(peer))).unwrap_or_default();
         text.push_str(&format!(
-            "  {ago} ago{peer}: {}: {}{key}\n",
+            "{ago} ago{peer}: {}: {}{key}\n",
             escape_control(&loss.kind),
             escape_control(&loss.what)
         ));
     }
     let more = losses.recent.len().saturating_sub(LOSSES_SHOWN_MAX);
     if more > 0 {
-        text.push_str(&format!("  and {more} more: segue losses --json\n"));
+        text.push_str(&format!("and {more} more: segue losses --json\n"));
     }
     text
 }

@@ -297,9 +297,9 @@ fn losses_by_kind_and_one_by_one() {
     );
     let lines: Vec<_> = tail.lines().collect();
     assert_eq!(lines.len(), LOSSES_SHOWN_MAX + 1);
-    let first = "  1s ago, n2: hash-field-ttl: field TTLs of a hash (key \"h1\" in database 3)";
+    let first = "1s ago, n2: hash-field-ttl: field TTLs of a hash (key \"h1\" in database 3)";
     assert_eq!(lines.first(), Some(&first));
-    assert_eq!(lines.last(), Some(&"  and 2 more: segue losses --json"));
+    assert_eq!(lines.last(), Some(&"and 2 more: segue losses --json"));
 
     // Nobody but the author of a description can advise on its losses.
     let counts = vec![count("retention", "data", Some("n2"), 1)];
