@@ -371,7 +371,8 @@ impl Agent {
             }
             Err(error) => {
                 run.failed_polls += 1;
-                if run.failed_polls.is_multiple_of(POLLS_BEFORE_RESTART) && self.claim(run.action).await {
+                let time_left = self.time_left(run.action).unwrap_or_default();
+                if is_restart_due(run.failed_polls, time_left) && self.claim(run.action).await {
                     run.output.push("the server does not answer, so it is started again".to_owned());
                     self.run_hook(&context.upgrade.hooks.start, context, run).await?;
                 }
@@ -579,6 +580,12 @@ impl Agent {
     }
 }
 
+/// Returns whether to run the start hook again for a server that doesn't answer. Just before the step's deadline, the hook would
+/// be killed halfway, so the restart is left to the next attempt.
+fn is_restart_due(failed_polls: u32, time_left: Duration) -> bool {
+    failed_polls.is_multiple_of(POLLS_BEFORE_RESTART) && time_left >= REPORT_TIME
+}
+
 /// Returns the value of the hooks' `{data}` placeholder, which specifies whether the server's existing data files are kept or
 /// moved aside when it switches to the `target` release.
 fn data_action(
@@ -608,6 +615,13 @@ mod tests {
     use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
 
     use super::*;
+
+    #[test]
+    fn a_server_is_restarted_only_if_the_hook_has_time_to_finish() {
+        assert!(is_restart_due(POLLS_BEFORE_RESTART, REPORT_TIME));
+        assert!(!is_restart_due(POLLS_BEFORE_RESTART - 1, REPORT_TIME));
+        assert!(!is_restart_due(POLLS_BEFORE_RESTART, REPORT_TIME.saturating_sub(Duration::from_millis(1))));
+    }
 
     #[test]
     fn data_that_the_other_release_can_read_is_kept() {
