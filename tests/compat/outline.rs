@@ -39,6 +39,13 @@ fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
                 commands.push((*first).to_owned());
             }
             "Options:" | "Arguments:" => {
+                // An argument that has become optional still works, so both kinds are recorded as `<NAME>`.
+                let optional = first.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
+                if let Some(name) = optional.filter(|_| heading == "Arguments:" && words.len() == 1) {
+                    last = format!("<{name}>");
+                    options.insert(last.clone(), json!({ "takes_value": false, "values": [] }));
+                    continue;
+                }
                 let name = words.iter().find(|word| word.starts_with("--") || word.starts_with('<'));
                 let is_name = *first != "-" && (first.starts_with('-') || heading == "Arguments:");
                 // Descriptions are indented further than names.
