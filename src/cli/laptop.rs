@@ -255,7 +255,8 @@ impl Target {
     }
 }
 
-/// Prints the losses of every node of a deployed cluster, because each sidecar knows only its own.
+/// Prints the losses of every node of a deployed cluster, because each sidecar knows only its own. A node that doesn't answer
+/// is listed too, so that a saved list can't be mistaken for a complete one.
 async fn print_all_losses(cluster: &Cluster, operator: &Operator) -> Result<(), Failure> {
     let mut has_answer = false;
     for host in cluster.hosts.iter().filter(|host| !host.is_witness()) {
@@ -264,15 +265,9 @@ async fn print_all_losses(cluster: &Cluster, operator: &Operator) -> Result<(), 
             Ok(connection) => losses::describe(&connection.sidecar()).await,
             Err(failure) => Err(failure),
         };
-        match described {
-            Ok(losses) => {
-                has_answer = true;
-                print_prose(&format!("{node}: {losses}")).map(drop)?;
-            }
-            Err(failure) => {
-                progress::notify(&format!("{}; the losses of {node} are unknown", failure.message))
-            }
-        }
+        has_answer |= described.is_ok();
+        let losses = described.unwrap_or_else(|failure| format!("unknown: {}\n", failure.message));
+        print_prose(&format!("{node}: {losses}")).map(drop)?;
     }
     if has_answer { Ok(()) } else { Err(Failure::failed("no sidecar answers")) }
 }

@@ -189,6 +189,7 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     site.expect("segue check --live --to valkey-8.1", 0, &["ready:"])?;
     site.expect("segue upgrade start --to valkey-8.1 --watch --hold-before-master >log 2>&1 & until grep -q 'barrier\\|^segue:' log; do sleep 1; done; tail log", 0, &[])?;
     site.await_status("db1, passed through")?;
+    site.await_status("next: segue upgrade resume, or segue upgrade rollback")?;
     site.expect("segue remove", 1, &["is not over", "nothing was removed"])?;
     site.expect(
         "segue upgrade resume --wait && sleep 2 && ! pgrep -x segue && tail -n 3 log",
@@ -196,6 +197,8 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
         &["a rollback is possible"],
     )?;
     site.await_status("translated")?;
+    let losses = "db1: nothing was omitted db2: nothing was omitted db3: nothing was omitted";
+    site.expect("segue losses", 0, &[losses])?;
     access::assert_hosts_are_protected(&site)?;
     access::assert_page_is_protected(&site)?;
     site.expect("segue rehearse", 0, &["redis-7.0", "different 0"])?;
@@ -329,6 +332,11 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
     site.expect("./newer status --cluster db1", 0, &["4 of 4 sidecars answer"])?;
     n1.run("systemctl stop segue")?;
     site.expect("./newer status --cluster db1", 0, &["through db2"])?;
+    site.expect(
+        "./newer losses --cluster db1 2>/dev/null",
+        0,
+        &["db1: unknown", "db2: nothing was omitted"],
+    )?;
     site.expect("./newer remove", 0, &["Segue is removed"])?;
     site.assert_same_files(&before, &MAY_DIFFER)
 }
