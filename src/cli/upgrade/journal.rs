@@ -290,30 +290,29 @@ impl Narrator {
     }
 }
 
-/// Converts journal lines, which must be in chronological order, into events.
-pub(super) fn events<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Vec<Event> {
+/// A summary of the journal of one upgrade.
+pub(super) struct Narration {
+    pub events: Vec<Event>,
+    /// How long each node was out of service, including failed attempts.
+    pub absent_ms: BTreeMap<String, u64>,
+}
+
+/// Summarizes journal lines, which must be in chronological order.
+pub(super) fn narrate<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Narration {
     let mut lines: Vec<_> = lines.into_iter().collect();
     // The journal records a command after its effects, with the same time.
     for simultaneous in lines.chunk_by_mut(|a, b| a.at_ms == b.at_ms) {
         simultaneous.sort_by_key(|line| Line::parse(line) != Line::Command);
     }
     let mut narrator = Narrator::default();
-    lines.into_iter().flat_map(|line| narrator.read(line)).collect()
-}
-
-/// Returns how long each node was out of service, according to the journal of one upgrade in chronological order.
-pub(super) fn absent_ms(lines: &[JournalLine]) -> BTreeMap<String, u64> {
-    let mut narrator = Narrator::default();
-    for line in lines {
-        narrator.read(line);
-    }
-    narrator.absent_ms
+    let events = lines.into_iter().flat_map(|line| narrator.read(line)).collect();
+    Narration { events, absent_ms: narrator.absent_ms }
 }
 
 /// Returns the events of the latest upgrade, newest first.
 pub(super) fn latest_events(status: &UpgradeStatus) -> Vec<Event> {
     let lines: Vec<_> = latest_lines(status).collect();
-    let mut events = events(lines.into_iter().rev());
+    let mut events = narrate(lines.into_iter().rev()).events;
     events.reverse();
     events
 }
@@ -340,6 +339,10 @@ pub(super) mod tests {
         let node = Some(node.to_owned());
         let action = Some("1.1.1".to_owned());
         JournalLine { at_ms, transaction: 1, node, action, text: text.to_owned() }
+    }
+
+    fn events(lines: &[JournalLine]) -> Vec<Event> {
+        narrate(lines).events
     }
 
     fn narrated(lines: &[(u64, &str)]) -> Vec<(Topic, String)> {
@@ -377,7 +380,7 @@ pub(super) mod tests {
             (63_000, "catch-up is done"),
             (63_100, "notify is done"),
         ];
-        assert_eq!(absent_ms(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text)))["n2"], 23_000);
+        assert_eq!(narrate(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text))).absent_ms["n2"], 23_000);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Renders the report of an upgrade as Markdown.
 
+use std::collections::BTreeMap;
+
 use segue_api::{
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
@@ -10,7 +12,7 @@ use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
 
 use super::{
     super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
-    journal::{self, Event, Topic},
+    journal::{self, Event, Narration, Topic},
     render::{self, clock},
     watch,
 };
@@ -48,10 +50,10 @@ impl Record {
     }
 
     pub fn markdown(&self, hosts: &HostNames) -> String {
-        let events = journal::events(&self.report.journal);
+        let Narration { events, absent_ms } = journal::narrate(&self.report.journal);
         let sections = [
             ("Commands", self.commands()),
-            ("Nodes", self.nodes(hosts)),
+            ("Nodes", self.nodes(hosts, &absent_ms)),
             ("Not upgraded", list(&self.remarks.notes)),
             ("Master role", switchovers(&events, hosts)),
             ("Checks", self.checks()),
@@ -129,9 +131,8 @@ impl Record {
         )
     }
 
-    fn nodes(&self, hosts: &HostNames) -> String {
+    fn nodes(&self, hosts: &HostNames, absent_ms: &BTreeMap<String, u64>) -> String {
         let known = |text: Option<&String>| text.map_or("unknown", String::as_str).to_owned();
-        let absent_ms = journal::absent_ms(&self.report.journal);
         let row = |node: &NodeRecord| {
             let tally = node.tally.as_ref();
             let after = tally.and_then(|tally| tally.version_after.as_ref()).or(node.release.as_ref());
