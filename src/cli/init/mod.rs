@@ -30,7 +30,7 @@ const PROTOCOL: &str = "redis";
 Examples:
   segue init --store 10.0.0.1                       write segue-nodes/NODE
   segue init --store 10.0.0.1 --password-file FILE  log in to the servers
-  segue init --store 10.0.0.1 --witness 10.0.0.9    add a third voter
+  segue init --store 10.0.0.1 --witness 10.0.0.9    add a voter without a server
   segue init --store 127.0.0.1:6401 --program /opt/redis-VERSION/redis-server
   segue init --renew                                renew the certificates
 
