@@ -39,9 +39,10 @@ fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
                 commands.push((*first).to_owned());
             }
             "Options:" | "Arguments:" => {
-                // An argument that has become optional still works, so both kinds are recorded as `<NAME>`.
+                // An optional argument can also be given, so it is recorded as both `[NAME]` and `<NAME>`.
                 let optional = first.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
                 if let Some(name) = optional.filter(|_| heading == "Arguments:" && words.len() == 1) {
+                    options.insert(format!("[{name}]"), json!({}));
                     last = format!("<{name}>");
                     options.insert(last.clone(), json!({ "takes_value": false, "values": [] }));
                     continue;
@@ -151,4 +152,12 @@ pub fn missing(then: &Value, now: &Value) -> Vec<String> {
     let mut found = Vec::new();
     compare(then, now, "", &mut found);
     found
+}
+
+#[test]
+fn an_argument_may_become_optional_but_not_required() {
+    let outline = |name: &str| json!(help(&format!("Arguments:\n  {name}\n          The mode\n")).0);
+    let (required, optional) = (outline("<MODE>"), outline("[MODE]"));
+    assert_eq!(missing(&required, &optional), [""; 0]);
+    assert_eq!(missing(&optional, &required), [" [MODE]: missing; it was {}"]);
 }
