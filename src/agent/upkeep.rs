@@ -72,8 +72,12 @@ pub async fn run(agent: Arc<Agent>) {
         {
             tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
         }
-        // While nodes are upgraded, a promoted server that restarts had better come back as a replica than as a master with old data.
         let is_due = match transaction.phase {
+            // A promoted server that restarts from a snapshot should come back as a replica, because its replicas have newer data.
+            // With a write log, it may have writes that they lack, so it must come back as the master.
+            Phase::Rolling { .. } | Phase::Resting { .. } => {
+                has_host(&agent.config()) && upkeep.has_write_log().await
+            }
             Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::RollingBack { .. } => {
                 has_host(&agent.config())
             }

@@ -61,6 +61,12 @@ pub trait Upkeep: Send + Sync {
         Ok(0)
     }
 
+    /// Returns whether the server logs each write to disk, so that it would restart with its newest data instead of a snapshot.
+    #[doc(hidden)]
+    async fn has_write_log(&self) -> bool {
+        false
+    }
+
     /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;
 }

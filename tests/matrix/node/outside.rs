@@ -176,3 +176,32 @@ fn replicas_refuse_an_empty_master_until_the_operator_accepts_it() -> Result<()>
     ensure!(replica.ask::<u8>("DBSIZE")? == 0);
     Ok(())
 }
+
+/// Starts an upgrade that pauses after the switchover, because the old master can't be upgraded. Returns the new master's index.
+fn pause_after_the_switchover(site: &mut Site) -> Result<usize> {
+    let port = site.nodes[0].port;
+    let install = format!(
+        r#"install=["sh","-c","case {{release}} in redis-8*) test {{store_port}} != {port} ;; esac"]"#
+    );
+    site.init(&["--hook", &install], "attempts_max = 1")?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["handed the master role", "install failed"])?;
+    site.await_links()?;
+    site.masters().pop().context("there is no master")
+}
+
+#[test]
+fn a_promoted_server_restarts_as_the_master_only_with_an_append_only_file() -> Result<()> {
+    for (persistence, role) in [("appendonly yes\n", "master"), ("save 900 1\n", "slave")] {
+        let mut site = trio(&RELEASES, persistence)?;
+        let promoted = pause_after_the_switchover(&mut site)?;
+        let promoted = &site.nodes[promoted];
+        if role == "master" {
+            let has_role = || Ok((!fs::read_to_string(promoted.file())?.contains("replicaof")).then_some(()));
+            wait_for(SYNC_TIME_MAX, has_role)?.context("the config file still has replicaof")?;
+        }
+        promoted.stop()?;
+        promoted.start(RELEASES[1], &[])?;
+        assert_eq!(promoted.info()?.get("role"), Some(role), "{persistence}");
+    }
+    Ok(())
+}

@@ -209,6 +209,11 @@ impl Upkeep for RedisDriver {
         disconnect_from(&mut connect(&options).await?, is_selected).await.map_err(not_yet(&options))
     }
 
+    async fn has_write_log(&self) -> bool {
+        let info = self.on_own(async |mut own: Connection| own.info().await).await;
+        info.is_ok_and(|info| info.is_set("aof_enabled") && !info.is_saving())
+    }
+
     async fn persist_role(&self) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
