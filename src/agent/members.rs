@@ -31,7 +31,8 @@ impl Agent {
     /// Checks that `node` is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.
     async fn check_gone(&self, node: &PeerName) -> Result<(), String> {
         self.consensus.fetch_reports(None).await;
-        let (state, mesh) = (self.state(), self.consensus.status().borrow().clone());
+        let state = self.state();
+        let mesh = self.consensus.status().borrow().clone();
         let member = mesh.members.iter().find(|member| member.name == *node);
         if member.is_none() && !state.nodes.contains_key(node) {
             let known: Vec<_> = state.nodes.keys().map(|name| &**name).collect();

@@ -84,7 +84,8 @@ impl<'a> StepRun<'a> {
 
     /// Moves on to `step` within the same action.
     pub const fn begin(&mut self, step: Step) {
-        (self.step, self.hook_done) = (step, false);
+        self.step = step;
+        self.hook_done = false;
     }
 }
 
@@ -108,7 +109,8 @@ impl Agent {
             // Preparing restores the size of the backlog, which empties it before 7.0. Nobody may depend on it then.
             self.await_followers(context, run).await?;
             self.prepare_stop(context, &own, run).await?;
-            (run.stop_prepared, run.stopped_run) = (true, own.run_id);
+            run.stop_prepared = true;
+            run.stopped_run = own.run_id;
         }
         if !run.hook_done && context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
             return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
@@ -232,7 +234,9 @@ impl Agent {
         // The link may need a setting that was lost, such as the master's password.
         if !run.has_settings && !own.loading && run.step == Step::CatchUp {
             let lost = self.restore_settings(context, run).await?;
-            run.output.extend((!lost.is_empty()).then(|| Cause::SettingsLost(lost).to_string()));
+            if !lost.is_empty() {
+                run.output.push(Cause::SettingsLost(lost).to_string());
+            }
             run.has_settings = true;
         }
         if let Some(master) = context.transaction.topology.master_of(&self.node)

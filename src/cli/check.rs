@@ -46,9 +46,8 @@ fn summary(config: &Config, protocols: &[KnownProtocol<'_>]) -> String {
 
 /// Writes the config summary to `text`. `has_no_releases` is set for protocols that don't distinguish between releases.
 fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> std::fmt::Result {
-    let release = |setting, exception| match has_no_releases {
-        true => "any release".to_owned(),
-        false => release(setting, exception),
+    let release = |setting, exception| {
+        if has_no_releases { "any release".to_owned() } else { release(setting, exception) }
     };
     let node = &config.node;
     match &node.store {

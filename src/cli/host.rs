@@ -50,8 +50,8 @@ pub async fn hook(args: &HookArgs, variable: impl Fn(&str) -> Option<String>) ->
     let words: Vec<_> = args.words.iter().map(String::as_str).collect();
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
     let connect = |address, beside: Option<&Path>| {
-        let (password_file, tls_dir) =
-            (beside.map(|dir| dir.join(PASSWORD_FILE)), beside.filter(|dir| dir.join(tls::CA_FILE).exists()));
+        let password_file = beside.map(|dir| dir.join(PASSWORD_FILE));
+        let tls_dir = beside.filter(|dir| dir.join(tls::CA_FILE).exists());
         let password = password_file
             .and_then(|file| Secret::from_file(&file).ok())
             .or_else(|| variable("REDISCLI_AUTH").map(Secret::new));

@@ -24,7 +24,8 @@ const REFUSALS_MAX: usize = 2;
 const REFUSAL_AGE_S_MAX: u64 = 60;
 
 pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64) -> String {
-    let (nodes, members) = (&cluster.nodes, &cluster.mesh.members);
+    let nodes = &cluster.nodes;
+    let members = &cluster.mesh.members;
     let releases: BTreeSet<_> = nodes.iter().filter_map(|node| node.release.as_ref()).collect();
     let is_mixed = releases.len() > 1;
     let answering = members.iter().filter(|member| member.reachable).count();

@@ -110,9 +110,10 @@ impl Account {
             fs::metadata(path).is_ok_and(|metadata| metadata.uid() == 0 && metadata.mode() & 0o022 == 0)
         };
         let real = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-        let written = match is_trusted && file.ancestors().chain(real.ancestors()).all(is_roots) {
-            true => write(&real).map_err(Into::into),
-            false => self.run(|| Ok(write(&real)?)),
+        let written = if is_trusted && file.ancestors().chain(real.ancestors()).all(is_roots) {
+            write(&real).map_err(Into::into)
+        } else {
+            self.run(|| Ok(write(&real)?))
         };
         written
             .with_context(|| format!("cannot write {} as {}", file.display(), accounts::user_name(self.uid)))

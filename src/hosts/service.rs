@@ -179,11 +179,11 @@ impl Launch {
         let has = |line: &str| shown.lines().any(|own| own == line);
         let has_restarted =
             shown.contains("SubState=auto-restart") || shown.contains("NRestarts=") && !has("NRestarts=0");
-        Ok(match has("SubState=running") {
-            true => LaunchState::Started,
-            false if has_restarted || has("Job=") || has("Job=0") => LaunchState::Exited,
-            false => LaunchState::Starting,
-        })
+        if has("SubState=running") {
+            return Ok(LaunchState::Started);
+        }
+        let has_job = !has("Job=") && !has("Job=0");
+        Ok(if has_job && !has_restarted { LaunchState::Starting } else { LaunchState::Exited })
     }
 
     /// Cleans up after a failed launch, and returns the last lines of the process's standard error or systemd journal.

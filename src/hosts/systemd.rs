@@ -262,7 +262,8 @@ fn escaped(path: &Path) -> String {
 
 /// Finds the effective `ExecStart=` in the output of `systemctl cat`, ignoring the drop-ins listed in `without`.
 fn last_start(text: &str, without: &[&str]) -> Option<Start> {
-    let (mut is_skipped, mut last) = (false, None);
+    let mut is_skipped = false;
+    let mut last = None;
     let text = text.replace("\\\n", " ");
     for line in text.lines().map(str::trim) {
         if line.starts_with("# /") && line.ends_with(".conf") {

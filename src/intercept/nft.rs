@@ -99,7 +99,8 @@ impl Plan {
         if self.mode == InterceptMode::Redirect {
             return Vec::new();
         }
-        let (table, priority) = (self.delivery_mark, ROUTE_PRIORITY);
+        let table = self.delivery_mark;
+        let priority = ROUTE_PRIORITY;
         let arguments = |command: String| command.split(' ').map(str::to_owned).collect();
         let commands = |family: &Family| {
             let (flag, everything) = match family {

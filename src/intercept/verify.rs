@@ -242,9 +242,12 @@ fn connection(plan: &Plan, config: &Config, network: &Network, rule: &Rule) -> R
             Ok(from_outside(Some(from), *family))
         }
         Match::FromStore(family, ..) => {
-            let to = peer(None, *family == Family::Ipv4).ok_or_else(|| match network.peers.is_empty() {
-                true => not_proved("the address of no [[peer]] is known"),
-                false => Outcome::Unneeded("no [[peer]] outside of `exclude` has an address of this kind"),
+            let to = peer(None, *family == Family::Ipv4).ok_or_else(|| {
+                if network.peers.is_empty() {
+                    not_proved("the address of no [[peer]] is known")
+                } else {
+                    Outcome::Unneeded("no [[peer]] outside of `exclude` has an address of this kind")
+                }
             })?;
             Ok(Connection { origin: store()?, from: None, to: SocketAddr::new(to, port) })
         }

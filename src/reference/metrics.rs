@@ -118,7 +118,8 @@ fn type_of(collector: &dyn Collector) -> &'static str {
 fn row(collector: &dyn Collector) -> [String; 5] {
     let description = collector.desc()[0];
     let families = collector.collect();
-    let (name, help) = (&description.fq_name, &description.help);
+    let name = &description.fq_name;
+    let help = &description.help;
     let kind = type_of(collector);
     let label = |label: &String| {
         let samples = families[0].get_metric().iter().flat_map(|sample| sample.get_label());

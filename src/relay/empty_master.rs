@@ -22,7 +22,8 @@ pub struct EmptyMasters(Mutex<HashMap<PeerName, Dataset>>);
 /// Checks a replica that is about to request the replication stream. If a full sync would wipe its data, returns the reason for
 /// refusing it.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
-    let (directory, known) = (&context.directory, &context.empty_masters.0);
+    let directory = &context.directory;
+    let known = &context.empty_masters.0;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         known.lock().clear();

@@ -332,9 +332,10 @@ impl SessionHost {
             (None, Some(port)) => {
                 let announced = SocketAddr::new(ip, port);
                 let name: PeerName = announced.to_string().into();
-                let known = match is_accepted {
-                    true => directory.release_of_peer(announced).await,
-                    false => self.context.links.known_dialer(&name),
+                let known = if is_accepted {
+                    directory.release_of_peer(announced).await
+                } else {
+                    self.context.links.known_dialer(&name)
                 };
                 (name, known)
             }

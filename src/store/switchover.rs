@@ -175,7 +175,9 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         permit(control).await
     };
     if let Err(error) = paused.await {
-        pair.paused_for().inspect(|time| control.writes_paused(*time));
+        if let Some(time) = pair.paused_for() {
+            control.writes_paused(time);
+        }
         pair.resume().await;
         end(agreement, true).await;
         return Err(error);
@@ -244,7 +246,9 @@ async fn tell(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError
 async fn report_pause(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
     let time = pair.paused_for();
     permit(control).await?;
-    time.inspect(|time| control.writes_paused(*time));
+    if let Some(time) = time {
+        control.writes_paused(time);
+    }
     Ok(())
 }
 

@@ -88,9 +88,10 @@ impl Transaction {
         let pending =
             self.pending.iter_mut().find(|pending| pending.action.id == id && pending.action.deadline > now);
         let (Some(pending), Some(options)) = (pending, &self.options) else { return };
-        let (follows_progress, time_max) = match pending.action.step.is_gate() {
-            true => (options.gates_follow_progress, self.strategy.gate_time_max),
-            false => (options.steps_follow_progress, self.strategy.step_time_max),
+        let (follows_progress, time_max) = if pending.action.step.is_gate() {
+            (options.gates_follow_progress, self.strategy.gate_time_max)
+        } else {
+            (options.steps_follow_progress, self.strategy.step_time_max)
         };
         // Clients wait for a master that is restarted in its role, so its limit for the whole absence stays.
         let restart = self.strategy.master_restart.filter(|_| self.topology.is_master(&pending.action.node));

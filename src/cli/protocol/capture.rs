@@ -211,9 +211,10 @@ impl Streams<'_> {
         };
         let from = SocketAddr::new(from, tcp.source_port());
         let to = SocketAddr::new(to, tcp.destination_port());
-        match self.port.is_none_or(|port| [from.port(), to.port()].contains(&port)) {
-            true => self.segment(from, to, &tcp),
-            false => ControlFlow::Continue(()),
+        if self.port.is_none_or(|port| [from.port(), to.port()].contains(&port)) {
+            self.segment(from, to, &tcp)
+        } else {
+            ControlFlow::Continue(())
         }
     }
 
@@ -250,9 +251,10 @@ impl Streams<'_> {
         sent.take(sequence, tcp.payload(), &mut self.early_bytes, |bytes| {
             (self.sink)(connection, Event::Sent(side, bytes))
         })?;
-        match stream.sent.iter().all(|sent| sent.has_finished && sent.passed == sent.seen) {
-            true => stream.close(self.sink, &mut self.early_bytes),
-            false => ControlFlow::Continue(()),
+        if stream.sent.iter().all(|sent| sent.has_finished && sent.passed == sent.seen) {
+            stream.close(self.sink, &mut self.early_bytes)
+        } else {
+            ControlFlow::Continue(())
         }
     }
 }

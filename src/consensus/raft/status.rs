@@ -82,7 +82,8 @@ pub fn refresh(member: &Member) {
 }
 
 fn update_metrics(member: &Member, status: &ConsensusStatus, raft: &RaftMetrics) {
-    let (metrics, term) = (&member.metrics, raft.current_term);
+    let metrics = &member.metrics;
+    let term = raft.current_term;
     let purged = raft.purged.map_or(0, |purged| purged.index);
     let kept = raft.last_log_index.unwrap_or_default().saturating_sub(purged);
     metrics.log_entries.set(i64::try_from(kept).unwrap_or(i64::MAX));

@@ -209,13 +209,14 @@ impl HandOver<'_> {
 
     /// Returns the address and `INFO` of each reachable replica.
     async fn replicas(&self, master: &Info) -> Vec<(StoreAddress, Info)> {
-        let addresses = match master.is_of_cluster() {
-            true => cluster::own_replicas(self.own).await,
-            false => master
+        let addresses = if master.is_of_cluster() {
+            cluster::own_replicas(self.own).await
+        } else {
+            master
                 .replicas()
                 .iter()
                 .filter_map(|replica| StoreAddress::from_parts(&replica.ip, &replica.port.to_string()))
-                .collect(),
+                .collect()
         };
         let query = async |address: StoreAddress| {
             let info = read(&self.options_of(&address)).await.ok()?;

@@ -347,7 +347,8 @@ async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
     if !accepts(connection, command, 0).await? {
         return None;
     }
-    let (mut last, mut beyond) = (0, 1);
+    let mut last = 0;
+    let mut beyond = 1;
     while beyond < COUNTED_MAX && accepts(connection, command, beyond).await? {
         (last, beyond) = (beyond, beyond * 2);
     }

@@ -147,9 +147,10 @@ pub async fn missing_to_run(
     commands: &[&[&str]],
 ) -> Result<Vec<Missing>, StoreError> {
     let mut store = Connection::open(options).await?;
-    match missing_for_transactions(&mut store).await?.is_empty() {
-        true => missing_rights(store, commands).await,
-        false => Ok(Vec::new()),
+    if missing_for_transactions(&mut store).await?.is_empty() {
+        missing_rights(store, commands).await
+    } else {
+        Ok(Vec::new())
     }
 }
 

@@ -15,7 +15,8 @@ use super::{
 /// Fails if the server doesn't respond to `INFO`.
 pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreError> {
     let info = store.info().await?;
-    let (mut stops, mut save) = (None, None);
+    let mut stops = None;
+    let mut save = None;
     if saving_failed(&info) {
         stops = store.setting("stop-writes-on-bgsave-error").await.ok().flatten();
         save = store.setting("save").await.ok().flatten();

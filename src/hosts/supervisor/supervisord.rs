@@ -71,7 +71,8 @@ fn files(config: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 
 /// Returns the name and byte range of each section in an INI file.
 fn sections(text: &[u8]) -> Vec<(String, Range<usize>)> {
-    let (mut sections, mut start) = (Vec::<(String, Range<usize>)>::new(), 0);
+    let mut sections = Vec::<(String, Range<usize>)>::new();
+    let mut start = 0;
     for line in text.split_inclusive(|byte| *byte == b'\n') {
         let header = String::from_utf8_lossy(line);
         if let Some((name, _)) =

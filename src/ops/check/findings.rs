@@ -78,16 +78,15 @@ impl Findings {
         (address, port): (&StoreAddress, u16),
         error: &io::Error,
     ) {
-        let remedy = match segue_base::net::is_blocked(error) {
-            true => format!(
+        let remedy = if segue_base::net::is_blocked(error) {
+            format!(
                 "check that the host of {node} is up, and allow the nodes to connect to {} in the firewall there: ufw allow \
                  {port}/tcp, or firewall-cmd --permanent --add-port={port}/tcp && firewall-cmd --reload, or nft insert rule inet \
                  filter input tcp dport {port} accept",
                 address.with_port(port)
-            ),
-            false => format!(
-                "start the {listener} of {node}; if it is running, check the address and the firewall"
-            ),
+            )
+        } else {
+            format!("start the {listener} of {node}; if it is running, check the address and the firewall")
         };
         self.failed(check, node, format_args!("{address} can't be reached: {error}"), remedy);
     }

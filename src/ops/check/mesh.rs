@@ -134,7 +134,8 @@ async fn loopback_pair() -> io::Result<(TcpStream, TcpStream)> {
 }
 
 async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings) {
-    let (id, address) = (&*member.id, &member.address);
+    let id = &*member.id;
+    let address = &member.address;
     let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
         Ok(tcp) => tcp,
         Err(error) => return findings.unreachable(MESH, (id, "sidecar"), (address, address.port()), &error),

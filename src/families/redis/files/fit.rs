@@ -87,9 +87,10 @@ impl ConfigFiles {
             None if line.file == main => Edit::Remove,
             None => Edit::CommentOut,
             Some(arguments) if line.file == main && !std::mem::replace(&mut is_set, true) => {
-                match line.arguments() == arguments {
-                    true => Edit::Keep,
-                    false => Edit::Replace([&line.words[..1], arguments].concat()),
+                if line.arguments() == arguments {
+                    Edit::Keep
+                } else {
+                    Edit::Replace([&line.words[..1], arguments].concat())
                 }
             }
             Some(_) if line.file == main => Edit::Remove,
@@ -129,9 +130,10 @@ impl ConfigFiles {
     pub fn set_user(&mut self, name: &str, description: Option<&str>) {
         let mut words = description.map(|line| line.split(' ').map(Word::from).collect::<Vec<_>>());
         self.edit(|line| {
-            match line.name == "user" && line.words.get(1).is_some_and(|own| own == name.as_bytes()) {
-                true => words.take().map_or(Edit::CommentOut, Edit::Replace),
-                false => Edit::Keep,
+            if line.name == "user" && line.words.get(1).is_some_and(|own| own == name.as_bytes()) {
+                words.take().map_or(Edit::CommentOut, Edit::Replace)
+            } else {
+                Edit::Keep
             }
         });
         words.inspect(|words| self.append(words));

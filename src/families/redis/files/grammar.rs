@@ -31,9 +31,12 @@ pub fn join(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
         _ if is_plain(byte) || *byte == b' ' => char::from(*byte).to_string(),
         _ => format!("\\x{byte:02x}"),
     };
-    let quoted = |word: &[u8]| match !word.is_empty() && word.iter().all(is_plain) {
-        true => word.to_vec(),
-        false => format!("\"{}\"", word.iter().map(escaped).collect::<String>()).into_bytes(),
+    let quoted = |word: &[u8]| {
+        if !word.is_empty() && word.iter().all(is_plain) {
+            word.to_vec()
+        } else {
+            format!("\"{}\"", word.iter().map(escaped).collect::<String>()).into_bytes()
+        }
     };
     words.iter().map(|word| quoted(word.as_ref())).collect::<Vec<_>>().join(&b' ')
 }

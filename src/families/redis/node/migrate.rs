@@ -47,15 +47,17 @@ fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
         own.starts_with("/var/lib") && fs::symlink_metadata(own).ok().zip(parent).is_some_and(differs)
     };
     let mut own = PARENTS.iter().map(|parent| Path::new(parent).join(from)).chain(["/run/sentinel".into()]);
-    match own.any(|own| path.starts_with(&own) && !is_volume(&own)) {
-        true => path.to_string_lossy().replace(from, to).into(),
-        false => path.to_owned(),
+    if own.any(|own| path.starts_with(&own) && !is_volume(&own)) {
+        path.to_string_lossy().replace(from, to).into()
+    } else {
+        path.to_owned()
     }
 }
 
 /// Reports how migrating to `build` will affect the server's unit, user and paths, so that the operator can adapt.
 pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
-    let (from, to) = (&server.product, &build.product);
+    let from = &server.product;
+    let to = &build.product;
     if let Some(Unit(unit)) = server.service.unit.as_ref().filter(|_| server.keeps_place && from != to) {
         reporter.note(format!(
             "the host has other servers, so {unit} keeps its name, user and paths, and starts the binary of {to}; keep the \
@@ -102,7 +104,9 @@ pub fn release_units(held: &[Unit]) -> Result<()> {
 /// server's updated description. Returns `None` if no migration is needed.
 pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     let Some(old_unit) = unit_to_leave(server, build) else { return Ok(None) };
-    let (from, to, old) = (&server.product, &build.product, &server.service.account);
+    let from = &server.product;
+    let to = &build.product;
+    let old = &server.service.account;
     let place = |path: &Path| moved(path, from, to);
     let unit = Unit(renamed(&old_unit.0, to));
     for file in old_unit.drop_ins() {
@@ -131,7 +135,8 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
     systemctl(&["daemon-reload"])?;
     let new = unit.account()?;
 
-    let (mut files, mut named) = (server.read()?, Vec::new());
+    let mut files = server.read()?;
+    let mut named = Vec::new();
     files.config.edit(|line| {
         let mut placed = |word: &Word| {
             named.extend(word.starts_with(b"/").then(|| path_of(word).to_owned()));
@@ -179,7 +184,8 @@ pub fn take_over(
     data: Option<&DataFiles>,
     reporter: &Reporter,
 ) -> Result<()> {
-    let (old, new) = (&left.service.account, &server.service.account);
+    let old = &left.service.account;
+    let new = &server.service.account;
     let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
     let old_state = old_unit.property("UnitFileState")?;
     if old_state != "masked" {

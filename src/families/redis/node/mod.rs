@@ -233,10 +233,8 @@ impl Node<'_> {
             builds::next(&self.host.kind, &running.server.service.account, &old, &to.parse::<Release>()?)?;
         self.check_placement(&running.server, &new)?;
         old.fetch()?;
-        let (old, new) = (
-            Side { changes: self.carry(&running, &old, &old, None).await?, build: old.clone() },
-            Side { changes: self.carry(&running, &old, &new, None).await?, build: new },
-        );
+        let old = Side { changes: self.carry(&running, &old, &old, None).await?, build: old };
+        let new = Side { changes: self.carry(&running, &old.build, &new, None).await?, build: new };
         new.changes.report(self.reporter);
         let record = self.new_record([old, new], &mut running).await?;
         migrate::announce(&running.server, &record.new.build, self.reporter);

@@ -180,7 +180,8 @@ impl Node<'_> {
         }
         let is_stray = running.keeps_no_snapshot();
         let bgsave = running.files.config.command("BGSAVE");
-        let (dir, account) = (&running.server.dir, &running.server.service.account);
+        let dir = &running.server.dir;
+        let account = &running.server.service.account;
         save_snapshot(&mut running.connection, &bgsave, &data, dir, self.reporter).await?;
         let snapshot = dir.join(&data.snapshot);
         account.run(|| {
@@ -375,8 +376,11 @@ pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter
         ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));
         let _abandoned = reporter.pause().await;
     }
-    sentinel.service.unit.as_ref().map(|unit| unit.restore()).transpose()?;
-    let (mut files, level) = (sentinel.read()?, build.level()?);
+    if let Some(unit) = &sentinel.service.unit {
+        unit.restore()?;
+    }
+    let mut files = sentinel.read()?;
+    let level = build.level()?;
     files.config.fit_sentinel(level);
     files.acl.iter_mut().for_each(|acl| drop(acl.fit(level, &[])));
     sentinel.write(&files)

@@ -125,7 +125,8 @@ fn write_config(
     let mut text = Vec::new();
     let mut origins = Vec::new();
     let lines = config.directives().map(|line| (line.words, Some((line.file.to_owned(), line.line))));
-    let (mut has_cluster, mut has_tls_bus) = (false, false);
+    let mut has_cluster = false;
+    let mut has_tls_bus = false;
     for (mut words, origin) in lines.chain(extra.iter().map(|words| (words.clone(), None))) {
         let name = portable_name(&String::from_utf8_lossy(&words[0]));
         let first =

@@ -74,7 +74,8 @@ pub async fn run(
     sidecar: &Sidecar,
     stage: &mut Stage,
 ) -> Result<Compared, Error> {
-    let (first, second) = (&reference.store.options, &scratch.options);
+    let first = &reference.store.options;
+    let second = &scratch.options;
     let snapshot_bytes = sync(load, first, &Source::Gate(&reference.gate), stage).await?;
     let followed = commands::follow(second, &sidecar.link, first.credentials.as_ref()).await;
     followed.map_err(|error| stage.failure(&error.to_string()))?;

@@ -85,7 +85,8 @@ fn settings(
     link: SocketAddr,
     admin: SocketAddr,
 ) -> Value {
-    let (node, limits) = (&config.node, &config.limits);
+    let node = &config.node;
+    let limits = &config.limits;
     let mut settings = json!({
         "node": { "id": "live", "protocol": node.protocol },
         "peer": [{ "id": "scratch", "store": scratch.options.address.to_string(), "tls": false }],

@@ -121,7 +121,8 @@ impl SentinelWatch {
         let key = (hello.group.clone(), hello.run_id.clone());
         // A message that was delayed tells of an earlier master, and one of a sidecar nothing that its Sentinel has confirmed.
         let is_outdated = |last: &ReceivedHello| {
-            let (last_epoch, epoch) = (last.hello.config_epoch, hello.config_epoch);
+            let last_epoch = last.hello.config_epoch;
+            let epoch = hello.config_epoch;
             let is_known = last_epoch > epoch || (hello.is_told && last_epoch == epoch);
             is_known && last.at.elapsed() <= HELLO_AGE_MAX
         };

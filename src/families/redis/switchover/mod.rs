@@ -16,7 +16,6 @@ mod write_block;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::OptionFuture;
 use segue_api::code::Code;
 use segue_config::StoreAddress;
 use segue_store::{
@@ -206,11 +205,15 @@ impl Pair for StorePair<'_> {
         self.check_secondary(&own, &secondary)?;
         self.secondary.is_successor = true;
         self.postponement = Postponement::prepare(&mut self.own, &own, self.switchover.pause_time_max).await;
-        OptionFuture::from(self.acknowledges_at.map(|at| sleep_until(at - LINKS_LEAD))).await;
+        if let Some(at) = self.acknowledges_at {
+            sleep_until(at - LINKS_LEAD).await;
+        }
         let run = secondary.get("run_id").unwrap_or_default();
         let time_max = self.switchover.pause_time_max;
         self.links.hold([&mut self.own.connection, &mut self.secondary.connection], run, time_max).await?;
-        OptionFuture::from(self.acknowledges_at.map(sleep_until)).await;
+        if let Some(at) = self.acknowledges_at {
+            sleep_until(at).await;
+        }
         let point = self.pause_writes(&own, &secondary).await?;
         Ok(self.wait_until_synced(&point).await?)
     }
@@ -239,13 +242,14 @@ impl Pair for StorePair<'_> {
     }
 
     async fn hold(&mut self) -> Result<bool, StepError> {
-        let command = match self.can_hold {
-            true => redis::cmd("CLIENT").arg("PAUSE").arg(HOLD_MS).arg("WRITE").take(),
+        let command = if self.can_hold {
+            redis::cmd("CLIENT").arg("PAUSE").arg(HOLD_MS).arg("WRITE").take()
+        } else {
+            let Some(master) = self.secondary.info().await?.follows() else {
+                return Err(StepError::not_yet("somebody has promoted the replica meanwhile"));
+            };
             // This changes nothing, and shows before the commit whether the promotion would be refused.
-            false => match self.secondary.info().await?.follows() {
-                Some(master) => replicaof(&master),
-                None => return Err(StepError::not_yet("somebody has promoted the replica meanwhile")),
-            },
+            replicaof(&master)
         };
         self.secondary.connection.ask::<()>(&command).await.map_err(not_yet(&self.secondary.options))?;
         Ok(self.can_hold)
@@ -394,7 +398,8 @@ impl StorePair<'_> {
     }
 
     fn failed(&self, why: &str) -> StepError {
-        let (own, secondary) = (&self.own.options.address, &self.switchover.to);
+        let own = &self.own.options.address;
+        let secondary = &self.switchover.to;
         let why = format!("the master's role can't move from {own} to {secondary}: {why}");
         StepError::Failed(Cause::Family(Code::MasterStays, why))
     }

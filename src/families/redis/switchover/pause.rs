@@ -267,7 +267,8 @@ impl StorePair<'_> {
             Some(WritePause { started, until, is_demoted: false, writes_only, block, same_replication_id });
         let answer = self.own.connection.ask_all::<(String,)>(pause.cmd("INFO")).await;
         if matches!(&answer, Err(StoreError::Redis(error)) if error.code().is_some()) {
-            (self.pause, self.is_pause_refused) = (None, true);
+            self.pause = None;
+            self.is_pause_refused = true;
         }
         Ok(ReplicationPoint::of(&answer.map_err(not_yet(&self.own.options))?.0.into()))
     }

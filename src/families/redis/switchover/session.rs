@@ -79,9 +79,10 @@ impl<'a> RedisSession<'a> {
     }
 
     async fn end_postponement(&mut self) -> Result<(), DriverError> {
-        match self.is_successor {
-            true => Ok(()),
-            false => postpone::end_left_over(self).await.map_err(not_yet(&self.options)),
+        if self.is_successor {
+            Ok(())
+        } else {
+            postpone::end_left_over(self).await.map_err(not_yet(&self.options))
         }
     }
 

@@ -188,10 +188,12 @@ impl Upkeep for RedisDriver {
 
     async fn release_backlog(&self) -> Result<(), DriverError> {
         let Some(bytes) = self.unsaved().backlog_bytes else { return Ok(()) };
-        let restore = async |mut own: Connection| match own.info().await?.number("repl_backlog_size") == bytes
-        {
-            true => Ok(()),
-            false => set(&mut own, BACKLOG, bytes.to_string().as_bytes()).await,
+        let restore = async |mut own: Connection| {
+            if own.info().await?.number("repl_backlog_size") == bytes {
+                Ok(())
+            } else {
+                set(&mut own, BACKLOG, bytes.to_string().as_bytes()).await
+            }
         };
         self.on_own(restore).await?;
         self.change_unsaved(|unsaved| unsaved.backlog_bytes = None)

@@ -17,7 +17,8 @@ impl FullSyncs {
     /// Records the current `sync_full` count, and returns whether there have been several full syncs recently. A healthy replica
     /// needs only one.
     fn are_repeated(&self, info: &Info) -> bool {
-        let (count, mut counts) = (info.number("sync_full"), self.0.lock());
+        let count = info.number("sync_full");
+        let mut counts = self.0.lock();
         let [oldest, older, last] = *counts;
         *counts = [older, last, Some(count)];
         oldest.is_some_and(|oldest| count > oldest.saturating_add(1))

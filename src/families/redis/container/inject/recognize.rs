@@ -42,7 +42,8 @@ pub(super) fn cel_index() -> String {
 fn cel_conditions() -> [String; 2] {
     let name = cel_annotation("container", "''");
     let port = cel_annotation("port", &format!("'{PORT_DEFAULT}'"));
-    let (products, variants) = (PRODUCTS.join("|"), VARIANTS.join("|"));
+    let products = PRODUCTS.join("|");
+    let variants = VARIANTS.join("|");
     let ports = "c.?ports.orValue([])";
     let command = cel_command_line("c");
     [
