@@ -86,18 +86,18 @@ pub fn is_described(protocol: &str) -> bool {
     protocol.ends_with(DESCRIPTION_SUFFIX) || SHIPPED.iter().any(|(name, _)| *name == protocol)
 }
 
-/// Loads a protocol description, either a bundled one or a file whose path is relative to `folder`.
+/// Loads a protocol description, either a bundled one or a file whose path is relative to `directory`.
 ///
 /// # Errors
 /// See [`DescriptionError`].
-pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionError> {
+pub fn description(name: &str, directory: &Path) -> Result<Described, DescriptionError> {
     if let Some((_, text)) = SHIPPED.iter().find(|(known, _)| *known == name) {
         return Described::read(name, text).map_err(DescriptionError::Mistakes);
     }
     if !name.ends_with(DESCRIPTION_SUFFIX) {
         return Err(DescriptionError::Unknown(name.to_owned()));
     }
-    let file = folder.join(name);
+    let file = directory.join(name);
     let unreadable = |error| DescriptionError::Unreadable(file.clone(), error);
     if fs::metadata(&file).map_err(unreadable)?.len() > DESCRIPTION_BYTES_MAX {
         return Err(DescriptionError::TooLarge(file));
@@ -113,9 +113,9 @@ pub fn description(name: &str, folder: &Path) -> Result<Described, DescriptionEr
 ///
 /// # Errors
 /// See [`DescriptionError`].
-pub fn add_described(protocol: &str, folder: &Path) -> Result<(), DescriptionError> {
+pub fn add_described(protocol: &str, directory: &Path) -> Result<(), DescriptionError> {
     if is_described(protocol) && !is_added(protocol) {
-        add(Arc::new(description(protocol, folder)?));
+        add(Arc::new(description(protocol, directory)?));
     }
     Ok(())
 }
@@ -283,11 +283,12 @@ mod tests {
             let (_, example) = page.split_once(&format!("```{kind}\n")).unwrap();
             example.split("```").next().unwrap()
         };
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("blocks.ksy"), example("yaml")).unwrap();
-        let described = description("blocks.ksy", folder.path()).map_err(|error| error.to_string()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("blocks.ksy"), example("yaml")).unwrap();
+        let described =
+            description("blocks.ksy", directory.path()).map_err(|error| error.to_string()).unwrap();
         let known = [(&described as &dyn Protocol).into()];
-        let config = Config::parse(&folder.path().join("segue.toml"), example("toml"), &known).unwrap();
+        let config = Config::parse(&directory.path().join("segue.toml"), example("toml"), &known).unwrap();
         assert_eq!(config.links[0].to, LinkTarget::Store);
         assert_eq!(config.node.release, ReleaseSetting::Fixed(described.releases()[0].clone()));
     }

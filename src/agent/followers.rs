@@ -50,7 +50,8 @@ impl Agent {
         let is_direct = |name: &PeerName| transaction.upstream_of(name) == Some(master);
         let stays =
             |name: &PeerName| !topology.is_master(name) && !transaction.is_changing(name) && is_direct(name);
-        let shard = topology.members.iter().filter(|(_, it)| it.shard == topology.shard_of(&self.node));
+        let shard =
+            topology.members.iter().filter(|(_, member)| member.shard == topology.shard_of(&self.node));
         let staying = shard.filter(|(name, member)| member.reachable && stays(name)).count();
         let Some(followers) = status.followers.filter(|_| staying > 0) else { return Ok(()) };
         // The master's count doesn't distinguish this server from the others, so it is expected too.

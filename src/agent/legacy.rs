@@ -56,8 +56,8 @@ pub fn check_cluster(
 }
 
 #[deprecated = "the agent reports typed causes"]
-pub fn check_disk(folder: &str, free: io::Result<u64>, min: u64) -> Option<String> {
-    text(gates::disk_obstacle(folder, free, min))
+pub fn check_disk(directory: &str, free: io::Result<u64>, min: u64) -> Option<String> {
+    text(gates::disk_obstacle(directory, free, min))
 }
 
 #[deprecated = "the agent reports typed causes"]

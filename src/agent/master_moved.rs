@@ -212,7 +212,8 @@ impl Agent {
             None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
                 let now = driver.status_of(&self.store_of(master)?).await.ok();
                 let reported = report.store.as_ref().filter(|store| store.is_master).zip(now);
-                let is_old = reported.is_none_or(|(it, now)| !it.position().shares_history(&now.position()));
+                let is_old = reported
+                    .is_none_or(|(reported, now)| !reported.position().shares_history(&now.position()));
                 is_old.then(|| "its sidecar has not reported yet on the hook master_moved".to_owned())?
             }
             None => return None,

@@ -282,8 +282,9 @@ impl Agent {
             let node = by_run.map(|(node, _)| node).or(is_own.then_some(&self.node)).cloned();
             Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
         });
-        let servers =
-            answers.iter().map(|(node, it)| (node.clone(), it.as_ref().map(|status| server(node, status))));
+        let servers = answers
+            .iter()
+            .map(|(node, answer)| (node.clone(), answer.as_ref().map(|status| server(node, status))));
         let routes = [self.upstream(&transaction), verdict.and_then(|verdict| verdict.master)];
         Some(View {
             node: self.node.clone(),

@@ -46,7 +46,8 @@ impl KnownShards {
     pub fn of(&self, node: &PeerName) -> Option<(u32, PeerName)> {
         let shards = self.0.load();
         let mut numbered = (1..).zip(shards.iter());
-        let (number, shard) = numbered.find(|(_, it)| it.master == *node || it.replicas.contains(node))?;
+        let (number, shard) =
+            numbered.find(|(_, shard)| shard.master == *node || shard.replicas.contains(node))?;
         Some((number, shard.master.clone()))
     }
 }

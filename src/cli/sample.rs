@@ -106,9 +106,9 @@ mod tests {
 
     #[test]
     fn every_file_except_the_packaging_is_a_sample() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("config");
         let entries = |directory: &Path| fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        let mut files: Vec<String> = entries(&folder)
+        let mut files: Vec<String> = entries(&directory)
             .filter(|entry| !entry.ends_with("packaging"))
             .flat_map(|entry| if entry.is_dir() { entries(&entry).collect() } else { vec![entry] })
             .map(|file| file.file_name().unwrap().to_str().unwrap().to_owned())

@@ -89,7 +89,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawAdmi
 
 pub(super) fn check(
     raw: RawAdmin,
-    folder: &Path,
+    directory: &Path,
     state_dir: &Path,
     problems: &mut Problems,
 ) -> Option<Admin> {
@@ -99,11 +99,11 @@ pub(super) fn check(
             "only the sidecar's user can reach the socket in the state directory; set socket, such as \"/run/segue/admin.sock\"",
         );
     }
-    let token = raw.token_file.map(|file| token(&file, folder, problems));
-    let keys = raw.tls.map(|raw| tls::check(raw, folder, problems));
+    let token = raw.token_file.map(|file| token(&file, directory, problems));
+    let keys = raw.tls.map(|raw| tls::check(raw, directory, problems));
     let admin = Admin {
         listen: raw.listen.as_ref().map_or(ADMIN_DEFAULT, |listen| listen.value),
-        socket: socket(raw.socket, folder, state_dir),
+        socket: socket(raw.socket, directory, state_dir),
         group: raw.group.map(|group| group.value),
         hosts: raw.hosts,
         token: token.map_or(Some(None), |token| token.map(Some))?,
@@ -122,9 +122,9 @@ pub(super) fn check(
     Some(admin)
 }
 
-fn token(file: &Located<String>, folder: &Path, problems: &mut Problems) -> Option<Secret> {
-    let token = secret(file, "token", folder, problems)?;
-    if is_readable_by_all(&folder.join(&file.value)) {
+fn token(file: &Located<String>, directory: &Path, problems: &mut Problems) -> Option<Secret> {
+    let token = secret(file, "token", directory, problems)?;
+    if is_readable_by_all(&directory.join(&file.value)) {
         file.warning(problems, format!("{EXPOSED_TOKEN}; {EXPOSED_TOKEN_REMEDY}"));
     }
     if token.reveal().contains(char::is_control) {
@@ -144,8 +144,8 @@ fn is_readable_by_all(file: &Path) -> bool {
     grants(&file, 0o004) && file.ancestors().skip(1).all(|directory| grants(directory, 0o001))
 }
 
-fn socket(raw: Option<Located<String>>, folder: &Path, state_dir: &Path) -> PathBuf {
-    raw.map_or_else(|| state_dir.join(SOCKET_DEFAULT), |socket| folder.join(socket.value))
+fn socket(raw: Option<Located<String>>, directory: &Path, state_dir: &Path) -> PathBuf {
+    raw.map_or_else(|| state_dir.join(SOCKET_DEFAULT), |socket| directory.join(socket.value))
 }
 
 /// The settings that a local admin client needs from the sidecar's config file.
@@ -160,15 +160,15 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    pub(super) fn new(raw: RawAdmin, folder: &Path, state_dir: &Path) -> Self {
+    pub(super) fn new(raw: RawAdmin, directory: &Path, state_dir: &Path) -> Self {
         // A client that may use the socket needs neither.
         let token_file = raw.token_file;
         let mut ignored = Problems::default();
         Self {
             listen: raw.listen.map_or(ADMIN_DEFAULT, |listen| listen.value),
-            socket: socket(raw.socket, folder, state_dir),
-            token: token_file.and_then(|file| Secret::from_file(&folder.join(file.value)).ok()),
-            keys: raw.tls.and_then(|raw| tls::check(raw, folder, &mut ignored)),
+            socket: socket(raw.socket, directory, state_dir),
+            token: token_file.and_then(|file| Secret::from_file(&directory.join(file.value)).ok()),
+            keys: raw.tls.and_then(|raw| tls::check(raw, directory, &mut ignored)),
         }
     }
 }

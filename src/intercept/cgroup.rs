@@ -14,11 +14,11 @@ use serde_json::Value;
 use super::Plan;
 
 /// Directory in which nft looks for cgroups.
-const FOLDER: &str = "/sys/fs/cgroup";
+const DIRECTORY: &str = "/sys/fs/cgroup";
 
 /// Returns the directory of the server's cgroup, if the plan identifies the server by cgroup.
 pub fn directory(plan: &Plan) -> Option<PathBuf> {
-    plan.store_cgroup().map(|cgroup| Path::new(FOLDER).join(cgroup))
+    plan.store_cgroup().map(|cgroup| Path::new(DIRECTORY).join(cgroup))
 }
 
 /// Returns a cgroup's numeric ID (its inode number), or `None` if the cgroup does not exist.

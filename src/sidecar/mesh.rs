@@ -25,7 +25,7 @@ use super::handle::SidecarHandle;
 use crate::registry;
 
 /// The subdirectory of the state directory that holds the Raft log.
-const FOLDER: &str = "mesh";
+const DIRECTORY: &str = "mesh";
 /// Lock file in the state directory. Only the process that holds the lock participates in the mesh.
 const LOCK_FILE: &str = "member.lock";
 const LOCK_PERIOD: Duration = Duration::from_millis(100);
@@ -112,7 +112,7 @@ impl MeshSupervisor {
         match &self.backend {
             MeshBackend::Raft(mesh, listener) => {
                 let listener = listener.try_clone().map_err(|error: io::Error| error.to_string())?;
-                let folder = config.state.dir.join(FOLDER);
+                let folder = config.state.dir.join(DIRECTORY);
                 let options = raft::RaftOptions { node, mesh: mesh.clone(), listener, folder, metrics };
                 raft::start(options, &runtime).await.map_err(|error| error.to_string())
             }

@@ -513,8 +513,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_command_that_changes_the_store_runs_beside_another_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let note = folder.path().join("driver.running");
+        let directory = tempfile::tempdir().unwrap();
+        let note = directory.path().join("driver.running");
         let changes = || Changes { note: Some(note.clone()), running: Mutex::default() };
         let (killed, next) = (changes(), changes());
         let done = shell(r#"echo '{"done":true}'"#);

@@ -33,7 +33,7 @@ impl World {
         {
             self.fail(why);
         }
-        let phase = |state: &State| state.transaction.as_ref().map(|it| it.phase.clone());
+        let phase = |state: &State| state.transaction.as_ref().map(|transaction| transaction.phase.clone());
         let new_phase = phase(&state).filter(|now| phase(&before).as_ref() != Some(now));
         self.mesh.state = Arc::new(state);
         if let Some(phase) = new_phase {

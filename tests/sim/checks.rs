@@ -188,7 +188,8 @@ impl World {
         let master = self.ledger.master(self.servers[at].shard);
         // A server that is being upgraded is no copy, because its files are set aside.
         let is_copy = |other: usize| {
-            other != at && self.transaction().is_none_or(|it| !it.is_changing(&self.names[other]))
+            other != at
+                && self.transaction().is_none_or(|transaction| !transaction.is_changing(&self.names[other]))
         };
         if !self.servers[master].is_master() || master == at && !(0..self.servers.len()).any(is_copy) {
             self.forgive(at, self.servers[at].data);
@@ -245,7 +246,9 @@ impl World {
                 let lost = self.ledger.missing(server.shard, self.servers[master].data);
                 if lost > 0 && self.has_raced(sent_at) {
                     self.forgive(at, self.servers[master].data);
-                } else if lost > 0 && self.sentinels.as_ref().is_some_and(|it| it.has_promoted(master)) {
+                } else if lost > 0
+                    && self.sentinels.as_ref().is_some_and(|sentinels| sentinels.has_promoted(master))
+                {
                     // Sentinel would demote it too.
                     self.accept(master);
                 } else if lost > 0 {
@@ -273,7 +276,7 @@ impl World {
             self.forgive(at, data);
         }
         let is_ahead = |it: &Server| it.data != data && self.ledger.common(it.data, data) == data;
-        let is_behind = self.servers.iter().any(|it| it.is_running && is_ahead(it));
+        let is_behind = self.servers.iter().any(|server| server.is_running && is_ahead(server));
         self.seen.extend(is_behind.then_some(Seen::ElectedBehind));
         let is_unfenced = |server: &Server| server.is_running && server.fenced_at + FENCED_FOR < sent_at;
         self.seen.extend(

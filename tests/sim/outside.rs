@@ -152,7 +152,7 @@ impl World {
     pub fn repair(&mut self, at: Timestamp, is_asked: bool) {
         let Some(Loss { node, noticed_at, is_dropped }) = self.loss else { return };
         let is_unmanaged = self.sentinels.is_none() && self.setup.shape.shards == 1;
-        let is_over = self.transaction().is_some_and(|it| it.phase.is_over());
+        let is_over = self.transaction().is_some_and(|transaction| transaction.phase.is_over());
         let is_calm = self.now > self.faults.healed_at;
         let is_still_agreed =
             !is_over && self.is_agreed(node) && self.now > self.faults.healed_at + PROMOTES_AFTER;
@@ -202,7 +202,8 @@ impl World {
                 _ => continue,
             };
             let is_recent = server.is_tampered && self.now < server.changed_at + NOTICED_WITHIN;
-            let is_member = self.transaction().is_some_and(|it| it.nodes.contains_key(&self.names[at]));
+            let is_member =
+                self.transaction().is_some_and(|transaction| transaction.nodes.contains_key(&self.names[at]));
             if server.runs != claimed && !is_recent && is_member {
                 return self
                     .fail(format!("{phase:?} is claimed while {} runs {:?}", self.names[at], server.runs));

@@ -133,11 +133,14 @@ impl Runner {
                     break locked;
                 }
                 if locked.now > locked.faults.healed_at + END_TIME_MAX {
-                    let waits = locked
-                        .transaction()
-                        .map(|it| (it.phase.clone(), it.pending.clone(), it.paused.clone()));
-                    let roles: Vec<_> =
-                        locked.servers.iter().map(|it| it.is_running.then_some(it.role)).collect();
+                    let waits = locked.transaction().map(|transaction| {
+                        (transaction.phase.clone(), transaction.pending.clone(), transaction.paused.clone())
+                    });
+                    let roles: Vec<_> = locked
+                        .servers
+                        .iter()
+                        .map(|server| server.is_running.then_some(server.role))
+                        .collect();
                     locked.fail(format!("no end: {roles:?}, {waits:?}"));
                 }
             }
@@ -150,7 +153,10 @@ impl Runner {
             seen: std::mem::take(&mut world.seen),
             has_struck_all: world.faults.has_struck_all(),
             longest_outage: world.ledger.longest_outage,
-            reported_pause: world.transaction().and_then(|it| it.longest_pause_ms).unwrap_or_default(),
+            reported_pause: world
+                .transaction()
+                .and_then(|transaction| transaction.longest_pause_ms)
+                .unwrap_or_default(),
         };
         let violation = world.violation.take();
         // The tasks lock the world when they are dropped.
@@ -188,7 +194,7 @@ fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
         let mut world = world.lock();
         let is_known = world.transaction().is_none() && state.nodes.len() == world.names.len();
         if let Some(topology) =
-            topology.ok().filter(|it| is_known && it.members.values().all(|node| node.in_sync))
+            topology.ok().filter(|topology| is_known && topology.members.values().all(|node| node.in_sync))
         {
             let (from, to) = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
             let strategy = world.setup.strategy.clone();

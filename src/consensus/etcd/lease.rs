@@ -36,7 +36,7 @@ const LEASE_FILE: &str = "etcd-lease.json";
 
 pub(super) struct LeaseKeeper {
     own: PeerName,
-    folder: PathBuf,
+    directory: PathBuf,
     /// IDs of this sidecar's current and previous etcd lease. This node's key may still be attached to the previous lease, for
     /// example after a crash.
     own_leases: [Option<i64>; 2],
@@ -61,7 +61,7 @@ struct WrittenReport {
 
 impl LeaseKeeper {
     pub fn new(
-        folder: PathBuf,
+        directory: PathBuf,
         cache: Arc<KeyCache>,
         gateway: Arc<Gateway>,
         own_report: watch::Receiver<Bytes>,
@@ -69,12 +69,12 @@ impl LeaseKeeper {
         let channel = gateway.channel();
         let lease_time = gateway.settings().lease;
         let last_lease = atomic_file::read_json_or_log(
-            &folder.join(LEASE_FILE),
+            &directory.join(LEASE_FILE),
             "the last lease in etcd is unknown: after a crash, this sidecar takes part once that lease has ended",
         );
         Self {
             own: cache.own().clone(),
-            folder,
+            directory,
             own_leases: [last_lease, None],
             cache,
             gateway,
@@ -147,8 +147,8 @@ impl LeaseKeeper {
     }
 
     fn remember_lease(&self, id: i64) {
-        let file = self.folder.join(LEASE_FILE);
-        if let Err(error) = atomic_file::write_json_unsynced(&self.folder, &file, &id) {
+        let file = self.directory.join(LEASE_FILE);
+        if let Err(error) = atomic_file::write_json_unsynced(&self.directory, &file, &id) {
             let file = file.display();
             tracing::warn!(%error, %file, "the lease in etcd can't be noted: after a crash, this sidecar takes part once it has ended");
         }

@@ -123,12 +123,12 @@ impl LogStorage {
     ///
     /// # Errors
     /// The directory or the file can't be used, or belongs to another node.
-    pub async fn open(folder: &Path, node: Id) -> Result<Self, LogStorageError> {
+    pub async fn open(directory: &Path, node: Id) -> Result<Self, LogStorageError> {
         let deadline = Instant::now().checked_add(OPEN_TIME_MAX);
-        let path = Arc::new(folder.join(FILE));
+        let path = Arc::new(directory.join(FILE));
         loop {
-            let folder = folder.to_owned();
-            let opened = blocking(move || open(&folder, node)).await;
+            let directory = directory.to_owned();
+            let opened = blocking(move || open(&directory, node)).await;
             match opened {
                 Err(LogStorageError::InUse(_))
                     if deadline.is_some_and(|deadline| Instant::now() < deadline) =>
@@ -385,10 +385,10 @@ async fn blocking<T: Send + 'static>(
     })
 }
 
-fn open(folder: &Path, node: Id) -> Result<Database, LogStorageError> {
-    let path = folder.join(FILE);
+fn open(directory: &Path, node: Id) -> Result<Database, LogStorageError> {
+    let path = directory.join(FILE);
     let unusable = |error| LogStorageError::File(path.clone(), error);
-    fs::create_dir_all(folder).map_err(unusable)?;
+    fs::create_dir_all(directory).map_err(unusable)?;
     let mut options = OpenOptions::new();
     let file = options.read(true).write(true).create(true).truncate(false).open(&path).map_err(unusable)?;
     let create = |file| Database::builder().set_cache_size(CACHE_BYTES_MAX).create_with_backend(file);
@@ -445,14 +445,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_counts_as_complete_after_a_stop_and_after_a_crash() {
-        let (folder, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (directory, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let node = Id::new("n1").unwrap();
         for _ in 0..3 {
-            let storage = LogStorage::open(folder.path(), node).await.unwrap();
+            let storage = LogStorage::open(directory.path(), node).await.unwrap();
             assert!(!storage.lacks_entries().await.unwrap());
             storage.save_snapshot(SnapshotMeta::default(), b"{}".to_vec()).await.unwrap();
             storage.put(COMMITTED, &Option::<LogId>::None, Durability::None).await.unwrap();
-            fs::copy(folder.path().join(FILE), copy.path().join(FILE)).unwrap();
+            fs::copy(directory.path().join(FILE), copy.path().join(FILE)).unwrap();
             storage.close().await;
             let crashed = LogStorage::open(copy.path(), node).await.unwrap();
             assert!(!crashed.lacks_entries().await.unwrap());
@@ -463,15 +463,15 @@ mod tests {
     #[tokio::test]
     async fn damage_behind_the_head_is_named_with_its_remedy() {
         const TEXT: &[u8] = b"what was agreed";
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let node = Id::new("n1").unwrap();
-        let storage = LogStorage::open(folder.path(), node).await.unwrap();
+        let storage = LogStorage::open(directory.path(), node).await.unwrap();
         for vote in 0..3 {
             storage.save_snapshot(SnapshotMeta::default(), TEXT.repeat(10_000)).await.unwrap();
             storage.put(VOTE, &vote, Durability::Immediate).await.unwrap();
         }
         storage.close().await;
-        let file = folder.path().join(FILE);
+        let file = directory.path().join(FILE);
         let mut content = fs::read(&file).unwrap();
         for at in 4096..content.len() - TEXT.len() {
             if content[at..].starts_with(TEXT) {
@@ -479,7 +479,7 @@ mod tests {
             }
         }
         fs::write(&file, content).unwrap();
-        let error = LogStorage::open(folder.path(), node).await.unwrap_err().to_string();
+        let error = LogStorage::open(directory.path(), node).await.unwrap_err().to_string();
         assert!(error.contains("mesh.redb") && error.contains("move the file away"), "{error}");
     }
 }

@@ -50,7 +50,7 @@ pub use messages::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, REPORT_BYTES_MAX};
 pub use roster::VOTERS_MAX;
 
 /// Subdirectory of `state.dir` that holds the Raft log.
-const FOLDER: &str = "mesh";
+const DIRECTORY: &str = "mesh";
 
 /// Options for starting a mesh member.
 pub struct RaftOptions {
@@ -68,7 +68,7 @@ impl RaftOptions {
     #[must_use]
     pub fn of(config: &Config, listener: TcpListener, metrics: Metrics) -> Option<Self> {
         let node = config.node.id.clone();
-        let folder = config.state.dir.join(FOLDER);
+        let folder = config.state.dir.join(DIRECTORY);
         Some(Self { node, mesh: config.mesh.clone()?, listener, folder, metrics })
     }
 }

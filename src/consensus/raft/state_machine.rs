@@ -211,8 +211,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_entry_of_a_newer_segue_is_reported_with_the_remedy() {
-        let folder = tempfile::tempdir().unwrap();
-        let storage = LogStorage::open(folder.path(), Id::new("n1").unwrap()).await.unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let storage = LogStorage::open(directory.path(), Id::new("n1").unwrap()).await.unwrap();
         let mut applied = AppliedState::<Count>::load(storage.clone()).await.unwrap();
         assert_eq!(applied.apply([entry(1, "\"old\"")]).await.unwrap(), ["1"]);
         assert_eq!(storage.failure(), None);
@@ -232,8 +232,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_snapshot_of_a_newer_segue_is_reported_with_the_remedy() {
-        let folder = tempfile::tempdir().unwrap();
-        let storage = LogStorage::open(folder.path(), Id::new("n1").unwrap()).await.unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let storage = LogStorage::open(directory.path(), Id::new("n1").unwrap()).await.unwrap();
         let mut applied = AppliedState::<Count>::load(storage.clone()).await.unwrap();
         let snapshot = b"{\"format\":99}".to_vec();
         let received = Box::new(Cursor::new(snapshot.clone()));

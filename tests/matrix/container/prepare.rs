@@ -150,7 +150,7 @@ fn a_loss_is_refused_until_it_is_accepted_even_behind_an_older_base() -> Result<
     let before = volume.files();
     let (is_done, messages) = volume.prepare("redis-7.0", &[])?;
     ensure!(
-        !is_done && ["\"one\"", "\"two\"", "SEGUE_LOSS=degrade"].iter().all(|it| messages.contains(it)),
+        !is_done && ["\"one\"", "\"two\"", "SEGUE_LOSS=degrade"].iter().all(|part| messages.contains(part)),
         "{messages}"
     );
     ensure!(volume.files() == before);

@@ -457,8 +457,9 @@ fn a_second_address_is_refused_by_the_preflight_and_reset_by_a_switchover() -> R
     let resets = || sentinels.iter().filter(|sentinel| sentinel.log_text().contains("+reset-master")).count();
     ensure!(resets() == 1, "{} Sentinels were reset at once", resets());
     // The second one is reset only when the first has rediscovered the replica.
-    let has_recovered =
-        || Ok(sentinels.iter().all(|it| (1..=2).any(|replicas| it.knows(1, replicas))).then_some(()));
+    let has_recovered = || {
+        Ok(sentinels.iter().all(|sentinel| (1..=2).any(|replicas| sentinel.knows(1, replicas))).then_some(()))
+    };
     wait_for(SYNC_TIME_MAX, has_recovered)?.context("a Sentinel does not recover from its reset")?;
     site.switch_while_listening(1)?;
     ensure!(resets() == 2, "a Sentinel still knows the second address");

@@ -98,7 +98,8 @@ fn a_sidecar_that_was_stopped_past_its_deadlines_changes_nothing_afterwards() ->
     let writers = lab.write()?;
     lab.stores[1].block("install")?;
     lab.start_upgrade(0, "redis-8.0")?;
-    let claimed = |status: &Value| pending(status, "n2", "install").is_some_and(|it| it["claimed"] == true);
+    let claimed =
+        |status: &Value| pending(status, "n2", "install").is_some_and(|action| action["claimed"] == true);
     let status = await_at(&lab, 0, "n2 has claimed its install step", claimed)?;
     let first = pending(&status, "n2", "install")
         .context("the install step of n2 is not pending any more")?["id"]
@@ -106,7 +107,8 @@ fn a_sidecar_that_was_stopped_past_its_deadlines_changes_nothing_afterwards() ->
     let stopped = lab.nodes[1].sidecar.freeze()?;
     // The hook itself goes on to its end while the sidecar is stopped.
     lab.stores[1].unblock("install")?;
-    let second = |status: &Value| pending(status, "n2", "install").is_some_and(|it| it["id"] != first);
+    let second =
+        |status: &Value| pending(status, "n2", "install").is_some_and(|action| action["id"] != first);
     await_at(&lab, 0, "n2 gets a new install step", second)?;
     drop(stopped);
 

@@ -173,11 +173,11 @@ fn killing_a_container_in_a_mixed_set_loses_nothing() -> Result<()> {
                         .into_iter()
                         .filter_map(|list| status[list].as_array())
                         .flatten();
-                    all.find(|it| it["name"] == container).cloned().context("no such container")
+                    all.find(|status| status["name"] == container).cloned().context("no such container")
                 };
                 cluster.kill(status(set)?["containerID"].as_str().context("no ID")?)?;
                 set.await_that("it is back", |set| {
-                    Ok(status(set).map(|it| it["restartCount"] == 1 && it["ready"] == true)?
+                    Ok(status(set).map(|status| status["restartCount"] == 1 && status["ready"] == true)?
                         && is_mixed(set)?)
                 })?;
             }

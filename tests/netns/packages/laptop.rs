@@ -218,7 +218,7 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     let events: Vec<_> = site
         .machines
         .iter()
-        .map(|it| it.run("journalctl -qo cat -t event | cut -d'\"' -f4 | xargs"))
+        .map(|host| host.run("journalctl -qo cat -t event | cut -d'\"' -f4 | xargs"))
         .collect::<Result<_>>()?;
     assert_eq!(events.concat().trim(), "started paused upgraded done");
     site.expect(

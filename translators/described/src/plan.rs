@@ -123,7 +123,7 @@ pub enum Op {
     SetLength(Back, Expr, Name),
     /// Refuses the message because, given the translated length, the receiver expects the named field, and there is no value to
     /// write for it.
-    Unfounded(Name),
+    RefuseMissing(Name),
     /// Replaces the sender's constant with the receiver's equivalent constant.
     Replace(Box<[u8]>, Box<[u8]>),
     /// Consumes content that doesn't exist in the receiver's layout.

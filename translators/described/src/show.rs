@@ -127,7 +127,7 @@ impl Walk<'_> {
             self.resizes += usize::from(is_leaf && growth(std::slice::from_ref(op)) != Some(0));
             match op {
                 Op::Number(number) => self.number(number),
-                Op::Unfounded(name) => self.refuse(format!("a message whose new length requires {name}")),
+                Op::RefuseMissing(name) => self.refuse(format!("a message whose new length requires {name}")),
                 Op::Insert(_, name) => self.add(format!("adds {name}"), LossRule::Silent),
                 Op::InsertNumber(number) => self.add(format!("adds {}", number.name), LossRule::Silent),
                 Op::Replace(..) => self.add("replaces a constant".to_owned(), LossRule::Silent),

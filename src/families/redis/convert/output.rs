@@ -14,7 +14,7 @@ use std::{
 use segue_ops::{Error, Event, Progress};
 use tempfile::{TempDir, TempPath};
 
-use super::source::{Folder, Part};
+use super::source::{Directory, Part};
 
 /// The destination of a conversion. Regular files and directories are written under a temporary name next to the final path, and
 /// renamed by [`Output::commit`]. Dropping an uncommitted output deletes them.
@@ -26,7 +26,7 @@ pub(super) enum Output {
         file: File,
         path: PathBuf,
     },
-    Folder {
+    Directory {
         temporary: TempDir,
         files: Vec<File>,
         model: Metadata,
@@ -88,7 +88,7 @@ impl Output {
     /// directory, which may hold the only complete AOF.
     pub(super) fn create_directory(
         path: &Path,
-        directory: &Folder,
+        directory: &Directory,
         parts: &[Part],
         progress: &Progress,
     ) -> Result<(Self, Vec<Sink>), Error> {
@@ -118,14 +118,14 @@ impl Output {
         files.push(manifest);
         let model = directory.metadata.clone();
         let path = path.to_owned();
-        Ok((Self::Folder { temporary, files, model, path }, sinks))
+        Ok((Self::Directory { temporary, files, model, path }, sinks))
     }
 
     /// Describes what a failed conversion leaves behind.
     pub(super) const fn state_after_failure(&self) -> &'static str {
         match self {
             Self::Stream => "OUT is incomplete",
-            Self::File { .. } | Self::Folder { .. } => "OUT is unchanged",
+            Self::File { .. } | Self::Directory { .. } => "OUT is unchanged",
         }
     }
 
@@ -139,7 +139,7 @@ impl Output {
                 temporary.persist(&path).map_err(|e| unwritable(e.error))?;
                 sync_directory(directory_of(&path)).map_err(unwritable)
             }
-            Self::Folder { mut temporary, files, model, path } => {
+            Self::Directory { mut temporary, files, model, path } => {
                 let unwritable = Error::cannot("write", &path);
                 files.iter().try_for_each(File::sync_all).map_err(unwritable)?;
                 let directory = File::open(temporary.path()).map_err(unwritable)?;

@@ -16,7 +16,7 @@ pub(super) struct Source {
     pub parts: Vec<Part>,
     /// Total size of all parts, if known.
     pub bytes: Option<u64>,
-    pub directory: Option<Folder>,
+    pub directory: Option<Directory>,
 }
 
 pub(super) struct Part {
@@ -29,7 +29,7 @@ pub(super) struct Part {
 }
 
 /// An AOF directory. The source's parts are the files listed in its manifest, in the same order.
-pub(super) struct Folder {
+pub(super) struct Directory {
     pub metadata: Metadata,
     pub manifest: Manifest,
     pub manifest_name: OsString,
@@ -95,7 +95,7 @@ impl Source {
             parts.push(Part { name, reader: Box::new(reader), path, metadata: Some(metadata) });
         }
         let manifest_name = manifest_path.file_name().unwrap_or_default().to_owned();
-        let directory = Some(Folder { metadata, manifest, manifest_name, manifest_metadata });
+        let directory = Some(Directory { metadata, manifest, manifest_name, manifest_metadata });
         Ok(Self { parts, bytes: Some(bytes), directory })
     }
 }

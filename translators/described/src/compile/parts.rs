@@ -317,7 +317,7 @@ impl<'a> Compiler<'a, '_> {
                 && !self.is_computed(field)
                 && !is_padding
             {
-                inserted.push(Op::Unfounded(name.clone()));
+                inserted.push(Op::RefuseMissing(name.clone()));
             } else {
                 let owned = self.lengths.owned.clone();
                 let optional = self.optional;

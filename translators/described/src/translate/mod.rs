@@ -202,7 +202,7 @@ impl<'a> Run<'a> {
                 Op::Insert(bytes, _) => self.write(bytes)?,
                 Op::InsertNumber(number) => self.insert_number(number)?,
                 Op::SetLength(back, value, name) => self.write_back(back, self.value(value)?, name)?,
-                Op::Unfounded(name) => {
+                Op::RefuseMissing(name) => {
                     self.doubt(refusal(format!("a length that requires {name}"), mend::ADD))
                 }
                 Op::Replace(expected, by) => {

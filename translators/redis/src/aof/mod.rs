@@ -27,7 +27,7 @@ pub use rewriter::{Ending, Kept, Rewriter, begins_commands};
 use crate::releases::{Since, StoreVersion, payload_target, since};
 
 /// Releases that keep an AOF in a directory, and allow annotations between the commands.
-const FOLDERS: Since = since::common(7, 0);
+const DIRECTORIES: Since = since::common(7, 0);
 
 /// How a release stores its AOF on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,5 +46,5 @@ pub fn layout(release: &Release) -> Option<Layout> {
 }
 
 fn layout_at(level: StoreVersion) -> Layout {
-    if FOLDERS.has(level) { Layout::Folder } else { Layout::File }
+    if DIRECTORIES.has(level) { Layout::Folder } else { Layout::File }
 }
