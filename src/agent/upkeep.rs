@@ -7,11 +7,16 @@ use std::{
 };
 
 use segue_config::Config;
+use segue_core::PeerName;
 use segue_hosts::helper::{Event, Request, Task};
 use segue_store::{cause::DriverError, upkeep::Upkeep};
 use segue_upgrade::transaction::{Phase, Transaction};
 
-use super::{Agent, PERIOD, node_report::NodeReport, old_store::OldStore};
+use super::{
+    Agent, PERIOD,
+    node_report::{NodeReport, StoreReport},
+    old_store::OldStore,
+};
 
 /// Delay before retrying after the server's config files could not be written.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
@@ -36,9 +41,10 @@ impl WriteRate {
             return;
         };
         if let Some((at, _, offset)) = self.last.as_ref().filter(|(_, id, _)| *id == store.replication_id) {
-            let Some(seconds) = Some(now.duration_since(*at).as_secs()).filter(|seconds| *seconds > 0) else {
+            let seconds = now.duration_since(*at).as_secs();
+            if seconds == 0 {
                 return;
-            };
+            }
             let rate = store.offset.saturating_sub(*offset) / seconds;
             let lasting = self.last_bytes_per_s.replace(rate).map_or(rate, |last| last.min(rate));
             self.bytes_per_s = lasting.max(self.bytes_per_s - self.bytes_per_s / 64);
@@ -47,69 +53,130 @@ impl WriteRate {
     }
 }
 
+/// Which servers have their role saved to their config files during a phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RoleSaving {
+    None,
+    /// A promoted server that restarts from a snapshot should come back as a replica, because its replicas have newer data. One with
+    /// a write log may have writes that they lack, so it comes back as the master, as it would without Segue.
+    WithWriteLog,
+    All,
+}
+
+impl RoleSaving {
+    /// Without `[upgrade.host]`, the operator's hooks own the config files until the upgrade is over.
+    fn during(phase: &Phase, has_host: bool) -> Self {
+        match phase {
+            Phase::Done | Phase::RolledBack { .. } => Self::All,
+            _ if !has_host => Self::None,
+            Phase::Rolling { .. } | Phase::Resting { .. } => Self::WithWriteLog,
+            Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::RollingBack { .. } => Self::All,
+            _ => Self::None,
+        }
+    }
+}
+
+/// A role that was written to the config files. It is written again when any of these fields changes.
+#[derive(PartialEq, Eq)]
+struct SavedRole {
+    transaction: u64,
+    phase: &'static str,
+    /// The node that the server replicates from, or `None` for a master.
+    source: Option<PeerName>,
+}
+
+/// The state of the background task.
+struct Keeper<'a> {
+    agent: &'a Agent,
+    upkeep: &'a dyn Upkeep,
+    rate: WriteRate,
+    saved: Option<SavedRole>,
+    /// When saving the role last failed.
+    failed_at: Option<Instant>,
+    /// The ID of the last upgrade whose cleanup is complete.
+    completed: Option<u64>,
+}
+
 pub async fn run(agent: Arc<Agent>) {
     let Some(upkeep) = agent.upkeep() else { return };
     let mut states = agent.consensus.state();
-    let mut rate = WriteRate::default();
-    let (mut persisted, mut completed, mut failed_at) = (None, None, None);
+    let mut keeper = Keeper {
+        agent: &agent,
+        upkeep,
+        rate: WriteRate::default(),
+        saved: None,
+        failed_at: None,
+        completed: None,
+    };
     while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
-        let (state, Some(report)) = (agent.state(), agent.own_report.borrow().clone()) else { continue };
-        rate.sample(&report, agent.clock.now());
-        let transaction = state
-            .transaction
-            .as_ref()
-            .filter(|transaction| agent.is_current() && !transaction.is_changing(&agent.node));
-        let (Some(transaction), Some(store)) =
-            (transaction, report.store.as_ref().filter(|store| store.error.is_none()))
-        else {
-            continue;
-        };
-        if completed == Some(transaction.id) {
-            continue;
+        keeper.poll().await;
+    }
+}
+
+impl Keeper<'_> {
+    async fn poll(&mut self) {
+        let agent = self.agent;
+        let state = agent.state();
+        let Some(report) = agent.own_report.borrow().clone() else { return };
+        self.rate.sample(&report, agent.clock.now());
+        let Some(transaction) = &state.transaction else { return };
+        let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
+        if !agent.is_current()
+            || transaction.is_changing(&agent.node)
+            || self.completed == Some(transaction.id)
+        {
+            return;
         }
-        if let Err(error) = agent.size_backlog(upkeep, transaction, store.is_master, rate.bytes_per_s).await
+
+        if let Err(error) =
+            agent.size_backlog(self.upkeep, transaction, store.is_master, self.rate.bytes_per_s).await
             && let Some(unsaid) = agent.log_allowed("backlog")
         {
             tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
         }
-        let is_due = match transaction.phase {
-            // A promoted server that restarts from a snapshot should come back as a replica, because its replicas have newer data.
-            // With a write log, it may have writes that they lack, so it must come back as the master.
-            Phase::Rolling { .. } | Phase::Resting { .. } => {
-                has_host(&agent.config()) && upkeep.has_write_log().await
-            }
-            Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::RollingBack { .. } => {
-                has_host(&agent.config())
-            }
-            Phase::Done | Phase::RolledBack { .. } => true,
-            Phase::Failed { .. } => {
-                OldStore::remove(&agent.config().state.dir, transaction.id);
-                completed = Some(transaction.id);
-                false
-            }
-            _ => false,
+        if matches!(transaction.phase, Phase::Failed { .. }) {
+            OldStore::remove(&agent.config().state.dir, transaction.id);
+            self.completed = Some(transaction.id);
+        } else if is_role_stable(transaction, &agent.node, store) {
+            self.save_role(transaction, report.follows.clone()).await;
+        }
+    }
+
+    /// Saves the server's role if the phase requires it and it isn't saved yet.
+    async fn save_role(&mut self, transaction: &Transaction, source: Option<PeerName>) {
+        let agent = self.agent;
+        let role = SavedRole { transaction: transaction.id, phase: transaction.phase.label(), source };
+        let has_just_failed = self.failed_at.is_some_and(|at| agent.clock.since(at) < RETRY_PERIOD);
+        if self.saved.as_ref() == Some(&role) || has_just_failed {
+            return;
+        }
+        let saving = RoleSaving::during(&transaction.phase, has_host(&agent.config()));
+        let is_due = match saving {
+            RoleSaving::None => false,
+            RoleSaving::WithWriteLog => self.upkeep.has_write_log().await,
+            RoleSaving::All => true,
         };
-        let is_settled = !transaction.is_moving_master()
-            && !transaction.is_held(&agent.node)
-            && (store.is_master || store.link_up)
-            && (transaction.phase.is_over()
-                || store.is_master == transaction.topology.is_master(&agent.node));
-        let role = Some((transaction.id, transaction.phase.label(), report.follows.clone()));
-        if is_due
-            && is_settled
-            && persisted != role
-            && failed_at.is_none_or(|at| agent.clock.since(at) >= RETRY_PERIOD)
-        {
-            match agent.persist_role(transaction, transaction.phase.is_over()).await {
-                Ok(()) if transaction.phase.is_over() => completed = Some(transaction.id),
-                Ok(()) => persisted = role,
-                Err(error) => {
-                    tracing::warn!(error, "the server may come back in another role when it restarts");
-                    failed_at = Some(agent.clock.now());
-                }
+        if !is_due {
+            return;
+        }
+        let is_final = transaction.phase.is_over();
+        match agent.persist_role(transaction, is_final).await {
+            Ok(()) if is_final => self.completed = Some(transaction.id),
+            Ok(()) => self.saved = Some(role),
+            Err(error) => {
+                tracing::warn!(error, "the server may come back in another role when it restarts");
+                self.failed_at = Some(agent.clock.now());
             }
         }
     }
+}
+
+/// Returns whether the server is working in its role, and neither a switchover nor a correction is about to change that role.
+fn is_role_stable(transaction: &Transaction, node: &PeerName, store: &StoreReport) -> bool {
+    let is_switching = transaction.is_moving_master() || transaction.is_held(node);
+    let is_working = store.is_master || store.link_up;
+    let is_agreed = transaction.phase.is_over() || store.is_master == transaction.topology.is_master(node);
+    !is_switching && is_working && is_agreed
 }
 
 fn has_host(config: &Config) -> bool {

@@ -61,7 +61,7 @@ pub trait Upkeep: Send + Sync {
         Ok(0)
     }
 
-    /// Returns whether the server logs each write to disk, so that it would restart with its newest data instead of a snapshot.
+    /// Returns whether the server would restart from a log of its writes, such as Redis's append-only file, instead of a snapshot.
     #[doc(hidden)]
     async fn has_write_log(&self) -> bool {
         false
