@@ -6,8 +6,8 @@ use std::io::IsTerminal;
 const CONTINUED: &str = "  ";
 /// Narrowest terminal for which text is wrapped, in columns.
 const TERMINAL_WIDTH_MIN: usize = 40;
-/// The only indented lines that are prose. All others are commands or config to be copied.
-const REMEDY: &str = "what to do:";
+/// Labels that mark an indented line as prose. Other indented lines are commands or config to be copied.
+const PROSE_LABELS: [&str; 2] = ["cause:", "what to do:"];
 
 /// Wraps text to the width of the terminal that `stream` writes to. In a file or a pipe, each message stays on one line for `grep`.
 pub fn for_stream(stream: &impl IsTerminal, text: &str) -> String {
@@ -23,7 +23,8 @@ pub fn for_stream(stream: &impl IsTerminal, text: &str) -> String {
 fn prose(text: &str, width: usize) -> String {
     let mut lines = Vec::new();
     for line in text.split('\n') {
-        let is_verbatim = line.starts_with(' ') && !line.trim_start().starts_with(REMEDY);
+        let has_label = PROSE_LABELS.iter().any(|label| line.trim_start().starts_with(label));
+        let is_verbatim = line.starts_with(' ') && !has_label;
         if is_verbatim {
             lines.push(line.to_owned());
         } else {
@@ -82,6 +83,10 @@ mod tests {
         assert_eq!(
             prose(text, 24),
             "the server of db2 does\n  not answer\n  what to do: start the\n    server\n  systemctl start redis-server\n"
+        );
+        assert_eq!(
+            prose("    cause: the replica is too old", 24),
+            "    cause: the replica\n      is too old"
         );
     }
 }

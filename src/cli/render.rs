@@ -392,7 +392,7 @@ pub(super) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
     let reason = escape_control(reason);
     let detail = escape_control(detail);
     let times = if *count > 1 { format!(", {count} times") } else { String::new() };
-    let mut text = format!("  {ago} ago, {listen}{peer}: {reason}{times}\n    {detail}\n");
+    let mut text = format!("  {ago} ago, {listen}{peer}: {reason}{times}\n    cause: {detail}\n");
     if let Some(advice) = advice::for_refused_link(&reason, &detail) {
         text.push_str(&format!("    what to do: {advice}\n"));
     }

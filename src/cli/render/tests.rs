@@ -244,10 +244,10 @@ link 12: n1 did not report its modules, so the releases alone decide what passes
 
 refused links, newest first:
   12s ago, 127.0.0.1:7401 with n3: unsupported-pair
-    no translation from redis-8.0 to redis-4.0
+    cause: no translation from redis-8.0 to redis-4.0
     what to do: upgrade the replica to Redis 5.0 or newer; if Segue does not know a server, set the `release` that it resembles
   1d 1h ago, 127.0.0.1:7401 with n3: something-new, 3 times
-    a\\u{1b}[2Jb
+    cause: a\\u{1b}[2Jb
 ";
     assert_eq!(super::status(&status, NOW_UNIX_S), expected);
 }
