@@ -196,12 +196,56 @@ fn a_promoted_server_restarts_as_the_master_only_with_an_append_only_file() -> R
         let promoted = pause_after_the_switchover(&mut site)?;
         let promoted = &site.nodes[promoted];
         if role == "master" {
-            let has_role = || Ok((!fs::read_to_string(promoted.file())?.contains("replicaof")).then_some(()));
-            wait_for(SYNC_TIME_MAX, has_role)?.context("the config file still has replicaof")?;
+            await_saved_role(promoted, false)?;
         }
         promoted.stop()?;
         promoted.start(RELEASES[1], &[])?;
         assert_eq!(promoted.info()?.get("role"), Some(role), "{persistence}");
     }
+    Ok(())
+}
+
+/// Waits until the node's config file has, or lacks, a `replicaof` line.
+fn await_saved_role(node: &Node, is_replica: bool) -> Result<()> {
+    let is_saved =
+        || Ok((fs::read_to_string(node.file())?.contains("replicaof") == is_replica).then_some(()));
+    wait_for(SYNC_TIME_MAX, is_saved)?.context("the config file doesn't have the server's role")
+}
+
+#[test]
+fn a_promoted_server_keeps_an_unreplicated_write_when_it_restarts() -> Result<()> {
+    let mut site = trio(&RELEASES, "appendonly yes\n")?;
+    let promoted = pause_after_the_switchover(&mut site)?;
+    let promoted = &site.nodes[promoted];
+    await_saved_role(promoted, false)?;
+    // This keeps the replicas away until the restart.
+    promoted.ask::<()>("ACL SETUSER default -psync -sync")?;
+    promoted.ask::<()>("CLIENT KILL TYPE replica")?;
+    promoted.ask::<()>("SET unreplicated 1")?;
+    promoted.stop()?;
+    let has_write = |node: &Node| node.ask::<bool>("EXISTS unreplicated").unwrap_or(false);
+    ensure!(!site.nodes.iter().any(has_write), "the write was replicated");
+
+    promoted.start(RELEASES[1], &[])?;
+    wait_for(SYNC_TIME_MAX, || Ok(site.nodes.iter().all(has_write).then_some(())))?
+        .context("the write is lost")
+}
+
+#[test]
+fn a_promoted_server_that_was_replaced_while_it_was_down_becomes_a_replica() -> Result<()> {
+    let mut site = trio(&RELEASES, "appendonly yes\n")?;
+    let promoted = pause_after_the_switchover(&mut site)?;
+    let replacement = if promoted == 1 { 2 } else { 1 };
+    let promoted = &site.nodes[promoted];
+    await_saved_role(promoted, false)?;
+    promoted.stop()?;
+    site.nodes[replacement].ask::<()>("REPLICAOF NO ONE")?;
+    site.nodes[replacement].ask::<()>("SET later 1")?;
+    await_saved_role(&site.nodes[replacement], false)?;
+
+    promoted.start(RELEASES[1], &[])?;
+    await_saved_role(promoted, true)?;
+    assert_eq!(site.masters(), [replacement]);
+    assert_eq!(promoted.ask::<u8>("GET later")?, 1);
     Ok(())
 }
