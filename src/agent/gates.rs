@@ -10,7 +10,7 @@ use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
 };
-use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
+use segue_upgrade::{added::AddedEntry, steps::Step, topology::Topology, transaction::Transaction};
 
 use super::{
     Agent,
@@ -60,6 +60,23 @@ impl Agent {
             pass(keys_obstacle(&differing, gate))?;
         }
         Ok(())
+    }
+
+    /// Returns this node to its first gate if its server still runs and another node was lost after that gate. Stopping the server
+    /// could then leave the master without a replica.
+    pub(super) async fn repeat_outdated_gate(
+        &self,
+        context: &StepContext,
+        run: &StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let is_outdated = self.state().running().is_some_and(|running| running.is_gate_outdated(run.action));
+        if !is_outdated || run.hook_done || context.driver.status().await.is_err() {
+            return Ok(());
+        }
+        if let Ok(entry) = (AddedEntry::RepeatGate { stop: run.action.id }).wrap(self.now()) {
+            let _logged = self.propose(entry).await;
+        }
+        Err(StepError::not_yet("another node has stopped answering, so the health checks are repeated"))
     }
 
     /// Returns the reason to hold up the upgrade if the state directory or the server's data directory is low on disk space.

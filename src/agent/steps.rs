@@ -52,7 +52,7 @@ pub struct StepRun<'a> {
     /// Hook output that has not been reported yet.
     pub output: Vec<String>,
     /// True once the step's hook has succeeded.
-    hook_done: bool,
+    pub hook_done: bool,
     /// True once [`Agent::prepare_stop`] has succeeded.
     stop_prepared: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
@@ -103,6 +103,7 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         self.yield_leadership().await;
+        self.repeat_outdated_gate(context, run).await?;
         if !run.stop_prepared
             && let Ok(own) = context.driver.status().await
         {

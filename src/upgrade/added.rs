@@ -24,6 +24,8 @@ pub enum AddedEntry {
     Forget { who: String, node: PeerName },
     /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
     Clock { time_of_day: Timestamp },
+    /// Cancels a pending stop that has not touched its server, and returns the node to its first gate. Requires format level 10.
+    RepeatGate { stop: ActionId },
 }
 
 impl AddedEntry {
@@ -48,6 +50,7 @@ impl AddedEntry {
         match self {
             Self::Forget { who, node } => state.forget(&who, &node, at),
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
+            Self::RepeatGate { stop } => state.repeat_gate(stop, at),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     report::report,
     request::{RequestError, UpgradeRequest},
     state::{Entry, EntryResponse, NodeRecord, State},
-    steps::{Generation, Outcome, Step, Timestamp},
+    steps::{ActionId, Generation, Outcome, Step, Timestamp},
     strategy::UpgradeStrategy,
     topology::{Topology, TopologyChanges},
     transaction::Transaction,
@@ -94,6 +94,26 @@ impl Cluster {
                 output: vec![],
             });
         }
+    }
+
+    /// Completes steps until a stop is pending, and returns it.
+    fn run_until_stop(&mut self) -> ActionId {
+        loop {
+            let action = self.transaction().unfinished().next().unwrap().clone();
+            if action.step == Step::Stop {
+                return action.id;
+            }
+            self.state.apply(Entry::Ended {
+                at: self.now,
+                id: action.id,
+                outcome: Outcome::Done,
+                output: vec![],
+            });
+        }
+    }
+
+    fn repeat_gate(&mut self, stop: ActionId) -> EntryResponse {
+        self.state.apply(AddedEntry::RepeatGate { stop }.wrap(self.now).unwrap())
     }
 
     fn command(&mut self, command: Command) -> EntryResponse {
@@ -266,4 +286,33 @@ fn the_journal_has_the_time_of_day_and_deadlines_stay() {
     let report = report(&cluster.state, &[].into()).unwrap();
     assert_eq!((report.started_at_ms, report.ended_at_ms), (cluster.now.0, Some(time_of_day.0)));
     assert_eq!(report.commands[1].at_ms, time_of_day.0);
+}
+
+#[test]
+fn a_stop_returns_to_its_gate_if_another_node_is_lost() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+    let stop = cluster.run_until_stop();
+    assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
+
+    cluster.set_reachable("n3", false);
+    assert_eq!(cluster.repeat_gate(stop), EntryResponse::Done);
+    assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
+    cluster.wait_for_a_gate();
+    assert_eq!(cluster.phase(), ("rolling", Some("gate-before of n2 took too long")));
+
+    cluster.set_reachable("n3", true);
+    cluster.command(Command::Resume);
+    assert_eq!(cluster.restarted_nodes(), ["n2", "n3", "n1"]);
+}
+
+#[test]
+fn a_lost_node_does_not_hold_up_the_stops_of_a_rollback() {
+    let mut cluster = Cluster::upgraded();
+    cluster.command(ROLLBACK);
+    let stop = cluster.run_until_stop();
+    for node in ["n1", "n2", "n3"] {
+        cluster.set_reachable(node, false);
+    }
+    assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
 }

@@ -138,6 +138,33 @@ impl Transaction {
         Some(Some(NextStep { step, generation, new_master }))
     }
 
+    /// Returns whether `action` is a stop whose first gate no longer holds, because another node has become unreachable since.
+    /// A rollback has no gates, and a sharded cluster is checked again by the stop itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_gate_outdated(&self, action: &Action) -> bool {
+        let Some(progress) = self.nodes.get(&action.node).and_then(|node| node.progress) else {
+            return false;
+        };
+        let follows_gate =
+            action.step == Step::Stop && progress.to == Generation::New && !self.is_stranded(&action.node);
+        if !follows_gate || !self.follows_servers() || self.topology.has_shards() || progress.is_away() {
+            return false;
+        }
+        self.topology.members.iter().any(|(name, member)| !member.reachable && !self.is_changing(name))
+    }
+
+    /// Cancels a pending stop whose gate is outdated, so that the node starts over. Returns false if there is no such stop.
+    pub(super) fn return_to_gate(&mut self, stop: ActionId) -> bool {
+        let action = self.unfinished().find(|action| action.id == stop && self.is_gate_outdated(action));
+        let Some(name) = action.map(|action| action.node.clone()) else { return false };
+        self.take_pending(stop);
+        if let Some(node) = self.nodes.get_mut(&name) {
+            node.progress = Some(NodeProgress::new(Generation::New));
+        }
+        true
+    }
+
     /// Returns whether a node's next step requires its server to be stopped, including when it must be stopped again because it
     /// runs the wrong release.
     fn must_stop(&self, name: &PeerName) -> bool {

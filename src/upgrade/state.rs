@@ -528,6 +528,16 @@ impl State {
         EntryResponse::Done
     }
 
+    pub(super) fn repeat_gate(&mut self, stop: ActionId, at: Timestamp) -> EntryResponse {
+        self.change(at, |transaction| {
+            if !transaction.return_to_gate(stop) {
+                return EntryResponse::Stale;
+            }
+            transaction.handle(Event::Tick, at);
+            EntryResponse::Done
+        })
+    }
+
     pub(super) fn set_clock(&mut self, time_of_day: Timestamp, at: Timestamp) -> EntryResponse {
         self.change(at, |transaction| {
             let Some(observed) = &mut transaction.observed else { return EntryResponse::Stale };
