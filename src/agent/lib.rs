@@ -109,6 +109,7 @@ use loss_counter::LossCounters;
 use master_moved::NewMasterRecord;
 pub use metrics::Metrics;
 use node_report::NodeReport;
+pub use old_store::FILE as OPEN_UPGRADE_FILE;
 use problems::RecentChanges;
 use roles::RoleReport;
 use shards::KnownShards;

@@ -17,7 +17,8 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-const FILE: &str = "upgrade-before.json";
+/// The file in the state directory that exists from a node's preflight until its upgrade is over.
+pub const FILE: &str = "upgrade-before.json";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {

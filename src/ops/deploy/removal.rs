@@ -1,5 +1,6 @@
 //! Removes a lost node from the other hosts' configs, or uninstalls Segue from all hosts.
 
+use segue_agent::OPEN_UPGRADE_FILE;
 use segue_hosts::packages::copies::COPIES;
 
 use super::{
@@ -102,6 +103,7 @@ pub fn remove(
         let cause = format!("{}; if it is gone, add --skip {}", failure.text, failure.node);
         return Err(Error::Aborted { cause, state: "nothing was removed" });
     }
+    check_stopped_sidecars(&mut fleet)?;
     let mut refused = Vec::new();
     for (id, shell) in &mut fleet.0 {
         if leave(shell, skipped, &remaining, accepts_full_sync)?.is_some() {
@@ -130,6 +132,30 @@ pub fn remove(
     Ok(packaged.into_iter().flatten().collect())
 }
 
+/// Refuses if all sidecars are stopped in the middle of an upgrade. While any of them runs, its `segue leave` makes that check.
+fn check_stopped_sidecars(fleet: &mut Fleet) -> Result<(), Error> {
+    for (_, shell) in &mut fleet.0 {
+        if is_running(shell)? {
+            return Ok(());
+        }
+    }
+    for (id, shell) in &mut fleet.0 {
+        let file = format!("{}/{OPEN_UPGRADE_FILE}", shell.instance.state_dir());
+        if shell.run(&format!("test -e {file}"))?.code == 0 {
+            let cause = format!(
+                "the sidecars were stopped during an upgrade: start them, and finalize it or roll it back. To give up the rollback \
+                 instead, delete {file} on {id}, and the same file of every other node"
+            );
+            return Err(Error::Aborted { cause, state: "nothing was removed" });
+        }
+    }
+    Ok(())
+}
+
+fn is_running(shell: &mut Shell) -> Result<bool, Error> {
+    Ok(shell.run(&format!("systemctl --quiet is-active {}", shell.instance.name()))?.code == 0)
+}
+
 /// Runs `segue leave` on a host. Returns the error message if that command refuses.
 fn leave(
     shell: &mut Shell,
@@ -139,9 +165,7 @@ fn leave(
 ) -> Result<Option<String>, Error> {
     // Nothing depends on a sidecar that doesn't run, or that has no rules.
     let instance = shell.instance;
-    if shell.run(&format!("systemctl --quiet is-active {}", instance.name()))?.code != 0
-        || rules::are_withheld(shell)?
-    {
+    if !is_running(shell)? || rules::are_withheld(shell)? {
         return Ok(None);
     }
     let options = if accepts_full_sync { "--full-sync" } else { "" };

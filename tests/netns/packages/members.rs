@@ -109,3 +109,20 @@ fn a_dropped_host_brings_no_old_upgrade_into_a_new_deployment() -> Result<()> {
     site.expect(DEPLOY, 0, &["ready:"])?;
     site.expect("segue upgrade status", 0, &["no upgrade was started yet"]).map(drop)
 }
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn stopped_sidecars_are_removed_only_once_their_upgrade_is_over() -> Result<()> {
+    let site = Site::start()?;
+    let on_all = |command| site.machines.iter().try_for_each(|machine| machine.run(command).map(drop));
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    site.expect("segue upgrade start --to redis-8.0 --wait --timeout 5m", 0, &[])?;
+    on_all("systemctl stop segue")?;
+    site.expect("segue remove", 1, &["stopped during an upgrade", "nothing was removed"])?;
+
+    on_all("systemctl start segue")?;
+    site.await_status("3 of 3 sidecars answer")?;
+    site.expect("segue upgrade finalize", 0, &["Success"])?;
+    on_all("systemctl stop segue")?;
+    site.expect("segue remove", 0, &["Segue is removed"]).map(drop)
+}
