@@ -31,6 +31,14 @@ pub(in crate::cli) enum Until {
     Decision,
 }
 
+/// The condition on which watching stops.
+#[derive(Clone, Copy)]
+struct End {
+    until: Until,
+    /// Whether there was an upgrade when watching began.
+    had_upgrade: bool,
+}
+
 /// The context of a command invocation: who ran it, and how to present its output.
 pub(in crate::cli) struct Caller {
     /// The user name that is recorded as the command's author.
@@ -55,22 +63,23 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let &Caller { terminal, until, ref hosts, .. } = caller;
     let first = client::get(admin, "/v1/upgrade").await?;
+    let end = End { until, had_upgrade: !first["transaction"].is_null() };
     let watching = async {
         if json {
-            return print_json(admin, first, until).await;
+            return print_json(admin, first, end).await;
         }
         let first: UpgradeStatus = typed(first)?;
         let draws = terminal.draws && io::stdout().is_terminal();
         let screen = if draws { Screen::open(terminal.colors).ok() } else { None };
         match screen {
-            Some(screen) => show_view(screen, admin, view, first, until).await,
+            Some(screen) => show_view(screen, admin, view, first, end).await,
             None => {
                 let events = EventLines::new(view, hosts);
                 let events = match before {
                     Some(before) => events.after(before),
                     None => events,
                 };
-                print_events(admin, events, first, until).await
+                print_events(admin, events, first, end).await
             }
         }
     };
@@ -95,13 +104,13 @@ pub(in crate::cli) async fn shutdown_signal() -> io::Result<()> {
 
 /// Polls the status and prints each response as a line of JSON. If the sidecar stops responding, prints a single `{"error": …}`
 /// line.
-async fn print_json(admin: &Sidecar, mut response: Value, until: Until) -> Result<(), Failure> {
+async fn print_json(admin: &Sidecar, mut response: Value, end: End) -> Result<(), Failure> {
     let mut is_silent = false;
     loop {
         if print_more(&format!("{response}\n"))?.is_break() {
             return Ok(());
         }
-        if let Some(outcome) = outcome(&typed(response)?, until) {
+        if let Some(outcome) = outcome(&typed(response)?, end) {
             return outcome;
         }
         response = loop {
@@ -126,13 +135,13 @@ async fn print_events(
     admin: &Sidecar,
     mut events: EventLines,
     mut status: UpgradeStatus,
-    until: Until,
+    end: End,
 ) -> Result<(), Failure> {
     loop {
         if print_prose(&events.update(&status))?.is_break() {
             return Ok(());
         }
-        if let Some(outcome) = outcome(&status, until) {
+        if let Some(outcome) = outcome(&status, end) {
             return outcome;
         }
         status = loop {
@@ -151,12 +160,13 @@ async fn show_view(
     admin: &Sidecar,
     view: View,
     mut status: UpgradeStatus,
-    until: Until,
+    end: End,
 ) -> Result<(), Failure> {
-    let (mut error, mut over_since): (Option<String>, Option<Instant>) = (None, None);
+    let mut error: Option<String> = None;
+    let mut over_since: Option<Instant> = None;
     let outcome = loop {
         screen.draw(&status, error.as_deref()).map_err(Failure::failed)?;
-        if let Some(outcome) = outcome(&status, until) {
+        if let Some(outcome) = outcome(&status, end) {
             let since = *over_since.get_or_insert_with(Instant::now);
             if status.nodes.iter().all(|node| node.in_sync) || since.elapsed() >= SETTLE_TIME_MAX {
                 break Some(outcome);
@@ -187,11 +197,14 @@ pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Fail
 }
 
 /// Returns the command's result once the upgrade is over.
-fn outcome(status: &UpgradeStatus, until: Until) -> Option<Result<(), Failure>> {
-    let Some(transaction) = &status.transaction else { return Some(Ok(())) };
+fn outcome(status: &UpgradeStatus, end: End) -> Option<Result<(), Failure>> {
+    let Some(transaction) = &status.transaction else {
+        let vanished = "the sidecar has no record of the upgrade any more; see segue status";
+        return Some(if end.had_upgrade { Err(Failure::failed(vanished)) } else { Ok(()) });
+    };
     let phase = PhaseKind::of(&transaction.phase);
     let awaits_operator = phase == PhaseKind::Upgraded && transaction.until_ms.is_none();
-    if until == Until::Decision && awaits_operator {
+    if end.until == Until::Decision && awaits_operator {
         return Some(Ok(()));
     }
     if !transaction.over {
