@@ -57,7 +57,7 @@ impl Agent {
         }
         run.failover_requests += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
         for pause in pauses {
-            let tried = if moved.is_ok() { "" } else { ", by a try that did not complete the move" };
+            let tried = if moved.is_ok() { "" } else { ", but the switchover was not confirmed" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
             self.record_pause(pause).await;
         }

@@ -67,7 +67,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
         let instances: Vec<_> = lost.iter().map(|host| host.instance).collect();
         steps.push(format!(
             "if {} returns, keep clients away from any server that starts there as a master, because they would lose their writes. \
-             Then add it again with segue deploy, or run this there as root: {}",
+             Then make it a replica and run segue deploy, or run this there as root: {}",
             first.ssh.host,
             deploy::manual_removal(&instances)
         ));

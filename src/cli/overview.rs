@@ -51,10 +51,12 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     text += "\n";
     if nodes.iter().any(|node| link(node) == Some(LinkState::Bypassing)) {
-        text += &format!(
-            "\"{}\": the link predates the sidecars; the next upgrade reconnects it\n",
-            bypass_label(is_mixed)
-        );
+        let explanation = if is_mixed {
+            "the link is not translated; if its replica is the older one, reconnect it by running CLIENT KILL TYPE master there"
+        } else {
+            "the link predates the sidecars; the next upgrade reconnects it"
+        };
+        text += &format!("\"{}\": {explanation}\n", bypass_label(is_mixed));
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));

@@ -77,7 +77,7 @@ impl EventLines {
         if std::mem::replace(&mut self.is_silent, true) {
             return String::new();
         }
-        format!("{}\nstill waiting\n", failure.message)
+        format!("{}\nstill waiting\n", describe_silence(failure, &self.hosts))
     }
 
     /// Shortens `message` by replacing a failure reason that has already been printed with "(see above)".
@@ -156,6 +156,14 @@ fn stamped(at_ms: u64, lines: impl IntoIterator<Item = String>) -> String {
     let moment = render::clock(at_ms);
     let time = moment.split_once('T').map_or(&*moment, |(_, time)| time);
     lines.into_iter().map(|line| format!("{time} {line}\n")).collect()
+}
+
+/// Explains a failed poll. For a deployed cluster, the failure itself would only identify the local end of an SSH tunnel.
+pub(super) fn describe_silence(failure: &Failure, hosts: &HostNames) -> String {
+    match &hosts.cluster {
+        Some(cluster) => format!("no status from cluster {cluster}; segue status tries every host"),
+        None => failure.message.clone(),
+    }
 }
 
 #[cfg(test)]

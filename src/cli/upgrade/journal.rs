@@ -142,6 +142,7 @@ pub(super) struct Narrator {
     /// the same way.
     failures: BTreeSet<(String, String)>,
     has_passed_preflight: bool,
+    is_rolling_back: bool,
     /// The node that the previous line appointed. The next line may record the same failover again.
     just_appointed: Option<String>,
 }
@@ -187,6 +188,9 @@ impl Narrator {
                 }
             }
             Line::Paused(why) => emit(Topic::Detail, format!("paused: {}", self.abbreviate(why))),
+            Line::Resumed if self.is_rolling_back => {
+                emit(Topic::Progress, "the rollback continues".to_owned())
+            }
             Line::Resumed => emit(Topic::Progress, "the upgrade continues".to_owned()),
             Line::Appointed if self.running.values().any(|running| running.is_switchover) => {}
             Line::Appointed => {
@@ -271,6 +275,7 @@ impl Narrator {
 
     fn enter_phase(&mut self, phase: PhaseKind) -> Option<(Topic, &'static str)> {
         let had_passed = std::mem::replace(&mut self.has_passed_preflight, true);
+        self.is_rolling_back = phase == PhaseKind::RollingBack;
         if phase.is_over() {
             let Self { failures, absent_ms, .. } = std::mem::take(self);
             *self = Self { failures, absent_ms, ..Self::default() };

@@ -26,8 +26,8 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
     let promote = if has_shards {
         "promote the replica with the newest data (CLUSTER FAILOVER FORCE)"
     } else {
-        "promote the replica with the newest data (REPLICAOF NO ONE); under Sentinel, start the Sentinels instead, or run \
-         SENTINEL FAILOVER"
+        "fail over: under Sentinel, start the Sentinels or run SENTINEL FAILOVER on one; otherwise promote the replica with the \
+         newest data (REPLICAOF NO ONE)"
     };
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
     let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER);

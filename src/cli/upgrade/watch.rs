@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     super::{Failure, Terminal, host_names::HostNames, print_more, print_prose},
-    event_lines::EventLines,
+    event_lines::{EventLines, describe_silence},
     tui::Screen,
     view::View,
 };
@@ -72,7 +72,7 @@ pub(super) async fn run(
         let draws = terminal.draws && io::stdout().is_terminal();
         let screen = if draws { Screen::open(terminal.colors).ok() } else { None };
         match screen {
-            Some(screen) => show_view(screen, admin, view, first, end).await,
+            Some(screen) => show_view(screen, admin, view, hosts, first, end).await,
             None => {
                 let events = EventLines::new(view, hosts);
                 let events = match before {
@@ -159,6 +159,7 @@ async fn show_view(
     mut screen: Screen,
     admin: &Sidecar,
     view: View,
+    hosts: &HostNames,
     mut status: UpgradeStatus,
     end: End,
 ) -> Result<(), Failure> {
@@ -179,7 +180,7 @@ async fn show_view(
         }
         match fetch(admin).await {
             Ok(newer) => (status, error) = (newer, None),
-            Err(failure) => error = Some(failure.message),
+            Err(failure) => error = Some(describe_silence(&failure, hosts)),
         }
     };
     drop(screen);
