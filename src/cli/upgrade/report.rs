@@ -104,6 +104,11 @@ impl Record {
         rows.extend(
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
+        let dropped: Vec<_> =
+            report.commands.iter().filter_map(|given| given.command.strip_prefix("forget ")).collect();
+        if !dropped.is_empty() {
+            rows.push(("Dropped nodes", dropped.join(", ")));
+        }
         let omitted = report.losses.saturating_sub(report.rollback_only);
         rows.push(("Content omitted for older nodes", loss_count(omitted)));
         rows.push(("Content that only a rollback loses", loss_count(report.rollback_only)));
@@ -165,7 +170,13 @@ impl Record {
             let passed = nodes.iter().filter(|node| node.steps.iter().any(|done| done.step == step.label()));
             [meaning.to_owned(), format!("{} of {} nodes", passed.count(), nodes.len())]
         };
-        table(["Check", "Passed on"], CHECKS.map(row))
+        let checks = table(["Check", "Passed on"], CHECKS.map(row));
+        let was_stopped = |node: &&NodeRecord| node.steps.iter().any(|done| done.step == Step::Stop.label());
+        let stopped = nodes.iter().filter(was_stopped).count();
+        if stopped == nodes.len() {
+            return checks;
+        }
+        format!("{checks}\nThe record has a restart for {stopped} of {} nodes.\n", nodes.len())
     }
 
     /// Lists each node's latest rehearsal.
