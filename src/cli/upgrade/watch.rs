@@ -216,3 +216,16 @@ fn outcome(status: &UpgradeStatus, end: End) -> Option<Result<(), Failure>> {
         _ => Ok(()),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{super::tests::upgrading, *};
+
+    #[test]
+    fn an_upgrade_that_disappears_is_not_a_success() {
+        let status = UpgradeStatus { transaction: None, ..upgrading() };
+        let result = |had_upgrade| outcome(&status, End { until: Until::Over, had_upgrade }).unwrap();
+        assert!(result(false).is_ok());
+        assert!(result(true).unwrap_err().message.contains("no record of the upgrade"));
+    }
+}

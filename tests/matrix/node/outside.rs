@@ -249,3 +249,21 @@ fn a_promoted_server_that_was_replaced_while_it_was_down_becomes_a_replica() -> 
     assert_eq!(promoted.ask::<u8>("GET later")?, 1);
     Ok(())
 }
+
+#[test]
+fn a_replica_returns_to_its_gate_if_the_master_is_lost_before_its_stop() -> Result<()> {
+    let mut site = trio(&RELEASES, "")?;
+    // This keeps the first replica at its stop, with a running server.
+    site.init(&["--hook", r#"stop=["sh","-c","sleep 2; false"]"#], "attempts_max = 10")?;
+    let await_step = |step: &str| {
+        let is_pending = || Ok((site.status()?["transaction"]["pending"][0]["step"] == step).then_some(()));
+        wait_for(SYNC_TIME_MAX, is_pending)?
+            .with_context(|| format!("{step} is not pending: {:?}", site.status()))
+    };
+    site.segue(0, "upgrade start --to redis-8.0")?;
+    await_step("stop")?;
+    site.nodes[0].stop()?;
+    await_step("gate-before")?;
+    site.nodes[0].start(RELEASES[0], &[])?;
+    await_step("stop")
+}

@@ -75,7 +75,11 @@ fn a_host_is_lost_and_replaced_during_an_upgrade_that_a_colleague_takes_over() -
     site.expect(&format!("{COLLEAGUE} segue deploy"), 0, &["add new nodes", "install", "ready:"])?;
     site.expect("segue upgrade explain", 0, &["db3 has joined with redis-7.0", "segue upgrade resume"])?;
     site.expect("segue upgrade resume --wait --timeout 5m && segue upgrade finalize", 0, &["Success"])?;
-    site.expect("segue upgrade report", 0, &["| operator | forget db3 |", "it has joined"])?;
+    site.expect(
+        "segue upgrade report",
+        0,
+        &["| operator | forget db3 |", "| Dropped nodes | db3 |", "it has joined"],
+    )?;
     site.assert_all_run("redis-8.0")?;
     site.assert_nothing_lost(writers)?;
 
