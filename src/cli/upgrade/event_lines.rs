@@ -117,7 +117,7 @@ impl EventLines {
             let state = match waits_for {
                 Some(why) => format!("{step} is waiting: {why}"),
                 None if *claimed => format!("{step} is still running"),
-                None => format!("its sidecar has not started {step} yet"),
+                None => format!("its sidecar has not started {step} yet; see segue upgrade explain"),
             };
             let left = render::since(status.at_ms, *deadline_ms);
             lines.push(format!(
