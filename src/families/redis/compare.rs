@@ -25,7 +25,7 @@ const ROUND_PERIOD: Duration = Duration::from_millis(250);
 const READ_MAX: usize = 32;
 /// The `COUNT` argument of each `SCAN` call.
 const LISTED_MAX: usize = 1000;
-/// The error that `SELECT` returns on a server that has fewer databases than the other one.
+/// The error that `SELECT` returns for a nonexistent database. It occurs if the compared servers have different database counts.
 const NO_DATABASE: &str = "DB index is out of range";
 
 /// A key name together with its database number.

@@ -29,7 +29,7 @@ use crate::{
     info::Info,
 };
 
-/// How long commands that change a server's role may be sent after the Sentinels were last checked for a conflicting failover.
+/// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
 const LEASE: Duration = segue_upgrade::roles::TIMERS.lease;
 /// Maximum write pause per attempt.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);

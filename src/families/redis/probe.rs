@@ -33,7 +33,7 @@ use super::{
     write_refusal,
 };
 
-/// Queries Redis-compatible servers for their version, and for the protocol capabilities in the wrapped list.
+/// A probe that queries Redis-compatible servers for their version and capabilities. Holds the capabilities to query.
 pub struct RedisProbe(pub Vec<&'static Capability>);
 
 /// Maximum memory usage of a value that is fetched with `DUMP`. Dumping a larger one could stall the server's clients.

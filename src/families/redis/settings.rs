@@ -165,8 +165,8 @@ async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
     store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
 }
 
-/// Returns `settings` without the entries that a switchover changes temporarily, if they show that a switchover is blocking
-/// writes. Otherwise returns them unchanged.
+/// Removes a switchover's temporary settings from `settings`, if `min-replicas-to-write` shows that one is blocking writes.
+/// Otherwise returns `settings` unchanged.
 pub fn without_hold(mut settings: Settings) -> Settings {
     if settings.get(REPLICAS).map(Vec::as_slice) == temporary_value(REPLICAS).map(str::as_bytes) {
         settings.retain(|name, _| temporary_value(name).is_none());

@@ -106,9 +106,8 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns whether the sidecar must pause the master's writes itself, for a replica whose offsets differ from the master's
-    /// because of translation. This is needed if only the sidecar, and not the replica, can detect that the replica has caught
-    /// up.
+    /// Returns whether the sidecar itself must pause writes on the master. Translation can make a replica's offsets differ from
+    /// the master's, and the pause is needed if, as a result, only the sidecar can detect when the replica has caught up.
     fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
         let can_tell =
             self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements();

@@ -36,7 +36,7 @@ pub use failover::fail_over;
 use health::Answer;
 pub use view::{View, unserved};
 
-/// Timeout for fetching a node's cluster ID, which is cached afterwards.
+/// Timeout for fetching a node's cluster ID. Once fetched, the ID is cached.
 const ID_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// The cluster driver for this node's server. It reports no shards if the server isn't in cluster mode.

@@ -16,8 +16,8 @@ use segue_ops::{Error, Progress};
 use segue_store::directory::NodeDirectory;
 use tokio::{io::AsyncReadExt, net::TcpStream};
 
-/// An unusual loopback address that the sidecar includes when it rebinds a server to loopback. A server that listens here but not
-/// on the pod's address has therefore been rebound, which can be detected without credentials.
+/// An unusual loopback address that the sidecar adds to `bind` when it rebinds a server to loopback. It lets the sidecar
+/// recognize a rebound server without credentials: such a server listens on this address, but not on the pod's.
 const MARK: Ipv4Addr = Ipv4Addr::new(127, 73, 46, 1);
 const MOVED_BIND: &str = "127.0.0.1 -::1 127.73.46.1";
 /// The server's default `bind`, used as a fallback when a previous sidecar process rebound the server and the original value is

@@ -5,7 +5,7 @@ use segue_ops::Error;
 #[derive(Debug)]
 pub struct Failure {
     pub cause: Cause,
-    /// What became of the output, if the conversion had begun.
+    /// A description of the state in which the failure left the output, or `None` if the conversion hadn't started.
     pub output_state: Option<&'static str>,
 }
 
@@ -27,7 +27,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Words the failure for `segue convert`.
+/// Converts a conversion failure into the error that `segue convert` reports.
 impl From<Failure> for Error {
     fn from(Failure { cause, output_state }: Failure) -> Self {
         let error = match cause {

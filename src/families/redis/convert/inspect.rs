@@ -16,8 +16,8 @@ use super::{
     source::{Part, Source},
 };
 
-/// Number of bytes at the end of a snapshot to search for module data when its keys are skipped. Module data that starts any
-/// earlier is too long to be empty.
+/// Number of bytes at the end of a snapshot that are searched for auxiliary module data when the keys are skipped. Module data
+/// that starts before this range is too long to be empty.
 const TAIL_BYTES: u64 = 4096;
 
 /// Checks whether the release `to` can load a file. Module data and unknown commands are assumed to be loadable.
@@ -27,9 +27,9 @@ pub struct Inspector<'a> {
     pub renamed: &'a [(String, String)],
     /// The server's `appendfilename`.
     pub log_name: &'a Path,
-    /// A predicate that stops the inspection early by returning true for the content found so far.
+    /// A predicate on the content found so far. The inspection stops early once it returns true.
     pub is_enough: fn(&Content) -> bool,
-    /// A predicate that selects the files whose keys don't need to be read. It must only select files that contain nothing but a
+    /// A predicate that returns true if a file's keys can be skipped. It must return false for any file that isn't a plain
     /// snapshot.
     pub skips_keys_of: &'a dyn Fn(&Path) -> bool,
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// Number of example names shown for each kind of loss in the conversion report.
 const NAMED_MAX: usize = 3;
-/// Number of names kept for each kind of loss, and listed when the operator has to decide whether to accept it.
+/// Maximum number of key names stored per loss kind. They are listed when the operator must decide whether to accept the loss.
 const LISTED_MAX: usize = 20;
 
 /// Loss counts by kind, each with the names of the first few affected keys. Its size is bounded by the number of kinds.

@@ -54,7 +54,7 @@ pub struct Options {
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
     pub input: PathBuf,
-    /// How messages refer to the input.
+    /// The name of the input, as shown in messages.
     pub input_name: String,
     pub output: PathBuf,
 }
@@ -93,7 +93,7 @@ pub async fn run(
     Ok(report)
 }
 
-/// Selects the translation between the two releases.
+/// Creates the rewriter for the source and target releases in `options`.
 fn work(options: &Options) -> Result<Work, Error> {
     let policy = options.loss;
     let limits = Limits::default();

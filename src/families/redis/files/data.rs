@@ -22,7 +22,7 @@ use tempfile::TempPath;
 use super::{header, path_of};
 use crate::convert;
 
-/// The subdirectory to which files are moved if the running release can't read them.
+/// The subdirectory for data files that are set aside because the running release can't read them.
 const ASIDE: &str = "aside";
 /// Progress is reported each time this many bytes have been processed.
 const REPORT_BYTES: u64 = 8 << 20;

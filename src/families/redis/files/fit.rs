@@ -155,7 +155,8 @@ fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
 
 /// Removes the ACL rules that the target release doesn't support from a `user` line.
 fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -> Edit {
-    /// Rules that newer releases always write, but that don't restrict anything.
+    /// ACL rules that newer releases write by default. They don't restrict the user, so they can be dropped without being
+    /// reported.
     const IMPLIED: [&str; 5] = ["&*", "allchannels", "alldbs", "sanitize-payload", "skip-sanitize-payload"];
     let mut kept = Vec::new();
     let mut is_in_selector = false;
@@ -175,7 +176,7 @@ fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -
     if kept == words { Edit::Keep } else { Edit::Replace(kept) }
 }
 
-/// Returns the content of `nodes.conf` with the fields removed that the target release would reject.
+/// Returns the content of `nodes.conf` without the fields that the target release would reject.
 #[must_use]
 pub fn fit_nodes(text: &str, level: StoreVersion) -> String {
     let fit_line = |line: &str| {

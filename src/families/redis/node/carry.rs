@@ -208,8 +208,7 @@ fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<C
     Ok(changes)
 }
 
-/// Returns the port and path settings whose values on the running server differ from those in its config `files`, so that a
-/// restart would change them.
+/// Returns the running server's port and path settings that differ from its config `files`, and so would change on restart.
 fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Settings {
     let Running { effective, given, server, .. } = running;
     let default = |name: &str| {

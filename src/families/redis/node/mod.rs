@@ -155,8 +155,8 @@ impl Node<'_> {
         Ok(record.filter(|record| record.transaction == self.request.transaction))
     }
 
-    /// Loads what earlier steps of this upgrade have recorded about the node. If there is no record, one is created from the
-    /// running server. That happens if the node skipped the preflight check because it joined late or was already upgraded.
+    /// Loads the node's upgrade record, or creates one from the running server if none exists. A node has no record if it skipped
+    /// the preflight check because it joined late or was already upgraded.
     async fn record(&self) -> Result<Record> {
         if let Some(record) = self.stored_record()? {
             return Ok(record);

@@ -30,7 +30,7 @@ const LOG_TAIL_BYTES: u64 = 256 << 10;
 /// Number of lines at the start of a crash report that state its cause.
 const CAUSE_LINES: usize = 2;
 
-/// Everything needed to restart a server or Sentinel.
+/// The service, paths and settings needed to restart a server or Sentinel.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Server {
     pub service: Service,

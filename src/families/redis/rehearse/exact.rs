@@ -149,7 +149,7 @@ struct Found {
 /// The result of comparing one batch of keys at a single offset.
 struct Piece {
     keys: u64,
-    /// Keys that differ.
+    /// The names of the keys in this batch that differ between the two servers.
     differing: BTreeSet<Vec<u8>>,
     /// The losses found in each key's value. Empty if the values weren't checked.
     losses: BTreeMap<Vec<u8>, KeyLosses>,

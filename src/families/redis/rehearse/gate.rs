@@ -68,7 +68,7 @@ impl Gate {
         self.shared.is_closed.send_replace(true);
     }
 
-    /// Opens the gate and waits until its buffer has mostly drained to the reference server.
+    /// Resumes the replication stream, and waits until most of the buffered data has been sent to the reference server.
     pub async fn release(&self) {
         self.shared.is_closed.send_replace(false);
         while self.shared.held.load(Ordering::Relaxed) >= PASSING_BYTES_MAX {
@@ -80,7 +80,7 @@ impl Gate {
         *self.shared.is_closed.borrow()
     }
 
-    /// Returns whether the buffer is at least half full, so that the gate should be opened soon.
+    /// Returns whether the replication buffer is at least half full, in which case the paused stream should be resumed soon.
     pub fn is_filling(&self) -> bool {
         self.shared.held.load(Ordering::Relaxed) >= HELD_BYTES_MAX / 2
     }
@@ -125,7 +125,7 @@ async fn connect(replica: TcpStream, live: &ConnectOptions, shared: &Shared) -> 
     }
 }
 
-/// Forwards the live server's stream, buffering it while the gate is closed.
+/// Forwards the live server's replication stream to the reference server, buffering it while replication is paused.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

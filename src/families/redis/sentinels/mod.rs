@@ -31,8 +31,8 @@ pub use view::{address_of, check_at_rest};
 
 /// Maximum age at which a hello is still considered current. Sentinels send one every 2 s.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(7);
-/// A Sentinel whose last hello is older than this is considered missing when the next node is about to be upgraded. Upgrading a
-/// node takes only 2 to 3 s, so a longer threshold would let the next one start before the previous node's Sentinel is back.
+/// Maximum age of a Sentinel's last hello before the health check between node upgrades considers it missing. Upgrading a node
+/// takes only 2 to 3 s, so a higher limit would let the next upgrade start before the previous node's Sentinel is back.
 const MISSED_AFTER: Duration = Duration::from_secs(4);
 /// How long a silent Sentinel is expected to return. After that, it is assumed to have been removed.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
@@ -219,7 +219,7 @@ fn not_heard(silent: &ReceivedHello) -> String {
     )
 }
 
-/// The hosts and ports under which Sentinels may know this node's server.
+/// The hosts and ports that Sentinels may use to refer to this node's server.
 struct OwnAddresses {
     hosts: Vec<String>,
     ports: Vec<u16>,

@@ -69,7 +69,7 @@ impl View {
         Ok(Self { hello, sentinel, master: Instance(master), replicas })
     }
 
-    /// Fails if the Sentinel knows one server under two addresses.
+    /// Fails if the Sentinel lists the same server, identified by its run ID, at two different addresses.
     pub fn check_run_ids(&self) -> Result<(), String> {
         let Some([one, other]) = same_server(std::iter::once(&self.master).chain(&self.replicas)) else {
             return Ok(());
@@ -77,9 +77,9 @@ impl View {
         Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
     }
 
-    /// Fails if the Sentinel knows a replica under an address that isn't in `listed`, the master's own list of replicas. This
-    /// detects a second address for the same server sooner than comparing run IDs, which can take up to 10 s and so misses a
-    /// replica that has just restarted with a different address.
+    /// Fails if the Sentinel reports a replica address that isn't in `listed`, the master's own list of replicas. This detects a
+    /// server with two addresses sooner than comparing run IDs, which can take up to 10 s and so misses a replica that has just
+    /// restarted with a different address.
     async fn check_listed(&self, listed: &[StoreAddress]) -> Result<(), String> {
         let Some(master) = self.master.address() else { return Ok(()) };
         let mut unlisted = Vec::new();
@@ -187,7 +187,7 @@ pub async fn check_at_rest(group: &SentinelGroup, own: &ConnectOptions) -> Resul
     Ok(())
 }
 
-/// Returns the address under which a Sentinel knows the server with this run ID.
+/// Returns the address that the Sentinels report for the server with the given run ID.
 pub async fn address_of(group: &SentinelGroup, own: &ConnectOptions, run_id: &str) -> Option<StoreAddress> {
     let views = views(group, own).await.ok()?;
     let mut known = views.iter().flat_map(|view| std::iter::once(&view.master).chain(&view.replicas));

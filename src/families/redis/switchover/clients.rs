@@ -15,8 +15,8 @@ use crate::{
 /// Maximum number of clients for which `CLIENT LIST` is used to count them. That command blocks the server for about 2 µs per
 /// client.
 const LISTED_CLIENTS_MAX: usize = 1000;
-/// The estimated number of connections that Segue itself has to a server for each of its pub/sub subscriptions there. It is used
-/// to count application clients when there are too many for `CLIENT LIST`.
+/// Estimated number of Segue's own connections to a server per pub/sub subscription that it holds. Used to estimate the number of
+/// application clients when there are too many for `CLIENT LIST`.
 const OWN_CONNECTIONS_PER_LISTENER: usize = 4;
 
 /// Disconnects clients that are waiting in a blocking command, which would otherwise get an `UNBLOCKED` error from `REPLICAOF`.

@@ -44,8 +44,8 @@ pub use write_block::Tools;
 
 /// Polling interval while waiting for a server's state to change.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// How long clients are kept waiting after a switchover until the new master has the replicas that `min-replicas-to-write`
-/// requires. The replicas' sidecars notice a committed switchover within one second, and would take it over after two.
+/// Maximum time to hold clients after a switchover while the new master has too few replicas for `min-replicas-to-write`. The
+/// replicas' sidecars detect a committed switchover within one second, and would take over its completion after two.
 const REPLICAS_TIME_MAX: Duration = Duration::from_millis(1500);
 /// How long before the write pause the sidecars start holding back their clients' commands. This is usually enough for in-flight
 /// commands to finish.
@@ -66,7 +66,7 @@ struct StorePair<'a> {
     switchover: &'a Switchover,
     control: &'a (dyn SwitchoverControl + 'a),
     addresses: ReplicaAddresses,
-    /// The address under which Sentinels and clients know the successor.
+    /// The address that Sentinels and clients use for the replica being promoted.
     known_as: StoreAddress,
     can_hold: bool,
     /// When to pause writes, if the switchover depends on the successor's replication ACKs. This is just before the next ACK is
@@ -76,7 +76,7 @@ struct StorePair<'a> {
     postponement: Option<Postponement>,
     is_pause_refused: bool,
     links: Announcer<'a>,
-    /// Number of clients connected directly to the old master, rather than through a link.
+    /// Number of clients connected directly to the old master, rather than through a sidecar.
     direct_clients: usize,
     /// When the sidecars resumed forwarding their clients' commands.
     links_resumed_at: Option<Instant>,

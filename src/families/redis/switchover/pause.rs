@@ -134,7 +134,7 @@ impl ReplicationPoint {
     }
 }
 
-/// The addresses under which the successor may appear in its master's replica list.
+/// The addresses used to identify the successor in its master's replica list.
 pub struct ReplicaAddresses {
     ips: Vec<String>,
     /// The host names and IP addresses of the other nodes.
@@ -166,7 +166,8 @@ impl ReplicaAddresses {
         Self { ips, others, port, announced }
     }
 
-    /// Returns the successor's address as seen by anyone who reads the master's replica list, such as Sentinel.
+    /// Returns the successor's address in the master's replica list, which is where Sentinel discovers it. Falls back to the
+    /// announced address if no entry can be attributed to the successor.
     pub fn known_as(&self, replicas: &[ReplicaLine]) -> StoreAddress {
         let listed = match &*self.candidates(replicas) {
             // Without an announced address, the master lists a replica that comes through this host's sidecar by an address of

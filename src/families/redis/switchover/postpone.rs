@@ -19,8 +19,8 @@ use crate::{
 
 const READ_ONLY: &str = "replica-read-only";
 const GUARD_COMMANDS: &str = "CONFIG SET replica-read-only yes\r\nCLIENT UNPAUSE\r\n";
-/// Delay between the switchover's `pause_time_max` expiring and the guard process making the old master read-only and unpausing
-/// it.
+/// Grace period after the switchover's `pause_time_max`. When it expires, the guard process makes the old master read-only and
+/// unpauses it.
 const GUARD_DELAY: Duration = Duration::from_secs(2);
 
 /// A handle for making writes to the demoted master block instead of failing. If it is dropped, a guard process restores the

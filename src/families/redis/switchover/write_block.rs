@@ -28,8 +28,8 @@ const OK: &[u8] = b"+OK\r\n";
 /// Maximum number of bytes of an unexpected reply to include in an error.
 const ANSWER_BYTES_MAX: usize = 512;
 
-/// What the sidecar needs in order to block writes on a server older than 6.2: storage for the server's original settings, and
-/// the binary of the guard process that restores them if the sidecar dies.
+/// The resources needed to block writes on a server older than 6.2: storage for the server's original settings, and the binary of
+/// the guard process that restores them if the sidecar dies.
 pub struct Tools {
     pub settings: TemporarySettings,
     /// The path of the `segue` binary, which runs the guard process. Without it, writes are never blocked this way.

@@ -42,8 +42,8 @@ const BUSY_ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 const RESTART_TIME_MIN: Duration = Duration::from_secs(1);
 const RESTART_KEYS_PER_S: u64 = 800_000;
 const RESTART_BYTES_PER_S: u64 = 150 << 20;
-/// The replication backlog is sized to hold the writes made during this multiple of the estimated restart time, plus
-/// `BACKLOG_TIME_MIN` for installing the release.
+/// Safety factor applied to the estimated restart time when sizing the replication backlog. `BACKLOG_TIME_MIN` is added to the
+/// result to allow for installing the release.
 const BACKLOG_RESTARTS: u32 = 4;
 const BACKLOG_TIME_MIN: Duration = Duration::from_secs(60);
 

@@ -10,7 +10,7 @@ use super::input::{annotation, cel_annotation, items};
 const PORT_DEFAULT: u64 = 6379;
 const SENTINEL_PORT: u64 = 26379;
 const PRODUCTS: [&str; 3] = ["redis", "valkey", "redict"];
-/// Suffixes that may follow the product name in the name of a server-only image.
+/// The suffixes that can follow the product name in an image that runs only a server, as in `redis-stack`.
 const VARIANTS: [&str; 5] = ["", "-stack", "-stack-server", "-bundle", "-cluster"];
 
 /// Returns the index of the server's container. In order of preference, that is the annotated container, one that declares the

@@ -117,8 +117,8 @@ pub(super) fn decide(
     Ok(plan)
 }
 
-/// Returns the newest snapshot that has a different name than the server is expected to load, and was saved later than the
-/// expected one. Such a file suggests that a start script configures a different file name.
+/// Returns the newest snapshot, other than the one that the server is expected to load, if it was saved after the expected one.
+/// Such a file suggests that a start script configures a different file name.
 fn later_snapshot(volume: &Volume) -> Option<&DataFile> {
     let expected = volume.snapshot.as_ref()?;
     let is_later =

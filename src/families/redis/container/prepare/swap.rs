@@ -195,7 +195,7 @@ impl Rename {
     }
 }
 
-/// A log of completed moves, so that they can be undone.
+/// A log of completed file renames, kept so that they can be undone.
 #[derive(Default)]
 struct Moves(Vec<(PathBuf, PathBuf, RenameFlags)>);
 

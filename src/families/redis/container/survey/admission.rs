@@ -39,8 +39,8 @@ pub(super) enum Admission {
         error: String,
         remedy: &'static str,
     },
-    /// The dry run was inconclusive. Either the user isn't allowed to create pods, or a quota was exceeded while it still counted
-    /// the pod that would be replaced.
+    /// The dry run was inconclusive. Either the user isn't allowed to create pods, or the pod exceeded a quota whose usage still
+    /// includes the pod being replaced.
     Unknown,
 }
 

@@ -51,12 +51,12 @@ pub struct Report {
     pub state: Option<State>,
     pub losses_in_memory: Vec<String>,
     pub losses_in_log: Vec<String>,
-    /// What the target release would lose from an existing snapshot file. This applies if automatic saving is off, so that the
-    /// server loads that file at startup but never overwrites it.
+    /// The losses from converting the existing snapshot file for the target release. They matter if automatic saving is off,
+    /// because the server then loads that file at startup but never overwrites it.
     pub losses_in_snapshot: Vec<String>,
 }
 
-/// Specifies which of the server's data to check, and against which release.
+/// A request to check a server's data for losses. It specifies the data to check and the target release.
 pub struct Question<'a> {
     pub to: &'a Release,
     pub modules: &'a [String],

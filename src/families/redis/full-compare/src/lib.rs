@@ -54,7 +54,7 @@ pub fn compare_connected(first: Connection, second: Connection, options: Options
     Ok(comparison)
 }
 
-/// One of the two servers.
+/// Identifies one of the two servers being compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Which {
     First,

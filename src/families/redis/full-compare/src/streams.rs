@@ -82,7 +82,7 @@ fn entries(pair: &mut Pair, key: &[u8]) -> Result<Option<String>> {
     }
 }
 
-/// Maps the names of groups or consumers to a summary of their state. Two of them are equal if their summaries match.
+/// Maps the name of each consumer group or consumer to a summary of its state, which is used to compare it across servers.
 type Named = BTreeMap<Vec<u8>, String>;
 
 fn groups(side: &mut Side, key: &[u8]) -> Result<Named> {

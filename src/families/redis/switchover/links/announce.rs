@@ -79,7 +79,7 @@ pub struct Announcer<'a> {
     /// switchover's outcome.
     holds_earlier: bool,
     held_since: Option<Instant>,
-    /// Notes for the operator about connections that couldn't be carried over in the final attempt.
+    /// Notes for the operator about client connections that the final switchover attempt couldn't move to the new master.
     pub notes: Vec<String>,
 }
 
@@ -88,7 +88,8 @@ impl<'a> Announcer<'a> {
         Self { call_offs, audience: None, holds_earlier: false, held_since: None, notes: Vec::new() }
     }
 
-    /// Returns the number of client connections that the sidecars' links carry, or `None` if no sidecar is participating.
+    /// Returns the total number of client connections that the participating sidecars proxy, or `None` if no sidecar is
+    /// participating.
     pub fn connections(&self) -> Option<usize> {
         Some(self.audience.as_ref()?.members.values().sum())
     }

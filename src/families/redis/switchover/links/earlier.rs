@@ -33,13 +33,13 @@ const STALL_TIME_MAX: Duration = Duration::from_millis(400);
 /// notice and to each receiver as it waits for the others.
 const ACKNOWLEDGE_TIME_MAX: Duration = Duration::from_millis(600);
 
-/// Sends the legacy notice that makes links hold their commands. Returns whether any sidecar was subscribed.
+/// Publishes the legacy notice that makes older sidecars hold back their clients' commands. Returns whether any was subscribed.
 pub async fn hold(master: &mut Connection, successor_run: &str, pause_time_max: Duration) -> bool {
     let notice = format!("{successor_run} {}", pause_time_max.as_millis());
     notify(master, HOLD, &notice, ACKNOWLEDGE_TIME_MAX).await.unwrap_or(false)
 }
 
-/// Sends the legacy notice that resumes the links on `server`, if it is the master.
+/// If `server` is the master, publishes the legacy notice that makes older sidecars resume forwarding client commands to it.
 pub async fn resume(server: &mut Connection) {
     let resumed = async {
         let info = server.info().await?;

@@ -16,7 +16,7 @@ pub const REPLIES: &str = "__segue__:reply";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// Do as much work as possible while clients are still being served.
+    /// Prepare client connections for the move to the successor, as far as is possible while clients are still being served.
     Prepare,
     Hold,
     /// Move the remaining pub/sub subscriptions to the successor. At this point the old master has been demoted, and the
@@ -65,7 +65,7 @@ pub enum Answer {
     Working,
     Ready,
     NotReady(String),
-    /// The sidecar can't carry any connections over, and drops out of the attempt.
+    /// The sidecar can't move any client connections to the successor, and withdraws from the switchover attempt.
     Unable(String),
 }
 

@@ -22,7 +22,7 @@ pub use follow::Notices;
 
 use crate::{connection::Connection, role_notice::count_listeners};
 
-/// The channels to which a sidecar is subscribed on the master.
+/// The pub/sub channels on the master that a sidecar subscribes to for switchover notices.
 pub const CHANNELS: [&str; 2] = [messages::NOTICES, earlier::HOLD];
 
 /// Returns whether any sidecar is subscribed to switchover notices on `master`, which means that it proxies clients to it.
