@@ -16,8 +16,8 @@ pub struct Capability {
     /// replied in an unexpected format.
     pub read: fn(&[Option<Reply>]) -> Option<Fact>,
     pub untold: Option<Untold>,
-    /// Lists, in human-readable form, what the first server lacks compared with the second. If `None`, the capability is not
-    /// shown in the status.
+    /// Compares this capability's values on two servers, and describes the features that only the second has. If `None`, the
+    /// capability is not shown in the status.
     pub lacking: Option<fn(&Fact, &Fact) -> Vec<String>>,
 }
 
@@ -42,12 +42,12 @@ pub enum Fact {
     Modules(Vec<Module>),
 }
 
-/// The facts a server reported, keyed by capability name. A missing entry means that the server either lacks the capability or
-/// did not report it.
+/// The capability values that a server reported, keyed by name. A missing entry means that the server either lacks the capability
+/// or did not report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<&'static str, Fact>);
 
-/// A loaded module.
+/// The name and version of a module that a server has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
     pub name: String,
@@ -100,7 +100,7 @@ impl Capabilities {
         shown.map(|capability| capability.name).filter(|name| !self.has(name)).collect()
     }
 
-    /// Lists, in human-readable form, what this server lacks compared with `other`.
+    /// Returns human-readable descriptions of the features that the server `other` has and this server lacks.
     #[must_use]
     pub fn lacking(&self, other: &Self, all: &[&Capability]) -> Vec<String> {
         let compared = all.iter().filter_map(|capability| {

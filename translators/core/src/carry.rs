@@ -11,11 +11,11 @@ use crate::{Release, Side};
 /// Timestamps are relative to an arbitrary fixed point. The output depends only on the input bytes, not on how they are split
 /// across calls.
 pub trait Carrier: Send {
-    /// Consumes bytes from the front of `input` and returns how many were consumed. The caller offers the remainder again after
-    /// any other call. The client is the dialer side.
+    /// Consumes bytes from the front of `input` and returns how many were consumed. The caller must feed any unconsumed bytes
+    /// again after every other call to the carrier. The client is the dialer side.
     fn feed(&mut self, from: Side, input: &[u8], now: Duration, out: &mut Output) -> usize;
 
-    /// Sets when commands are held back.
+    /// Sets the policy for holding back the client's commands.
     fn set_pace(&mut self, pace: Pace);
 
     fn standing(&self) -> Standing;
@@ -45,8 +45,8 @@ pub trait Carrier: Send {
         false
     }
 
-    /// Returns why the session can't move to another server, either yet or at all. The text is a clause about the connection, for
-    /// use in a message.
+    /// Returns the reason that the session can't move to another server, whether temporary or permanent. The text is a clause
+    /// that describes the connection and can be embedded in a message.
     #[doc(hidden)]
     fn obstacle(&self) -> &'static str {
         "a command or reply is under way"
@@ -164,7 +164,7 @@ pub enum Standing {
     Busy,
     /// The only outstanding command is a blocking one. The session can move once the server has dropped that command.
     Blocked,
-    /// The session can move.
+    /// No command or reply is in flight, so the session can move to another server.
     Idle,
     /// The session can move, and is no longer connected to a server.
     Detached,

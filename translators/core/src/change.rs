@@ -1,18 +1,18 @@
 use crate::Grade;
 
-/// A human-readable description of something that one release sends and another doesn't understand.
+/// A human-readable description of a message or encoding that one release sends and another doesn't support.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub part: Part,
-    /// What the sender may emit, in the notation of the server's documentation.
+    /// The message or encoding that the sender may emit, in the notation of the server's documentation.
     pub form: String,
-    /// What the translator sends instead.
+    /// A description of the replacement that the translator sends to the receiver.
     pub instead: String,
     /// Losses that this rewrite can cause, depending on the data.
     pub losses: Vec<LossKind>,
 }
 
-/// A part of the traffic on a link.
+/// A phase of replication traffic: the initial snapshot or the stream that follows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The snapshot of the full data set.

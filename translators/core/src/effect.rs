@@ -11,14 +11,16 @@ use crate::{
 pub enum Effect {
     /// Sends the bytes to the given side.
     Send(Side, Bytes),
-    /// Sends a role message to the given side, ordered relative to the same sender's messages on its other links to that server.
+    /// Sends a role announcement to the given side. The relay keeps it in order with the announcements that its sender makes on
+    /// other links to that server.
     SendRole(Side, RoleMessage),
     /// Asks the relay a question. The session pauses until the [`Answer`] arrives.
     Ask(Question),
-    /// Offers to pair this connection with a second one between the same two servers, as in a dual-channel sync. The second
-    /// connection presents the given key and receives the given bytes. Replaces any earlier offer.
+    /// Registers this connection for pairing with a second one between the same two servers, as in a dual-channel sync. Holds the
+    /// key that the second connection must present, and the pairing data that it then receives. Replaces any earlier
+    /// registration.
     OfferPairing(String, Bytes),
-    /// Sends the bytes from the second connection of a pair to the first, which issued [`Self::OfferPairing`].
+    /// Passes data from the second connection of a pair to the first, which issued [`Self::OfferPairing`].
     SendToPaired(Bytes),
     /// Persists a stream's state, replacing any earlier state, before any later bytes are sent. The write must survive a host
     /// crash.
@@ -56,21 +58,21 @@ pub enum Note {
     /// Reports whether the link is passed through, rewritten or refused, and the release whose format is sent to the receiving
     /// server.
     Decided { verdict: Verdict, target: Option<Release> },
-    /// A message was rewritten by this rule.
+    /// A message was rewritten. Holds the name of the translation rule.
     Translated(&'static str),
     /// A message before and after its translation. Only reported while [`Effects::is_tapped`].
     Tapped(Box<TappedMessage>),
-    /// A complete rewritten snapshot has been sent to the replica without anything in it being refused.
+    /// A rewritten snapshot has been sent to the replica in full, and none of its content was refused.
     SnapshotAccepted,
     /// The dialer is not a server but a tool that reads the listener's data. It receives the data unchanged.
     PlainReader,
-    /// Content was omitted.
+    /// Content was dropped because the receiver can't represent it.
     Lost(Loss),
     /// The receiving server's stream position is ahead of the sender's by this many bytes.
     Shift(i64),
     /// The receiving server was given a separate replication ID, because its offsets may differ from the master's.
     OwnOffsets,
-    /// A request was withheld from the other side. The link stays up.
+    /// A single request was refused instead of being forwarded. The link stays up.
     Refused(Refusal),
     /// The receiving server has received the snapshot, which was transferred on a separate connection.
     Synced,
@@ -81,11 +83,11 @@ pub enum Note {
 /// What a shadow translation would have done if its output were actually sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shadowed {
-    /// A message would have been rewritten by this rule.
+    /// A message would have been rewritten. Holds the name of the translation rule.
     Translated(&'static str),
-    /// Content would have been omitted.
+    /// Content would have been dropped because the shadow translation's target release can't represent it.
     Lost(Loss),
-    /// The translation would have closed the link for this reason. The link stays up, but shadowing stops.
+    /// A real translation would have closed the link with the given fault. The link stays up, but shadow translation stops.
     Ended(FaultKind),
 }
 
@@ -104,7 +106,7 @@ pub enum Question {
     /// Asks the relay to identify the servers at both ends of a client connection, including whether the dialer is a server at
     /// all.
     Client,
-    /// Requests this stream's saved state for the server at each end.
+    /// Requests the dialer's and the listener's saved state for the replication stream with the given ID.
     Stream(String),
     /// Asks whether the dialer, a replica about to take over from its master, can detect when it has fully caught up.
     CanHandOver,
@@ -133,13 +135,13 @@ pub enum Content {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Answers [`Question::Ends`]. A release is `None` if it can't be determined; names are always known and are stable across
-    /// reconnects.
+    /// Answers [`Question::Ends`] with the server at each end of the link. A server's release is `None` if it can't be
+    /// determined, but its name is always known and is stable across reconnects.
     ///
-    /// * `refuse_early`: a refusal of this dialer that is too recent to allow a retry.
-    /// * `refused_before`: an older refusal, if the dialer has not linked successfully since.
-    /// * `joined`: the bytes offered by the paired connection, if there is one.
-    /// * `settings`: the settings specific to this peer, if any.
+    /// * `refuse_early`: the reason that the dialer was last refused, if it is too soon for a retry.
+    /// * `refused_before`: the reason for an older refusal, if the dialer has not connected successfully since.
+    /// * `joined`: the pairing data from the first connection, if this is the second connection of a pair.
+    /// * `settings`: the operator's settings for this peer, if any.
     Ends {
         dialer: End,
         listener: End,

@@ -7,7 +7,7 @@ pub struct Fault {
     pub kind: FaultKind,
     /// The side that sent the offending bytes.
     pub side: Side,
-    /// Number of bytes consumed from that side before the fault.
+    /// Number of bytes consumed from the offending side before the fault.
     pub position: u64,
 }
 

@@ -74,12 +74,12 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// Returns the names of the rules that an operator can switch off.
+    /// Returns the names of the translation rules that an operator can disable.
     fn rules(&self) -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// Returns whether disabling this rule could send `to` something that it can't read.
+    /// Returns whether a translation rule is required, because release `to` could receive unreadable messages without it.
     fn needs_rule(&self, _rule: &str, _from: &Release, _to: &Release) -> bool {
         false
     }
@@ -100,7 +100,7 @@ pub trait Protocol: Send + Sync {
 pub struct UnknownSetting {
     /// Line number, starting at 1.
     pub line: usize,
-    /// The option, or the part of it, that the release doesn't recognize.
+    /// The unsupported config option, or the unsupported part of that option.
     pub name: String,
 }
 
@@ -155,8 +155,8 @@ pub enum Flow {
     Hold,
 }
 
-/// What is known about a connection before its first byte arrives. Information from the traffic itself takes precedence, because
-/// an upgrade replaces the server behind an address.
+/// The context available to a session before its first byte arrives. Information from the traffic itself takes precedence,
+/// because an upgrade replaces the server behind an address.
 #[derive(Clone, Debug)]
 pub struct Hints {
     /// The side that the sidecar's local server is on.
@@ -210,7 +210,7 @@ const SHADOW: &str = "shadow:";
 /// The sidecar's translation mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Send each peer what its release understands.
+    /// Translate traffic as needed for each peer's release.
     Auto,
     /// Pass all bytes unchanged.
     Off,

@@ -108,7 +108,7 @@ pub struct ParseReleaseError {
 pub enum Verdict {
     /// Pass all bytes unchanged.
     Same,
-    /// Rewrite what the receiver does not understand.
+    /// Rewrite the messages that the receiver's release doesn't support.
     Rewrite,
     /// Refuse the link for the given reason.
     Refuse(Refusal),
