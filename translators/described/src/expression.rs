@@ -21,7 +21,7 @@ pub enum Term {
     Path(Vec<String>),
     /// An enum value, such as `kinds::write`.
     EnumValue(Vec<String>),
-    /// A property access on something other than a path, such as `kinds::write.to_i`.
+    /// A property access on an expression that isn't a plain path, such as `kinds::write.to_i`.
     Property(Box<Expression>, String),
     Unary(Unary, Box<Expression>),
     Binary(Operator, Box<Expression>, Box<Expression>),

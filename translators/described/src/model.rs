@@ -161,14 +161,14 @@ pub enum DefaultValue {
 /// How to handle content that the receiver can't represent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LossRule {
-    /// The link is refused.
+    /// Content that the receiver can't represent causes the link to be refused.
     #[default]
     Refuse,
-    /// The content is omitted if the operator allows losses.
+    /// The content is dropped only if the operator allows data loss. Holds the loss kind.
     Loss(&'static str),
-    /// The content is omitted and counted.
+    /// The content is always dropped, and counted under the given loss kind.
     Omit(&'static str),
-    /// The content is omitted and not counted.
+    /// The content is dropped without being counted as a loss.
     Silent,
 }
 

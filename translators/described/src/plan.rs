@@ -119,10 +119,10 @@ pub enum Op {
     /// Inserts bytes that the sender's layout lacks. The name identifies the inserted fields in reports.
     Insert(Box<[u8]>, Name),
     InsertNumber(Box<InsertNumber>),
-    /// Sets the size or count of a field that has no content: 0 for empty, or the sender's value for null.
+    /// Writes the size or count for an empty or null field. An empty field gets 0, while a null field keeps the special length
+    /// with which the sender encoded null.
     SetLength(Back, Expr, Name),
-    /// Refuses the message because, given the translated length, the receiver expects the named field, and there is no value to
-    /// write for it.
+    /// Refuses the message because the named field has no value, although the translated length makes the receiver expect one.
     RefuseMissing(Name),
     /// Replaces the sender's constant with the receiver's equivalent constant.
     Replace(Box<[u8]>, Box<[u8]>),

@@ -259,7 +259,7 @@ mod tests {
         assert!(!questions.add(None, question(7)));
     }
 
-    /// One request can stay outstanding while many later ones are answered.
+    /// The queue must stay small even if one request remains outstanding while many later ones are answered.
     #[test]
     fn answered_questions_take_no_room() {
         let mut questions = Questions::new(7);

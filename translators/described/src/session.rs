@@ -49,7 +49,7 @@ enum State {
     Spliced,
 }
 
-/// What is known about the server at one end of the link.
+/// The release of the server at one end of the link, and how it was determined.
 #[derive(Clone, Copy, Default)]
 struct End {
     /// Index of the server's release in the description.

@@ -22,7 +22,7 @@ pub struct ShownMessage {
     pub changes: Vec<ShownChange>,
 }
 
-/// A difference between what is sent and what is received.
+/// A change that translation makes to a message, described for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownChange {
     /// A description of the difference, such as "adds `priority` of `write`".
@@ -97,7 +97,7 @@ struct Walk<'a> {
     /// The slot that holds the message kind, and the kind being described.
     kind: Option<(Slot, i128)>,
     changes: Vec<ShownChange>,
-    /// Set once the whole message is known to be dropped, which stops the walk.
+    /// Whether the whole message is known to be dropped, so that no further changes need to be collected.
     is_over: bool,
     /// Number of operations so far that can change the size of the message.
     resizes: usize,

@@ -24,8 +24,7 @@ const BLOCK_BYTES: usize = 64;
 pub struct Template {
     fields: Fields,
     list: Option<List>,
-    /// The length field in the output, and a constant. The field's value is the end offset of the data it covers, minus the
-    /// constant.
+    /// The output's length field, and the constant to subtract from the end offset of the covered data to get that field's value.
     length: (Field, i64),
     /// The trailing checksum, which covers everything before it.
     sum: Option<(ChecksumAlgorithm, NumberType)>,

@@ -2,7 +2,7 @@
 
 use crate::model::Model;
 
-/// State of an unframed section that is in progress.
+/// Parser state within an unframed section, a part of the stream that isn't divided into messages.
 #[derive(Debug)]
 pub enum Unframed {
     /// Opaque bytes, forwarded unchanged until the end marker.

@@ -22,7 +22,7 @@ static NOTHING: Content = Content::Constant(Vec::new());
 /// Maximum size of a default value that is stored pre-padded in the plan. Larger defaults are padded per message.
 const PADDED_DEFAULT_BYTES_MAX: usize = 4096;
 
-/// For each value of a switch expression that the sender and the receiver share, the case that each of them selects.
+/// Maps each value of a shared switch expression to the sender's case and the receiver's case.
 type Pairs = BTreeMap<i128, (i128, i128)>;
 
 /// A field's position in a layout, paired with the type of content to compile for it.

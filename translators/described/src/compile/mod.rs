@@ -68,13 +68,13 @@ const VIEWS: [View; 2] = [View::Source, View::Target];
 struct Frame {
     kind: usize,
     parent: Option<FrameAt>,
-    /// What is known about each field's value, indexed by the field's position in the type.
+    /// Compile-time information about each field's value, indexed by the field's position in the type.
     bound: Vec<Bound>,
 }
 
 type FrameAt = usize;
 
-/// What the compiler knows about a field's value.
+/// Compile-time information about a field's value.
 #[derive(Clone, Debug, PartialEq)]
 enum Bound {
     /// The field comes later in the message and hasn't been read yet.

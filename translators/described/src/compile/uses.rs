@@ -11,7 +11,7 @@ use crate::{
 
 #[derive(Default)]
 pub(super) struct Uses {
-    /// Names of the fields referenced by any expression.
+    /// Names of the fields that are referenced by at least one expression.
     pub named: BTreeSet<String>,
     /// Names of the fields referenced from outside the type that declares them.
     pub exported: BTreeSet<String>,

@@ -193,7 +193,7 @@ fn stream(from_new: bool) -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    /// Most messages take a fast path unless the link is tapped.
+    /// Compares the fast paths with the interpreter. Most messages take a fast path, but tapping the link disables them.
     #[test]
     fn the_short_way_leads_to_the_same_bytes(
         streams in prop::collection::vec((stream(false), stream(true)), 1..4),

@@ -207,7 +207,7 @@ fn an_answer_without_a_question_is_refused_if_its_form_depends_on_it() {
     assert_eq!(link.received[0], message(3, b"push"));
 }
 
-/// Each refusal reports what is missing from the description.
+/// Each refusal must include a hint that explains what to add to the protocol description.
 #[test]
 fn the_mend_of_a_refusal_helps() {
     let types = "  write:

@@ -8,7 +8,7 @@ use crate::{
     link::Link,
 };
 
-/// The same sample messages (drawings), encoded for each release.
+/// Sample messages of the test protocol, encoded for release 1.0. `NEW` holds their encoding for release 2.0.
 const OLD: &[u8] = include_bytes!("../captures/language/old.dialer.language-1.0");
 const NEW: &[u8] = include_bytes!("../captures/language/new.dialer.language-2.0");
 const PASSWORD: &str = "sesame";

@@ -28,7 +28,8 @@ use segue_core::Side;
 use segue_described::Decoded;
 use tempfile::TempDir;
 
-/// Environment variable that specifies a directory with the official tools, overriding the one that `cargo verify` fills.
+/// Environment variable that specifies the directory of the official Kaitai tools, overriding the copy installed by
+/// `cargo verify`.
 const TOOLS: &str = "SEGUE_KAITAI";
 
 fn tools() -> PathBuf {
@@ -113,8 +114,8 @@ fn the_official_tools_read_the_same() {
     }
 }
 
-/// Translates messages of generated descriptions in both directions, and checks the results with the official parsers. Returns the
-/// number of messages checked.
+/// Generates a protocol description from each seed, translates random messages in both directions, and verifies the output with
+/// parsers built by the official Kaitai compiler. Returns the number of messages checked.
 fn check_generated(seeds: Range<u64>, messages: usize) -> usize {
     let (sources, mut files, mut questions, mut expected) =
         (tempfile::tempdir().unwrap(), vec![], vec![], vec![]);

@@ -190,8 +190,8 @@ impl Types {
         self.add(&[format!("id: mark, {MARK}"), content])
     }
 
-    /// Returns the entries for a field, its length, and any field that depends on the length. `keys` must end with the name of the
-    /// key that takes the length.
+    /// Returns the `seq` entries for a variable-length field, its length field, and any field that depends on the length. `keys`
+    /// must end with the YAML key whose value is the length expression, such as `size`.
     fn measured(&mut self, at: usize, keys: &str, length: Length, dependent: Dependent) -> Entries {
         let (mut entries, length) = self.length(at, length);
         let guard = (dependent == Dependent::Guard).then(|| format!("{length} > 0"));

@@ -45,7 +45,7 @@ enum Int {
 enum Length {
     /// An integer that holds the length plus a bias. The array has the bias for each release.
     Plain(Int, [u8; 2]),
-    /// Two bytes in the old release, four in the new one.
+    /// The length field is two bytes wide in the old release, and four in the new one.
     Widened,
     /// A two-byte field in the old release, replaced by a separate varint field in the new one.
     Replaced,
