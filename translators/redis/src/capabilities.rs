@@ -13,8 +13,8 @@ const ASK_CLUSTER: &[&str] = &["INFO", "cluster"];
 /// A capability, and the consequences of a replica lacking it.
 pub struct Entry {
     pub asked: Capability,
-    /// Returns whether the replica is known to lack something that its master has. If so, their link is rewritten even if both
-    /// run the same release.
+    /// Returns whether the replica is known to fall short of its master in this capability. If so, their link is translated even
+    /// if both run the same release.
     is_missing: fn(&Configuration) -> bool,
     /// Kinds of loss caused by lacking the capability, regardless of the replica's release.
     losses: &'static [&'static str],
@@ -71,7 +71,7 @@ pub fn asked() -> Vec<&'static Capability> {
     CAPABILITIES.iter().map(|entry| &entry.asked).collect()
 }
 
-/// Returns whether a receiver is known to lack something that the sender has.
+/// Returns whether the receiver is known to lack any of the sender's capabilities, such as a database or a module.
 pub fn lacks_anything(configuration: &Configuration) -> bool {
     CAPABILITIES.iter().any(|entry| (entry.is_missing)(configuration))
 }

@@ -71,7 +71,7 @@ pub struct ReplicationIdentity {
     pub follower: String,
     /// A separate replication ID used only by this replica, if it has one.
     pub own_replid: Option<String>,
-    /// The key of the state saved under the replica's previous replica-specific replication ID. That state is kept until the
+    /// The storage key of the state saved under the previous replica-specific replication ID. That state is kept until the
     /// replica acknowledges an offset under the new ID.
     pub earlier: Option<StreamKey>,
     /// Whether the replica is missing content that the loss policy allowed to be dropped.
@@ -110,7 +110,7 @@ const SENDS_TIMED_SET: Since = since::common(6, 2);
 /// Journal size above which the whole offset map is saved again.
 const JOURNAL_BYTES_MAX: usize = 1 << 20;
 
-/// The result of feeding the stream.
+/// The result of feeding input to the command stream: translation either continues, or needs the session to act first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fed {
     Continues,
@@ -441,8 +441,8 @@ impl CommandStream {
         out.send(REPLICA, raw);
     }
 
-    /// Sends the translated command `older` in place of `taken` input bytes. It is padded with blank lines to the original
-    /// length, minus however many bytes the replica's offset is already ahead of the master's.
+    /// Sends the translated command `older` in place of `taken` input bytes. Blank lines pad it to the original length, less any
+    /// lead that the replica's offset has over the master's.
     fn emit(&mut self, taken: usize, older: &[u8], out: &mut Effects) {
         let shift = self.map.shift();
         let room = usize::try_from(shift).unwrap_or(0);
@@ -462,8 +462,8 @@ impl CommandStream {
         }
     }
 
-    /// Replaces `taken` input bytes that have no effect with fewer blank lines, so that the replica's offset is less far ahead of
-    /// the master's. At least `least` blank lines are sent.
+    /// Reduces the lead of the replica's offset over the master's, by replacing `taken` bytes of no-op input with a shorter run
+    /// of blank lines. At least `least` blank lines are sent.
     fn absorb_shift(&mut self, taken: usize, least: usize, rule: &'static str, out: &mut Effects) {
         let room = usize::try_from(self.map.shift()).unwrap_or(0);
         let blank_lines = taken.saturating_sub(room).max(least);

@@ -38,7 +38,7 @@ impl Configuration {
         Self { databases, modules, replica: replica.clone() }
     }
 
-    /// Returns whether the receiver is known to lack something that the sender has.
+    /// Returns whether the receiver is known to lack any of the sender's capabilities, such as a database or a module.
     pub fn lacks_anything(&self) -> bool {
         capabilities::lacks_anything(self)
     }
@@ -47,7 +47,7 @@ impl Configuration {
         self.databases.is_some_and(|databases| db >= databases)
     }
 
-    /// Returns whether this loss is caused by the configuration, so that a different release wouldn't avoid it.
+    /// Returns whether `loss` is caused by the receiver's configuration, in which case a different release wouldn't avoid it.
     pub fn causes(&self, loss: &Loss) -> bool {
         capabilities::causes(self, loss)
     }
@@ -66,9 +66,9 @@ pub struct TargetStore {
 /// The modules loaded on both the target server and the server that wrote the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedModules {
-    /// Every module that has content in the file.
+    /// The target server has every module whose data appears in the file.
     All,
-    /// Only these modules, named as in `MODULE LIST`.
+    /// The servers share only the listed modules, identified by their `MODULE LIST` names.
     Named(Vec<String>),
 }
 

@@ -23,9 +23,9 @@ use crate::{
 /// The kind of a command from the dialer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum CommandKind {
-    /// A step of the handshake, answered with one line.
+    /// A handshake command that gets a single-line reply.
     Step,
-    /// A `REPLCONF …`, answered with one line.
+    /// A `REPLCONF` command, which gets a single-line reply.
     Replconf,
     /// `PSYNC id offset [FAILOVER]`.
     Psync,
@@ -45,7 +45,7 @@ pub fn kind(name: &[u8]) -> CommandKind {
     }
 }
 
-/// What a replica has announced about itself during the handshake.
+/// The address, version and capabilities that a replica has announced during the handshake.
 #[derive(Debug, Default)]
 pub struct Announced {
     pub listening_port: Option<u16>,

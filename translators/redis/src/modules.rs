@@ -132,8 +132,8 @@ const GRAMMARS: &[(&str, &[u64])] = &[
 
 /// Module names that Redis and Valkey both use for unrelated modules.
 const NAMESAKES: &[&str] = &["bf", "search"];
-/// The version that separates Valkey's modules from the unrelated Redis modules of the same name. Valkey's versions are below it,
-/// and the Redis modules had long passed it when Valkey's first appeared.
+/// The version threshold that distinguishes Valkey's modules from unrelated Redis modules of the same name. Valkey's module
+/// versions are below it, whereas the Redis modules were well above it by the time Valkey's were released.
 const VALKEYS_END: u64 = version(2, 0, 0);
 
 /// An equivalent module on the other server, which reads the same values but has a different name.
@@ -141,8 +141,8 @@ const VALKEYS_END: u64 = version(2, 0, 0);
 struct Counterpart {
     master: &'static str,
     replica: &'static str,
-    /// Upper bound (exclusive) on the versions of the master's module whose commands have been compared with those of the
-    /// replica's module.
+    /// Exclusive upper bound on the version of the master's module. Command compatibility has only been verified for lower
+    /// versions.
     compared_below: u64,
     /// The first version of the replica's module that supports the master module's commands, except those in `lacking`.
     complete_from: u64,
@@ -229,7 +229,7 @@ impl Loaded {
         self.counterpart.map_or(&self.name, |known| known.replica)
     }
 
-    /// Returns whether the replica understands everything that the module writes.
+    /// Returns whether the replica supports all value encodings and commands of the master's module.
     fn is_understood(&self) -> bool {
         let Some((master, Some(replica))) = self.versions else { return self.versions.is_none() };
         let mut own = ENCODINGS.iter().filter(|encodings| encodings.module == self.name);
@@ -273,7 +273,7 @@ impl Loaded {
         }
     }
 
-    /// Returns whether the replica's module reads a value of this type in this encoding.
+    /// Returns whether the replica's module can load values of the given type and encoding version.
     fn reads(&self, type_name: &str, encoding: u64) -> bool {
         let module = self.replica_name();
         let of_type = |own: &&Encodings| own.module == module && own.type_name == type_name;
@@ -387,7 +387,7 @@ impl MasterModules {
         self.listed.iter().flatten().any(|module| !module.is_understood())
     }
 
-    /// Returns whether the replica understands everything that the master's modules write.
+    /// Returns whether the replica supports all values and commands of the master's modules.
     pub fn all_understood(&self) -> bool {
         !self.is_partial && self.listed.as_ref().map_or(self.passes_unknown, |_| !self.any_missing())
     }
@@ -397,7 +397,7 @@ impl MasterModules {
         self.passes_unknown || self.all_understood()
     }
 
-    /// Returns whether the replica loads a value of this type in this encoding.
+    /// Returns whether the replica can load values of the given module type and encoding version.
     pub fn of_type(&self, name: &str, encoding: u64) -> Support {
         if self.lacks_type(name) {
             return Support::Missing;

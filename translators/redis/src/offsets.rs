@@ -44,8 +44,8 @@ pub struct OffsetMap {
     unwritten: Unwritten,
 }
 
-/// Encoded changes to the offset map that haven't been appended to the saved state yet, and the offsets reached by the last of
-/// them.
+/// Encoded changes to the offset map that haven't been saved yet, along with the replica and master offsets after the last
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unwritten {
     steps: BytesMut,

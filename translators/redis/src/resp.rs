@@ -24,12 +24,13 @@ const NAME_BYTES_MAX: usize = 256;
 /// Redis's own limit on the number of arguments in a command. The size of each argument is limited by `proto-max-bulk-len`.
 const ARGUMENTS_MAX: i64 = 1 << 31;
 
-/// What a command stream starts with.
+/// The result of parsing the first bytes of a command stream.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Head<'a> {
     /// More input is needed to decide.
     Incomplete,
-    /// This many bytes of blank line or empty array, which servers count toward the offset but otherwise ignore.
+    /// A blank line or empty array, with its length in bytes. Servers count it toward the replication offset but otherwise ignore
+    /// it.
     Blank(usize),
     /// The start of a command: its argument count, its name, and the offset just past the name's `\r\n`.
     Command { argc: u64, name: &'a [u8], end: usize },

@@ -27,13 +27,13 @@ pub struct ResumeState {
 /// A replica's position relative to one replication ID.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Position {
-    /// Unknown position: the next sync must be a full one.
+    /// The replica's position is unknown, so it needs a full sync.
     Unknown,
     /// The replica's offset equals its master's.
     MasterReplid,
-    /// The replica has switched from this replication ID to a separate one.
+    /// The replica has switched from its master's replication ID to a replica-specific one.
     Forked,
-    /// This replication ID is specific to the replica.
+    /// The replica uses a replica-specific replication ID. Holds the state of that stream.
     OwnReplid(OwnStream),
 }
 

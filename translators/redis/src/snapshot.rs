@@ -17,7 +17,7 @@ use crate::{
 const REPLICA: Side = Side::Dialer;
 pub const MARK_BYTES: usize = 40;
 
-/// The refusal for a snapshot that is too large to buffer for a reader without EOF framing support.
+/// The refusal used when a snapshot is too large to buffer and the receiver doesn't support EOF-delimited snapshots.
 const NEEDS_MARK: Refusal = Refusal::MissingCapability { capability: "eof" };
 
 /// A snapshot that is being rewritten and streamed to the replica.
@@ -39,7 +39,7 @@ pub struct Snapshot {
 
 /// How the master delimits the end of the snapshot.
 enum End {
-    /// A length in bytes.
+    /// The snapshot is length-prefixed. Holds the length in bytes.
     Length(u64),
     /// The EOF mark announced in the header.
     Mark,
@@ -83,8 +83,8 @@ impl Snapshot {
         })
     }
 
-    /// Forwards the snapshot unchanged to a replica that can load it. The rewriter then only checks that the older release that
-    /// an upgrade started from could represent the content.
+    /// Forwards the snapshot unchanged to a replica that can load it. The rewriter then only verifies that the pre-upgrade
+    /// release could represent the content.
     pub fn keep_original(&mut self) {
         self.rewriter.check_only();
         self.discarded = Some(BytesMut::new());

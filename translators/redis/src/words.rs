@@ -1,15 +1,16 @@
 //! Splits a line of a config file or an AOF manifest into words, with the servers' rules for quotes and escapes.
 
-/// What may follow a closing quote. The servers disagree about this.
+/// Whether a word may continue after a closing quote. Redis and recent Valkey releases parse this case differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterQuote {
-    /// Only whitespace or the end of the line, as in Redis.
+    /// A closing quote must be followed by whitespace or the end of the line, as in Redis.
     WordEnds,
-    /// More of the same word, as in recent releases of Valkey.
+    /// A word may continue after a closing quote, as in recent releases of Valkey.
     WordContinues,
 }
 
-/// Returns the words of a line, or `None` if a quote isn't closed or is followed by something that `after_quote` forbids.
+/// Splits a line into words. Returns `None` if a quote is unclosed, or a closing quote is followed by a character that
+/// `after_quote` forbids.
 #[must_use]
 pub fn split(line: &[u8], after_quote: AfterQuote) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();

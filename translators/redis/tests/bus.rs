@@ -21,7 +21,7 @@ struct Bus {
     replica_offset: Option<u64>,
     input: [BytesMut; 2],
     sent: [Vec<u8>; 2],
-    /// The pings that the session sent with ordering enforced, each with the side that receives it.
+    /// The pings that the session sent as ordered role announcements, each with the receiving side.
     roles: Vec<(Side, RoleMessage)>,
     asked: Vec<Question>,
     notes: Vec<Note>,

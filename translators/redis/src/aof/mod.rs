@@ -32,9 +32,9 @@ const DIRECTORIES: Since = since::common(7, 0);
 /// How a release stores its AOF on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// A single file.
+    /// The AOF is a single file.
     File,
-    /// A directory with a manifest.
+    /// The AOF is a directory of files that are listed in a manifest.
     Folder,
 }
 

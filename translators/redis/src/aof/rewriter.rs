@@ -48,7 +48,7 @@ pub struct Rewriter {
     files_ended: u64,
     /// Number of bytes read and written for the current file.
     done: Kept,
-    /// The value of `done` at the end of the last command that left no transaction open.
+    /// The input and output byte counts at the end of the last command that left no transaction open.
     kept: Kept,
     /// Summary of the input so far, excluding the snapshot currently being read.
     content: Content,

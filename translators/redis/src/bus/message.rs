@@ -111,7 +111,7 @@ impl Sender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extensions {
     All,
-    /// Extensions that Redis and Valkey agree on.
+    /// Only the ping extensions that have the same meaning in Redis and Valkey.
     Common,
     /// No extensions: releases before 7.0 drop a ping that has any.
     None,

@@ -51,7 +51,7 @@ pub struct BusSession {
 struct Answered(Option<u64>);
 
 enum Phase {
-    /// Before the first message.
+    /// Waiting for the dialer's first cluster bus message.
     Begin,
     Asked,
     Answered {

@@ -20,7 +20,7 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 /// The class of a command, determined from its name alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Produces one reply and doesn't change the session state.
+    /// The command produces one reply and doesn't change the session state.
     Plain,
     Auth,
     Hello,
@@ -44,7 +44,8 @@ pub enum Kind {
     Blocking(TimeoutAt),
     /// Blocks until the connection's own writes are replicated or synced.
     Wait,
-    /// Ties the session to this server, because it creates state that can't be restored or replies that can't be counted.
+    /// The command prevents the session from moving to another server, because it creates state that can't be restored or
+    /// produces replies that can't be counted.
     Binding,
     Replication,
     Restore,
@@ -139,11 +140,11 @@ impl Kind {
 #[derive(Debug)]
 pub enum Meaning {
     Plain,
-    /// Changes the session if it succeeds.
+    /// The command changes the session state if it succeeds.
     Changes(Change),
     Script(Script),
     Blocks(Blocking),
-    /// Modifies the next command (`CLIENT CACHING`), so both must reach the same server.
+    /// The command affects the one that follows it, as `CLIENT CACHING` does, so both must reach the same server.
     Prefix,
     Binding,
     /// Identifies the client as a sidecar that intends to reach one specific server, so its connection must not be moved.

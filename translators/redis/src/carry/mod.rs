@@ -110,7 +110,8 @@ pub(crate) struct RedisCarrier {
     events: u64,
     /// The last cursor that the current server issued on this connection.
     last_cursor: Option<Cursor>,
-    /// True from a move until the next scan, whose cursor may come from the old master.
+    /// Whether the client's next scan cursor may come from the old master. Set when the session moves, and cleared by the next
+    /// scan.
     may_have_foreign_cursor: bool,
     /// Number of unconsumed bytes at the front of the client's input that have already been sent to the server.
     sent_ahead: usize,
@@ -123,9 +124,9 @@ pub(crate) struct RedisCarrier {
     end: Option<Standing>,
 }
 
-/// The command, or run of commands, that the next replies belong to.
+/// A command, or a run of commands, that is awaiting replies from the server.
 enum Due {
-    /// This many commands that don't change the session state.
+    /// A run of commands that don't change the session state. Holds their count.
     Plain(usize),
     Change(Change),
     Script(Script),

@@ -4,7 +4,7 @@ use super::{state::STATE_BYTES_MAX, *};
 
 const DEMOTED: &str = r"-READONLY\ You\ can't\ write\ against\ a\ read\ only\ replica.";
 
-/// Encodes commands, which semicolons separate.
+/// Encodes a semicolon-separated list of commands in RESP.
 fn commands(text: &str) -> Vec<u8> {
     let mut out = BytesMut::new();
     for command in text.split(';').filter(|command| !command.is_empty()) {
@@ -13,7 +13,7 @@ fn commands(text: &str) -> Vec<u8> {
     out.to_vec()
 }
 
-/// A carrier with the buffers that a relay would keep.
+/// A mock relay that holds the carrier under test, its input and output buffers, and a simulated clock.
 #[derive(Default)]
 struct Relay {
     carrier: RedisCarrier,
@@ -36,7 +36,7 @@ impl Relay {
         self.feed(Side::Dialer, &commands(text))
     }
 
-    /// Spaces stand for line ends, except after a backslash.
+    /// Feeds `text` to the carrier as server output. Each space becomes a CRLF, unless it is escaped with a backslash.
     fn server(&mut self, text: &str) -> &mut Self {
         self.feed(Side::Listener, format!("{text} ").replace(' ', "\r\n").replace("\\\r\n", " ").as_bytes())
     }
@@ -319,7 +319,7 @@ fn a_sidecars_session_for_one_server_is_refused() {
     assert!(Relay::default().client("CLIENT SETNAME segue-switch").is_broken());
 }
 
-/// Commands with their replies. Messages can come between any two.
+/// Sample commands, each paired with the server's replies. Push messages may arrive between any two replies.
 const DIALOGUE: [(&str, &str); 13] = [
     ("HSCAN h 7 COUNT 1", "*2\r\n$2\r\n12\r\n*0\r\n"),
     ("EVALSHA abc 0", "-NOSCRIPT\r\n"),

@@ -12,8 +12,8 @@ pub struct ItemState {
     /// The leading bytes of the item's key or library code. Only captured for some items.
     pub text: Vec<u8>,
     pub lost: bool,
-    /// The module whose auxiliary data is being dropped, as long as that data has been all zeros. Some modules write empty
-    /// auxiliary data, and dropping it isn't a loss.
+    /// The name of the module whose auxiliary data is being dropped, if that data has been all zeros so far. Some modules write
+    /// empty auxiliary data, and dropping it isn't a loss.
     pub zeros_of: Option<String>,
     pub stream: Stream,
     /// A count saved for a later [`Op::Times`](super::layout::Op::Times), which repeats fields that don't directly follow their
@@ -41,7 +41,7 @@ pub struct Stream {
 pub const TEXT_BYTES_MAX: usize = 512;
 
 impl ItemState {
-    /// Prepares for a new item.
+    /// Resets the parser state for the next RDB item.
     pub fn reset(&mut self, keyed: bool) {
         self.text.clear();
         self.keyed = keyed;

@@ -56,7 +56,7 @@ pub enum Fallback {
     Lost(&'static str),
 }
 
-/// A type that can replace an item.
+/// An alternative RDB type that an item can be converted to.
 #[derive(Clone, Copy, Debug)]
 pub struct Form {
     pub code: u8,
@@ -68,7 +68,7 @@ pub struct Form {
 /// The part of an item that determines whether it can be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecidedBy {
-    /// The type byte or opcode alone.
+    /// The type byte or opcode alone determines whether the item can be kept.
     Code,
     /// The ID of the module that the item belongs to.
     Module,
@@ -113,7 +113,7 @@ pub enum Op {
     Element,
     /// A sequence of module values, each preceded by its type tag and terminated by tag 0.
     ModuleValues,
-    /// Reads nothing, and writes a field that exists only in the converted encoding.
+    /// Writes a field that exists only in the converted encoding, without consuming any input.
     Own(TargetField),
     /// The consumers of a stream group, laid out like [`Op::Repeat`]. A conversion may add one more consumer; see [`Op::Nacked`].
     Consumers(&'static [Step]),
@@ -127,7 +127,7 @@ pub enum Op {
 pub enum TargetField {
     /// Writes nothing, and records that the hash loses its field TTLs.
     NoFieldTtls,
-    /// Writes no field, but outputs the part of the hash that was held back, now that the hash is known to keep its field TTLs.
+    /// Flushes the deferred output of a hash once its field TTLs are known to be preserved. Writes no field of its own.
     KeptFieldTtls,
     /// Writes no field, but holds back the following output so that the next [`TargetField::FieldTtlNumber`] can be written in
     /// front of it.
@@ -186,9 +186,9 @@ pub enum FieldKind {
     StreamMaxDeleted,
     StreamEntriesAdded,
     ConsumerActiveTime,
-    /// A limit on how long (in seconds) or how many producer IDs a stream remembers for idempotence.
+    /// One of a stream's idempotence limits: the retention time of producer IDs in seconds, or their maximum number.
     IdempotenceSetting,
-    /// The number of producer IDs that a stream has remembered.
+    /// The number of producer IDs that have been recorded in a stream for idempotence.
     IdempotenceAdded,
     /// The earliest TTL in a hash or set, in Unix ms, or 0 if no field or member has a TTL.
     HashMinTtl,

@@ -4,12 +4,12 @@
 use super::{items::ITEMS, modules::MODULES};
 use crate::releases::{Pair, StoreVersion};
 
-/// A group of items that are handled the same way.
+/// A row in the summary of snapshot changes, covering RDB items that share one conversion.
 #[derive(Debug)]
 pub struct Row {
     /// Names of RDB items or bundled modules.
     items: &'static [&'static str],
-    /// Equivalent items of the other server (Redis or Valkey), used instead if the receiver can load one of them.
+    /// Equivalent RDB items in the other product (Redis or Valkey). They are used instead if the receiver can load one of them.
     alike: &'static [&'static str],
     pub form: &'static str,
     pub instead: &'static str,

@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Target {
     pub release: Release,
-    /// Determines which types and opcodes the release loads.
+    /// The target's server version, which determines the RDB types and opcodes that it can load.
     pub level: StoreVersion,
     /// The RDB versions that the release accepts. Accepting a version doesn't imply that it can load every item.
     pub headers: Headers,
@@ -31,7 +31,7 @@ pub struct Target {
     pub lacks_lua: bool,
     /// Whether an upgrade limits the link to this release's formats even though the receiver runs a newer release.
     pub is_pinned: bool,
-    /// Whether the receiver's actual release understands everything that the sender sends.
+    /// Whether the release that the receiver actually runs can read the sender's traffic without translation.
     pub reads_original: bool,
 }
 
@@ -79,8 +79,8 @@ impl Target {
             && losses.iter().all(|loss| is_of_command(loss) || loss.grade != Grade::Data)
     }
 
-    /// Returns whether nothing will be dropped for this receiver. That holds if only an upgrade limits the link to an older
-    /// release's formats, because content that doesn't fit them lifts the limit instead of being dropped.
+    /// Returns whether the receiver is guaranteed to get all data. This is true if the link's only restriction is that an upgrade
+    /// has pinned it to an older release's formats, because incompatible content then lifts the pin instead of being dropped.
     pub fn gets_everything(&self) -> bool {
         self.is_pinned && !self.configuration.lacks_anything() && !self.lacks_lua
     }
@@ -114,21 +114,22 @@ impl Target {
         self.headers.accept(version)
     }
 
-    /// Returns the version to write in place of the one that was sent.
+    /// Returns the RDB version to write: `sent` if the target release accepts it, and otherwise the target's native version.
     #[must_use]
     pub fn version_for(&self, sent: u16) -> u16 {
         if self.accepts(sent) { sent } else { self.headers.written() }
     }
 
-    /// Returns whether the release can load a value with this type byte, interpreted according to its own server's type codes. A
-    /// module value additionally requires the module.
+    /// Returns whether the target release can load a value with this type byte, interpreted in the target's numbering (Redis or
+    /// Valkey). A module value additionally requires the module.
     #[must_use]
     pub fn loads_type(&self, ty: u8) -> bool {
         layout::find(self.headers.codes(), ty)
             .is_some_and(|item| item.role == Role::Value && item.since.has(self.level))
     }
 
-    /// Returns whether an item with this opcode loads unchanged. A module's data (247) also needs the module.
+    /// Returns whether the target release can load an item with this opcode unchanged. Auxiliary module data (opcode 247)
+    /// additionally requires the module.
     #[must_use]
     pub fn loads_opcode(&self, opcode: u8) -> bool {
         layout::find(self.headers.codes(), opcode)
@@ -141,7 +142,7 @@ impl Target {
         self.modules.contains(&name)
     }
 
-    /// Returns whether a value of a module's type loads unchanged in this encoding.
+    /// Returns whether the target can load values of the module type `name` in the given encoding version.
     #[must_use]
     pub fn loads_module_type(&self, name: &str, encoding: u64) -> bool {
         let is_understood = || self.configuration.modules.of_type(name, encoding) == Support::Understood;

@@ -19,7 +19,7 @@
 
 use std::ops::RangeInclusive;
 
-/// Which server's type and opcode numbering a snapshot uses. Since Valkey 9.0, some codes differ from those of Redis.
+/// The numbering of types and opcodes in a snapshot. Since 9.0, some of Valkey's codes differ from those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codes {
     Redis,
@@ -77,7 +77,7 @@ pub fn parse(header: &[u8; HEADER_BYTES]) -> Result<u16, String> {
     Err(format!("{} version {version}; only versions {first} to {last} are known", form.magic))
 }
 
-/// Returns the header for a version.
+/// Returns the RDB file header for `version`: the magic string followed by the version digits.
 pub fn write(version: u16) -> String {
     let [redis, valkey] = &HEADERS;
     let form = if codes(version) == Some(Codes::Valkey) { valkey } else { redis };
@@ -103,12 +103,12 @@ impl Headers {
         Self { redis_newest, valkey_newest: Some(newest) }
     }
 
-    /// Returns the version that the release itself writes.
+    /// Returns the RDB version that the release writes in its own snapshots.
     pub fn written(self) -> u16 {
         self.valkey_newest.unwrap_or(self.redis_newest)
     }
 
-    /// Returns the code numbering that the release uses.
+    /// Returns whether the release uses the Redis or the Valkey numbering of RDB types and opcodes.
     pub fn codes(self) -> Codes {
         if self.valkey_newest.is_some() { Codes::Valkey } else { Codes::Redis }
     }

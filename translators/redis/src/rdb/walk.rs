@@ -326,7 +326,8 @@ impl Walk {
         }
     }
 
-    /// Updates the item state for a number that has just been read, and decides the item's fate if it depends on that number.
+    /// Records a number that has just been read. If the number determines whether the current RDB item is kept, converted or
+    /// dropped, also makes that decision.
     fn notice(
         &mut self,
         kind: FieldKind,

@@ -18,7 +18,7 @@ pub struct ReleaseEntry {
     pub patches_differ: bool,
 }
 
-/// All known releases, grouped by server and ordered from oldest to newest.
+/// All known releases, grouped by product and ordered from oldest to newest.
 const KNOWN: &[ReleaseEntry] = &[
     known(StoreKind::Redis, 5, 0, Some(Headers::redis(9))),
     known(StoreKind::Redis, 6, 0, Some(Headers::redis(9))),
@@ -61,14 +61,12 @@ pub static RELEASES: LazyLock<Vec<Release>> = LazyLock::new(|| {
 pub struct Measured {
     pub level: StoreVersion,
     pub headers: Headers,
-    /// Whether the release is newer than every release of its product that the tables cover, and so may send things that they
-    /// don't list.
+    /// Whether the release is newer than every known release of its product, and so may send unknown commands or encodings.
     pub is_beyond: bool,
 }
 
-/// Returns the version and RDB formats to assume for a sender, using the highest version that its release name could mean. A
-/// release that the tables don't cover is treated as the next newer one that they do, or keeps its own version number if there is
-/// none.
+/// Returns the version and RDB formats to assume for a sender, using the highest version that matches its release name. A release
+/// missing from the tables is treated as the next newer listed release, or keeps its own version number if there is none.
 pub fn sender(release: &Release) -> Option<Measured> {
     let own = StoreVersion { patch: 0, ..level(release)? };
     if let Some(newer) = measured(own.line).find(|known| known.level.descends_from(own)) {
@@ -78,8 +76,8 @@ pub fn sender(release: &Release) -> Option<Measured> {
     Some(Measured { level: own, headers, is_beyond: true })
 }
 
-/// Returns the version and RDB formats to assume for a receiver, using the lowest version that its release name could mean. A
-/// release that the tables don't cover is treated as the next older one that they do or, for an early release of a fork, as the
+/// Returns the version and RDB formats to assume for a receiver, using the lowest version that matches its release name. A
+/// release missing from the tables is treated as the next older listed release. An early release of a fork is treated as the
 /// Redis version that it was forked from.
 pub fn receiver(release: &Release) -> Option<Measured> {
     older(release)?.read_as(release, 0)
@@ -91,8 +89,8 @@ pub fn stand_in(release: &Release) -> Option<Release> {
     Some(Release::new(line.store(), major, minor, None))
 }
 
-/// Returns the release as which a sender's traffic is interpreted. If the tables don't cover the sender's own release, this is
-/// the next newer one that they do, or the sender's own if there is none. Returns `None` for an unknown product.
+/// Returns the release to assume when parsing a sender's traffic. A release missing from the tables maps to the next newer listed
+/// release, or to itself if there is none. Returns `None` for an unknown product.
 pub fn read_as(release: &Release) -> Option<Release> {
     let StoreVersion { line, major, minor, .. } = sender(release)?.level;
     Some(Release::new(line.store(), major, minor, None))
@@ -110,7 +108,7 @@ fn measured(line: StoreKind) -> impl DoubleEndedIterator<Item = &'static Release
     KNOWN.iter().filter(move |known| known.level.line == line && known.headers.is_some())
 }
 
-/// Returns the lowest version that a release name could mean, or `None` for an unknown server.
+/// Returns the lowest version that matches a release name, or `None` for an unknown product.
 pub fn level(release: &Release) -> Option<StoreVersion> {
     let line = StoreKind::ALL.into_iter().find(|line| line.store() == release.store())?;
     let unknown = StoreVersion { line, major: release.major(), minor: release.minor(), patch: 0 };

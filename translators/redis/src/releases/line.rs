@@ -9,7 +9,7 @@ pub enum StoreKind {
 impl StoreKind {
     pub const ALL: [Self; 3] = [Self::Redis, Self::Redict, Self::Valkey];
 
-    /// Returns the server's name as it appears in release names.
+    /// Returns the product name as it appears in release names, such as `valkey`.
     #[must_use]
     pub const fn store(self) -> &'static str {
         match self {

@@ -10,7 +10,7 @@ use std::fmt;
 
 use super::line::{FORKED, Number, StoreKind, StoreVersion};
 
-/// The release in which each server introduced a feature. All later releases of that server have it too.
+/// The first Redis, Redict and Valkey releases that support a feature. All later releases of each product support it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Since {
     redis: Option<Number>,

@@ -171,8 +171,8 @@ impl Rules {
             && self.judged_scripts.accepts(hash).is_none()
     }
 
-    /// Returns whether the replica's release is the master's or a successor of it, and so runs every script the same way. Scripts
-    /// then need no checking: the link is being translated for some other reason, and a direct link would forward them too.
+    /// Returns whether the replica runs the master's release or a later descendant, and so executes every script as the master
+    /// does. Scripts then need no compatibility check, since they would also reach the replica without Segue.
     fn runs_any_script(&self) -> bool {
         self.pair.to.descends_from(self.pair.from)
     }

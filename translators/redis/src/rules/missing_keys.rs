@@ -48,8 +48,8 @@ impl MissingKeys {
         self.keys.is_empty()
     }
 
-    /// Returns whether a command that needs no rewriting also leaves all missing keys untouched, or `None` if more input is
-    /// needed to decide. `command` starts at the command and may extend past its end.
+    /// Returns whether a command that needs no rewriting can be forwarded because it touches no key that the replica is missing.
+    /// Returns `None` if more input is needed. `command` holds the buffered input, which may include later commands.
     pub fn passes(
         &self,
         name: &[u8],

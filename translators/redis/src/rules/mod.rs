@@ -176,7 +176,7 @@ pub enum Handling {
     Collect,
 }
 
-/// The rules that apply between two releases.
+/// The command rewrite rules for a pair of releases, along with the per-link state that they need.
 pub struct Rules {
     pair: Pair,
     policy: LossPolicy,
@@ -409,7 +409,7 @@ fn by_name<'a, T>(map: &'a HashMap<&[u8], T>, name: &[u8]) -> Option<&'a T> {
 
 // === helpers for all families ===
 
-/// A rewrite that emits nothing, for commands that only affect something the older release never had.
+/// A rewrite that drops the command. Used for commands that only affect state that doesn't exist in the older release.
 fn nothing(_: &Command, _: &mut Rewriting<'_>) {}
 
 /// Returns argument `at` in uppercase, or an empty vector if there is no such argument.

@@ -45,7 +45,7 @@ pub struct Names {
 
 #[derive(Default)]
 struct InQuestion {
-    /// The command name being looked up on the servers because it isn't in the command tables, if any.
+    /// The unrecognized command name that the servers are being queried about, if any.
     new: Option<Bytes>,
     /// Original command names whose availability on the replica is being checked.
     needed: Vec<Bytes>,

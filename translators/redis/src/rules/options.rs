@@ -41,7 +41,7 @@ pub(super) enum Start {
     AfterPairs(usize),
     /// The options start after a run of numbers or stream IDs. Holds the argument index at which that run begins.
     AfterNumbers(usize),
-    /// The position depends on other arguments, so the options are listed but never parsed.
+    /// The options have no fixed position, because it depends on other arguments. They are listed in the table but never parsed.
     Somewhere,
 }
 
@@ -67,7 +67,7 @@ enum Takes {
     /// The option takes one argument per key, like `WEIGHTS`. Holds the index of the command argument that gives the number of
     /// keys.
     EachKey(usize),
-    /// A count, followed by this many arguments per item.
+    /// The option takes an item count, followed by the items. Holds the number of arguments per item.
     Counted(usize),
 }
 

@@ -17,7 +17,8 @@ pub struct Rule {
     pub since: Since,
     /// How the value of `since` was determined.
     pub source: Source,
-    /// The first releases that, as masters, send the form with this meaning. The rule doesn't apply to older masters.
+    /// The first releases whose masters replicate this command form with the semantics that the rule assumes. The rule doesn't
+    /// apply to older masters.
     pub sent_from: Option<Since>,
     /// The first releases that reject a form that older releases accept. If set, the rule applies only to those replicas.
     pub refused_from: Option<Since>,
@@ -33,12 +34,13 @@ pub struct Rule {
     pub rewrite: fn(&Command, &mut Rewriting<'_>),
 }
 
-/// How the first releases that understand a form were determined.
+/// The source of a rule's `since` value, which gives the first releases that support a command form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// From `COMMAND DOCS` on the newest servers. `tests/matrix/documents.rs` checks the rules against it.
+    /// The rule's `since` value comes from the `COMMAND DOCS` output of the newest servers, and is verified by
+    /// `tests/matrix/documents.rs`.
     Documents,
-    /// By testing real servers, because the documentation doesn't cover the form.
+    /// The rule's `since` value was found by testing real servers, because the documentation doesn't cover the command form.
     Measured,
 }
 

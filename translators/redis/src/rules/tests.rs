@@ -26,7 +26,7 @@ fn command_of(text: &str) -> Command {
     text.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 
-/// Rewrites a command of an 8.10 master for a release. Scripts appear by their name.
+/// Rewrites a command from a Redis 8.10 master for release `to`. Script bodies in the result are replaced with their names.
 fn rewritten_for(to: &str, text: &str) -> Vec<String> {
     rewritten_by("redis-8.10", to, text)
 }
@@ -35,7 +35,7 @@ fn rewritten_by(from: &str, to: &str, text: &str) -> Vec<String> {
     next_of(&mut rules(from, to), text)
 }
 
-/// Rewrites the next command of a stream.
+/// Rewrites the next command in a replication stream. Returns the resulting commands, followed by `!kind` for each loss.
 fn next_of(rules: &mut Rules, text: &str) -> Vec<String> {
     let rewritten = rules.rewrite_in(command_of(text), &Limits::default(), false);
     let losses = rewritten.losses.iter().map(|lost| format!("!{}", lost.kind));
@@ -68,7 +68,7 @@ fn strings() {
     check("redis-5.0", "SET k v KEEPTTL", &["EVAL {SET_KEEPTTL} 1 k v"]);
 }
 
-/// A master leaves GET in the command if there is an expiry.
+/// A master keeps the `GET` option when it replicates a `SET` that has an expiry.
 #[test]
 fn get_changes_no_data() {
     check("redis-7.0", "SET k v NX GET PXAT 99", &["SET k v NX GET PXAT 99"]);
@@ -112,7 +112,7 @@ fn numbers_are_decimal_for_stores_that_refuse_others() {
     check("redis-8.6", "ZRANGESTORE d s 0x1 0x2 BYSCORE", &["ZRANGESTORE d s 1 2 BYSCORE"]);
 }
 
-/// Keys can have the names of options.
+/// A key name can be identical to an option keyword, such as `STORE` or `ANY`.
 #[test]
 fn the_destination_of_a_search_is_found_by_its_option() {
     check(
@@ -161,7 +161,7 @@ fn keys() {
     check("redis-6.0", "FLUSHDB ASYNC", &["FLUSHDB ASYNC"]);
 }
 
-/// A node of a cluster refuses patterns before 7.4, and keeps the old destination.
+/// Before Redis 7.4, a cluster node rejects `SORT` with a `BY` or `GET` pattern, which would leave a stale destination key.
 #[test]
 fn a_list_that_a_cluster_can_not_sort_is_a_loss() {
     let store = Capabilities::default();
@@ -218,7 +218,7 @@ fn hashes() {
     check("redis-7.4", "HSETEX k EX 9 FIELDS 1 f v", &["DEL k", "!unknown-form"]);
 }
 
-/// Forms that Redis 8.12 and Valkey 9.2 brought.
+/// Covers the commands and options introduced in Redis 8.12 and Valkey 9.2.
 #[test]
 fn newest_commands() {
     let of_redis = |text: &str| rewritten_by("redis-8.12", "redis-8.10", text);
@@ -251,7 +251,8 @@ fn newest_commands() {
     assert_eq!(of_valkey("XACKDEL k g IDS 1 1-1"), ["EVAL {XACKDEL} 1 k KEEPREF g 1-1"]);
 }
 
-/// Valkey 9.2 has the commands of Redis 8.2, but not the same options for trimming, and no `DELEX` without a condition.
+/// Valkey 9.2 supports `XDELEX` and `XACKDEL` from Redis 8.2, but lacks trimming options such as `KEEPREF`, and unconditional
+/// `DELEX`.
 #[test]
 fn valkey_deletes_stream_entries_as_redis_does() {
     for command in ["XDELEX k ACKED IDS 1 1-1", "XACKDEL k g DELREF IDS 1 1-1"] {
@@ -380,7 +381,7 @@ fn an_option_that_the_replica_does_not_know_is_a_loss() {
     check("redis-6.0", "XGROUP NEWER k g", &["DEL k", "!unknown-form"]);
 }
 
-/// A release that no table has may have words of its own in every command.
+/// A release that isn't in the tables may have added options to any command.
 #[test]
 fn an_option_of_an_unknown_release_is_a_loss_in_every_command() {
     let kept = [
@@ -446,7 +447,7 @@ fn a_rule_causes_only_the_losses_that_it_declares() {
     }
 }
 
-/// With the policy `refuse`, a loss of data would end the link at each message.
+/// If a dropped `SPUBLISH` counted as data loss, the `refuse` policy would close the link on every shard message.
 #[test]
 fn messages_that_nobody_can_receive_are_no_loss_of_data() {
     let lost = rules("redis-7.0", "redis-6.2").rewrite(command_of("SPUBLISH c m"), &Limits::default()).losses;
@@ -477,7 +478,7 @@ fn a_command_without_an_older_form_is_a_loss() {
     assert_eq!(rewritten_by("redis-6.2", "redis-6.0", "SCRIPT FLUSH SYNC"), ["SCRIPT FLUSH"]);
 }
 
-/// Losses are logged, and shown to whoever may ask for the status.
+/// Losses must not contain secrets, because they are logged and are visible to anyone who can query the status.
 #[test]
 fn no_loss_repeats_an_argument_that_may_be_secret() {
     for text in [
@@ -586,8 +587,8 @@ fn commands_with_too_many_arguments_are_split_or_lost() {
     assert!(losses[0].what.contains("1048576 arguments"), "{}", losses[0].what);
 }
 
-/// With `lua-replicate-commands no`, 5.0 to 6.2 refuse the writes behind a random answer, unless the script replicates
-/// its effects.
+/// With `lua-replicate-commands no`, Redis 5.0 to 6.2 reject a script's writes after a nondeterministic command, unless the
+/// script enables effects replication.
 #[test]
 fn scripts_that_read_random_answers_replicate_their_effects() {
     for (script, name) in scripts::ALL {

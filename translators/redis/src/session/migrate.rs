@@ -47,7 +47,7 @@ pub(super) struct MigrateClient {
     target: PayloadTarget,
     /// Why atomic slot migration (`CLUSTER SYNCSLOTS`) must be refused on this link, if it must.
     slots_stay: Option<Refusal>,
-    /// Whether the relay has been told if this connection is translated or passed through.
+    /// Whether the verdict for this connection (translate or pass through) has been reported to the relay.
     is_decided: bool,
     /// The remainder of a command that is too large to inspect, and whether to forward it.
     large: Option<(Pass, Large)>,
@@ -66,7 +66,7 @@ enum PayloadTarget {
         target: Box<Target>,
         loads_all: bool,
     },
-    /// The format couldn't be determined, for the given reason.
+    /// The payload format that the listener requires couldn't be determined. Holds the reason.
     Unknown(String),
 }
 
@@ -256,8 +256,8 @@ impl RedisSession {
         }
     }
 
-    /// Returns the release whose format is sent to a server running `target`. An upgrade's limit to the formats of its source
-    /// release is ignored here: it applies only to replication links, where it can be lifted for newer content.
+    /// Returns the release whose payload format is sent to a server running `target`. An operator's pin applies, but an upgrade's
+    /// pin doesn't: that only restricts replication links, where it can be lifted for newer content.
     fn form_for<'a>(&'a self, target: &'a Release) -> &'a Release {
         match &self.hints.mode {
             Mode::Pin(pin) => releases::older(pin, target).unwrap_or(target),

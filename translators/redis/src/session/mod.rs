@@ -100,11 +100,11 @@ pub struct RedisSession {
     snapshot_info: Option<Result<SnapshotInfo, Refusal>>,
     /// Set while the replica is still loading a snapshot sent on a separate connection.
     dual_channel: Option<DualChannel>,
-    /// Whether a sidecar at the master's end translates this link. `None` until that has been asked and answered.
+    /// Whether a sidecar at the master's end translates this link, or `None` until the query to that end has been answered.
     peer_translates: Option<bool>,
     waiting: bool,
     collect: Collect,
-    /// A command from the dialer that is on hold until an outstanding answer arrives.
+    /// A command from the dialer whose processing is deferred until an outstanding query is answered.
     pending: Option<(Bytes, Command)>,
     phase: Phase,
     /// Total bytes consumed from the dialer and from the listener.
@@ -173,9 +173,9 @@ struct Resume {
 /// The stream that a replica resumes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ResumePoint {
-    /// The master's own stream, with equal offsets on both ends.
+    /// The replica resumes under the master's replication ID, with the same offsets as the master.
     MasterReplid,
-    /// The master's own stream, but the next command would make the offsets diverge.
+    /// The replica resumes from an offset in the master's stream, but the next command would make their offsets diverge.
     Diverging,
     /// A stream with the separate replication ID `id`, which was created for the replica `follower`.
     OwnReplid { id: String, follower: String },

@@ -64,7 +64,7 @@ impl RedisSession {
 /// The loss kind for function libraries, which have no key.
 const FUNCTION_LIBRARY: &str = "function-library";
 
-/// Returns the content that a loss refers to, if it is something that can be looked up on the master.
+/// Returns the key, database or function libraries affected by a loss, or `None` if the content can't be looked up on the master.
 fn content(loss: &Loss, pair: &Pair) -> Option<Content> {
     if pair.rdb.configuration.lacks_database(loss.db) {
         return Some(Content::Database(loss.db));

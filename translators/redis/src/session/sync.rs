@@ -36,8 +36,8 @@ use crate::{
 };
 
 impl RedisSession {
-    /// If the dialer is a tool rather than a replica, returns the release whose formats an operator or an upgrade has limited the
-    /// links to. Returns `None` for a replica, or if there is no such limit.
+    /// Returns the release that an operator or an upgrade has pinned the link to, if the dialer is a tool. Returns `None` for a
+    /// replica or an unpinned link.
     pub(super) fn pinned_for_reader(&self) -> Option<&Release> {
         match &self.hints.mode {
             Mode::Pin(release) | Mode::Upgrade(release) => Some(release).filter(|_| !self.is_replica()),

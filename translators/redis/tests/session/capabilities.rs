@@ -299,7 +299,7 @@ fn a_pin_gives_way_only_to_content_that_the_replicas_own_release_can_hold() {
     assert_eq!(degraded.fault, None);
 }
 
-/// Some newer commands store nothing, and others only store data that the old release supports.
+/// A command that the old release lacks needn't lift the pin if it stores no data, or only data that the old release supports.
 #[test]
 fn a_pin_stays_if_the_old_release_lacks_only_the_command() {
     for on_loss in [LossPolicy::Refuse, LossPolicy::Degrade] {

@@ -38,7 +38,7 @@ fn redis_streaming(mode: Mode) -> Link {
     link
 }
 
-/// Opens a Redis replica's snapshot connection, paired with a main connection that offered the bytes in `offered`.
+/// Opens a Redis replica's snapshot connection. `offered` is the pairing data from its main connection.
 fn redis_second(mode: Mode, offered: &'static str) -> Link {
     joined(Link::with_two_connections("redis-8.0.2", "redis-8.10", mode), offered)
 }

@@ -39,9 +39,9 @@ pub struct Link {
     pub refused_before: Option<Refusal>,
     /// The simulated result of checking whether the master still has the content that caused a refusal.
     pub held: Held,
-    /// The bytes that the other connection of a dual-channel sync offers when the two are paired.
+    /// The pairing data that this session receives from the main connection of a dual-channel sync.
     pub joined: Option<Bytes>,
-    /// The bytes that the other connection of a dual-channel sync passes to this session after pairing.
+    /// The snapshot details that this session receives from the snapshot connection of a dual-channel sync.
     pub paired_bytes: Option<Bytes>,
     /// Settings that the operator configured for this specific peer.
     pub settings: Option<PeerSettings>,

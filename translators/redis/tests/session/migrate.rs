@@ -24,7 +24,7 @@ fn restore(key: &str, payload: &[u8]) -> Bytes {
     bulk("RESTORE-ASKING", &[key.as_bytes(), b"0", payload, b"REPLACE"])
 }
 
-/// Opens a link whose dialer is the newer server.
+/// Opens a link for a `MIGRATE` from Redis 8.0.6 to 6.0.
 fn migration(on_loss: LossPolicy) -> Link {
     Link::open(Some("redis-8.0.6"), Some("redis-6.0"), Mode::Auto, on_loss)
 }
@@ -62,7 +62,8 @@ fn payloads_are_rewritten_for_the_target() {
     assert!(link.replica_got().ends_with("BUSYKEY Target key name already exists.\r\n"));
 }
 
-/// An upgrade's pin doesn't block the payload here. It is lifted for such content when the target server replicates it.
+/// An upgrade's pin doesn't apply to `MIGRATE` payloads. If a value needs a newer format, the pin is lifted when the target
+/// server replicates that value.
 #[test]
 fn an_upgrade_refuses_no_payload_that_the_target_can_load() {
     let upgrade = Mode::Upgrade("redis-7.0".parse().unwrap());

@@ -48,7 +48,7 @@ fn stream(texts: &[&str]) -> Vec<u8> {
     texts.iter().flat_map(|text| (command(text) + "\n").into_bytes()).collect()
 }
 
-/// The commands that the replica should end up executing, and how many of them are due after each byte of the master's stream.
+/// The commands that the replica should execute, and how many it should have executed after each byte of the master's stream.
 struct Expected {
     done: Vec<String>,
     after: Vec<usize>,

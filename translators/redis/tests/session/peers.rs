@@ -69,7 +69,7 @@ fn no_sidecar_is_asked_between_equal_releases() {
     assert!(link.master_got().ends_with(&command("PSYNC ? -1")));
 }
 
-/// The two sidecars learn about an upgrade at different times.
+/// The master's and the replica's sidecar may learn of an upgrade at different times.
 #[test]
 fn a_sidecar_at_the_masters_end_translates_for_equal_releases_during_an_upgrade() {
     let upgrade = Mode::Upgrade("redis-6.0".parse().unwrap());

@@ -153,7 +153,7 @@ fn state_is_saved_before_the_bytes_that_rely_on_it() {
     }
 }
 
-/// A full sync restores the key that was deleted on the replica.
+/// If translation deleted a key whose type the replica supports, the next link must restore it with a full sync.
 #[test]
 fn a_replica_without_a_key_that_it_could_have_gets_a_full_sync() {
     // Only the offsets of the older replica differ from its master's.
@@ -310,7 +310,7 @@ fn a_master_hands_over_only_to_a_replica_whose_offset_never_differed() {
     }
 }
 
-/// The master may have sent the script's source on an earlier link, which dropped it.
+/// After a partial resync, `EVALSHA` may refer to a script whose source was dropped on an earlier link.
 #[test]
 fn a_script_that_only_an_earlier_link_has_judged_leads_to_a_full_sync() {
     let run = command(&format!("EVALSHA {} 1 key", "a".repeat(40)));

@@ -97,7 +97,7 @@ fn a_pinned_reader_is_recognized_behind_other_commands() {
     }
 }
 
-/// The replies to the earlier commands contain lines that look like a reply to `SYNC`.
+/// The replies to the commands before `SYNC` deliberately contain lines that look like a snapshot header.
 #[test]
 fn a_pinned_client_can_request_a_snapshot_after_any_commands() {
     let requests =
@@ -192,7 +192,8 @@ fn a_pinned_tool_that_reads_by_psync_gets_the_pinned_form() {
     }
 }
 
-/// An older replica would discard its data before finding that it can't load the snapshot.
+/// If an older replica were treated as a tool, it would receive an untranslated snapshot, and discard its data before failing to
+/// load that snapshot.
 #[test]
 fn a_replica_that_cannot_be_reached_is_not_taken_for_a_tool() {
     for mode in [Mode::Auto, Mode::Pin("redis-6.0".parse().unwrap())] {
@@ -348,7 +349,7 @@ fn a_request_in_the_middle_of_the_stream_is_malformed() {
 
 #[test]
 fn a_full_sync_between_upgraded_nodes_is_checked_but_not_rewritten() {
-    /// A hash with one field in a listpack, which 6.0 can't load.
+    /// An RDB entry for a listpack-encoded hash with one field. Redis 6.0 can't load this encoding.
     const HASH: &[u8] = b"\x10\x01h\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff";
     let sync = |rdb: &[u8]| {
         let upgrade = Mode::Upgrade("redis-6.0".parse().unwrap());

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Each command is followed by what the replica gets in its place.
+/// Rewrites a sequence of commands and checks the results. Each step pairs a master's command with the expected output and
+/// losses.
 #[track_caller]
 fn check_stream(rules: &mut Rules, steps: &[(&str, &[&str])]) {
     for (text, expected) in steps {
@@ -86,7 +87,7 @@ fn an_old_value_never_stays_under_the_name_of_one_that_the_replica_cannot_hold()
     }
 }
 
-/// The replica would make a new string of the part that a command writes.
+/// If writes to the dropped bitmap were forwarded, the replica would create a new string that holds only the written part.
 #[test]
 fn a_bitmap_that_a_snapshot_has_lost_is_not_changed_as_a_string() {
     let mut rules = rules("redis-8.12", "redis-8.10");
