@@ -10,8 +10,8 @@ use segue_api::{
 use segue_config::Admin;
 use segue_relay::{Tap, TapFilter};
 
-/// The admin API's access to the running sidecar. Methods must not block, except for [`Self::reload_config`],
-/// [`Self::translation_changes`] and [`Self::rehearsal`], which read files.
+/// The interface through which the admin API queries and controls the running sidecar. Methods must not block, except for
+/// [`Self::reload_config`], [`Self::translation_changes`] and [`Self::rehearsal`], which read files.
 pub trait AdminBackend: Send + Sync + 'static {
     fn status(&self) -> Status;
 
@@ -22,7 +22,7 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// Opens a tap, which streams the translations made on live links to a client.
     ///
     /// # Errors
-    /// The filter refers to something that does not exist, or too many taps are already open.
+    /// `filter` refers to an unknown peer, rule or link, or too many taps are already open.
     fn tap(&self, filter: TapFilter, shows_values: bool) -> Result<Tap, String>;
 
     /// Changes the translation settings and records the author. `change.who` is always set.

@@ -47,7 +47,7 @@ pub(super) fn answer(status: StatusCode, content_type: HeaderValue, text: Vec<u8
     answer
 }
 
-/// Reads the body of a request.
+/// Reads a request body of at most `BODY_BYTES_MAX` bytes.
 pub(super) async fn read_body(body: &mut Incoming) -> Result<Bytes, ApiError> {
     match Limited::new(body, BODY_BYTES_MAX).collect().await {
         Ok(body) => Ok(body.to_bytes()),

@@ -114,7 +114,7 @@ pub async fn serve(
     let _in_time = timeout(STOP_TIME_MAX, connections.wait()).await;
 }
 
-/// Sleeps until the connection's time limit expires, and returns that limit. Streaming responses get a longer one.
+/// Sleeps until the connection reaches its maximum lifetime, and returns that lifetime. It is longer for streaming responses.
 async fn time_over(streams: &AtomicBool) -> Duration {
     sleep(CONNECTION_TIME_MAX).await;
     if !streams.load(Relaxed) {

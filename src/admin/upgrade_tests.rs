@@ -34,7 +34,7 @@ pub(crate) struct FakeControl {
     no_majority: AtomicBool,
     losses: AtomicU64,
     now: AtomicU64,
-    /// Whether content was dropped on the link to n2.
+    /// Whether translation has dropped any content on the link to node n2.
     has_left_out: AtomicBool,
     /// How many more times the replicas will be reported as out of sync.
     late_reports: AtomicU64,
@@ -245,7 +245,7 @@ async fn an_upgrade_runs_from_start_to_finalize() {
     assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start --to RELEASE`");
 }
 
-/// A start waits for fresh reports, because a server that has just come into sync may not have reported that yet.
+/// Starting an upgrade waits for fresh status reports, because a replica that has just caught up may not have reported that yet.
 #[tokio::test]
 async fn a_start_waits_for_the_reports_of_the_secondaries() {
     let (server, control) = start_with_control().await;
