@@ -41,8 +41,8 @@ async fn apply_pin(agent: &Agent, relay: &Arc<RelayContext>, state: &State) {
     }
 }
 
-/// Stops limiting this node's links to the old release's formats once any node has reported content that the old release can't
-/// hold. Continuing to translate could alter content that this node's replicas have already received.
+/// Stops restricting this node's links to the old release's formats once any node has reported content that the old release can't
+/// represent. Continuing to translate could alter content that this node's replicas have already received.
 fn yield_with_others(relay: &Arc<RelayContext>, state: &State) {
     let Some(running) = state.running() else { return };
     let mut nodes = running.topology.rollback_only.iter().filter(|(_, losses)| **losses > 0);

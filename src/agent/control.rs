@@ -63,8 +63,8 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// The topology is not available on this node. The message explains why, worded for an operator.
     fn topology(&self) -> Result<Topology, String>;
 
-    /// Returns the transaction options, such as returning the master role afterwards, that apply if this node starts an upgrade
-    /// of the given topology. Returns `None` if there are none.
+    /// Returns the transaction options for an upgrade started through this node, such as whether the original master gets its
+    /// role back at the end. Returns `None` if no options apply.
     async fn options(&self, _rules: &StrategyOverride, _topology: &Topology) -> Option<Options> {
         None
     }

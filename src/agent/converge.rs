@@ -62,7 +62,7 @@ impl Agent {
         self.config().state.dir.join(REPEATING)
     }
 
-    /// Returns the reason why the preceding restart steps must be repeated, or `None` if their effect still holds.
+    /// Returns why the earlier steps of a server restart must be repeated, or `None` if their results are still in place.
     async fn undone(&self, context: &StepContext, run: &StepRun<'_>) -> Option<String> {
         let step = run.action.step;
         restart_steps().skip(1).find(|later| *later == step)?;

@@ -22,7 +22,8 @@ use super::{Agent, apply};
 /// A function that resolves the placeholders in a hook's command line.
 pub type Placeholders<'a> = &'a (dyn Fn(Placeholder) -> String + Sync);
 
-/// The agent's access to the relay and the hooks. Undocumented methods behave like their namesakes on [`RelayContext`].
+/// The interface through which the agent controls the relay and runs hooks. Undocumented methods behave like the methods of the
+/// same name on [`RelayContext`].
 #[async_trait]
 pub trait Environment: Send + Sync {
     fn config(&self) -> Arc<Config>;

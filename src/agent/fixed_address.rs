@@ -59,8 +59,8 @@ impl ClientRoute {
     }
 }
 
-/// Background task that runs alongside the forwarding of this node's clients to another master. It disconnects clients that
-/// bypassed the sidecar, and stops the forwarding once this node is master again.
+/// Background task that supervises the forwarding of this node's clients to a master on another node. It disconnects clients that
+/// bypassed the sidecar, and stops forwarding once this node is master again.
 pub async fn run(agent: Arc<Agent>) {
     // While no sidecar ran, or while it hung, clients have reached the server itself.
     let mut may_have_strays = true;

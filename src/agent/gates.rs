@@ -21,7 +21,7 @@ use super::{
 #[allow(deprecated)]
 pub use crate::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
 
-/// How long a refused link keeps a gate closed. Servers retry every second, so an older refusal no longer applies.
+/// How long a refused link causes health gates to fail. Servers retry every second, so an older refusal no longer applies.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl Agent {
@@ -62,8 +62,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns this node to its first gate if its server still runs and another node was lost after that gate. Stopping the server
-    /// could then leave the master without a replica.
+    /// Repeats the pre-upgrade health gate if another node has become unreachable since it passed and this node's server is still
+    /// running. Stopping the server at that point could leave the master without a replica.
     pub(super) async fn repeat_outdated_gate(
         &self,
         context: &StepContext,
@@ -94,7 +94,7 @@ pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
     })
 }
 
-/// Converts the result of a gate check into [`StepError::NotYet`] if the gate is closed.
+/// Converts the result of a health gate into [`StepError::NotYet`] if the gate has not passed.
 fn pass(closed: Option<Cause>) -> Result<(), StepError> {
     closed.map_or(Ok(()), |why| Err(StepError::NotYet(why)))
 }
@@ -104,8 +104,8 @@ fn free_bytes(directory: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// Returns the cluster-wide condition that keeps a gate closed, or `None` if there is none. The other `…_obstacle` functions
-/// follow the same convention.
+/// Returns the cluster-wide problem that prevents a health gate from passing, or `None` if there is none. The other `…_obstacle`
+/// functions follow the same convention.
 pub(crate) fn cluster_obstacle(
     transaction: &Transaction,
     consensus: &ConsensusStatus,

@@ -122,7 +122,7 @@ pub struct Round<'a> {
     pub at: Timestamp,
 }
 
-/// State that the leader carries over between rounds.
+/// State that the leader keeps between topology updates: the time of its last proposal, and any master outages.
 #[derive(Default)]
 pub struct Observer {
     proposed_at: Option<Instant>,

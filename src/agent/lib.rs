@@ -118,7 +118,7 @@ use switchover_record::SwitchoverRecord;
 /// Interval at which the agent polls this node's server and checks the agreed state.
 const PERIOD: Duration = TIMERS.poll;
 
-/// Everything that an [`Agent`] needs from the rest of the sidecar.
+/// The dependencies from which an [`Agent`] is constructed.
 #[doc(hidden)]
 pub struct AgentParts {
     pub environment: Arc<dyn Environment>,
@@ -142,7 +142,7 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
-    /// Held while the sidecar starts or stops intercepting its server's clients.
+    /// Lock that serializes starting and stopping the interception of the server's client connections.
     fixed_address: Mutex<()>,
     shards: KnownShards,
     metrics: Metrics,

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy)]
 struct Files {
     count: &'static str,
-    /// The file in which an exiting sidecar process saves the losses from its last open links, for the next process to add to its
-    /// count.
+    /// The file in which an exiting sidecar process saves the losses counted while its links were closing. The next process adds
+    /// them to its own count.
     successor: &'static str,
 }
 

@@ -38,7 +38,7 @@ const ROLLBACK_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Tracks the latest promotion of this node's server, in memory and in the state directory.
 pub struct NewMasterRecord {
     dir: Arc<Path>,
-    /// Held while the hook runs, so that it runs only once per promotion.
+    /// Lock held while the `master_moved` hook runs, so that it runs only once per promotion.
     turn: Arc<Mutex<()>>,
     newest: parking_lot::Mutex<Option<Promotion>>,
 }
@@ -196,8 +196,8 @@ impl Agent {
         self.delay_stop(why, time_max, context, run)
     }
 
-    /// Returns a cause unless the `master_moved` hook has succeeded on this node's master, judging by the reports of the master's
-    /// sidecar.
+    /// Checks the master's status report to see whether its `master_moved` hook has succeeded. If it hasn't, returns the reason
+    /// to keep waiting.
     async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;

@@ -110,7 +110,8 @@ impl Metrics {
         ]
     }
 
-    /// Updates the gauges for the server's state and for whether its managers disagree about its role.
+    /// Updates the gauges that report the server's state and whether a failover manager, such as Sentinel, disagrees about its
+    /// role.
     pub(super) fn observe_store(
         &self,
         store: &StoreReport,

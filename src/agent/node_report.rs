@@ -37,7 +37,7 @@ pub struct NodeReport {
     /// Set for a while after the server was promoted to break a replication cycle.
     #[serde(default, skip_serializing_if = "is_false")]
     pub ended_circle: bool,
-    /// Problems that only this sidecar can see.
+    /// Problems that this node's sidecar has detected locally, which other sidecars can't observe.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<NodeProblem>,
     /// Peers whose older servers are missing content that was dropped in translation.

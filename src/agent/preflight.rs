@@ -213,8 +213,8 @@ pub async fn comparison_obstacle(
     }))
 }
 
-/// Builds the input for checking that this node's server is ready to replicate from any of `nodes`, and to take over as master
-/// from `replaces`. In a large cluster, only the first few nodes are included as a sample.
+/// Lists the roles that the readiness check must cover for this node's server: replicating from any of `nodes`, and taking over
+/// as master from `replaces`. In a large cluster, only the first few nodes are included as a sample.
 pub fn roles<'a>(
     config: &'a Config,
     nodes: impl Iterator<Item = &'a PeerName>,

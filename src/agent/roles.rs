@@ -34,7 +34,7 @@ type Sessions<'a> = BTreeMap<PeerName, Box<dyn Session + 'a>>;
 /// The status of each queried server (`None` if unreachable), and the managers' view of which one is master.
 type Answers = (BTreeMap<PeerName, Option<StoreStatus>>, Option<Verdict>);
 
-/// The part of this node's status report that comes from the task that corrects the servers' roles.
+/// The findings of the role reconciliation task, which are included in this node's status report.
 #[derive(Default)]
 pub struct RoleReport {
     pub problem: Option<NodeProblem>,
@@ -306,8 +306,8 @@ impl Agent {
             && self.driver.as_ref().is_some_and(|driver| driver.fencing().is_some())
     }
 
-    /// Proposes a role change to the mesh. It is accepted only if the current term, which counts role decisions, equals the term
-    /// in `seen` plus `terms`.
+    /// Proposes a role change to the mesh. The term, a counter of role decisions, must have advanced by exactly `terms` since the
+    /// transaction snapshot `seen` was taken, or the change is rejected.
     pub(super) async fn change_role(&self, seen: &Transaction, terms: u64, change: RoleChange) -> Result {
         let at = self.now();
         let transaction = seen.id;
@@ -315,8 +315,8 @@ impl Agent {
         require(self.propose(Entry::Role { at, transaction, term, change }).await == Ok(EntryResponse::Done))
     }
 
-    /// Records `master` as the master in the agreed state. Fails if the roles have changed since the transaction was read as
-    /// `seen`.
+    /// Records `master` as the master in the agreed state. Fails if the roles have changed since the transaction snapshot `seen`
+    /// was taken.
     async fn appoint(&self, seen: &Transaction, master: &PeerName) -> Result {
         if seen.authority().is_some() {
             return self.change_role(seen, 0, RoleChange::Appoint(master.clone())).await;
@@ -332,7 +332,8 @@ impl Agent {
         require(self.state().running().is_some_and(|now| now.topology.is_master(master)))
     }
 
-    /// Confirms with a majority of the sidecars that no role decision has been made since the transaction was read as `seen`.
+    /// Confirms with a majority of the sidecars that no role decision has been made since the transaction snapshot `seen` was
+    /// taken.
     async fn confirm(&self, seen: &Transaction) -> Result {
         self.propose(Entry::Tick { at: self.now() }).await.map_err(|_| outdated())?;
         self.check_epoch(seen)

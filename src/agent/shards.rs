@@ -123,7 +123,7 @@ impl Agent {
         own.into_iter().chain(peers).collect()
     }
 
-    /// Checks that the cluster is ready for this step. Does nothing without shards.
+    /// Checks that a sharded cluster is ready for `step`. Does nothing in an unsharded deployment.
     pub(super) async fn check_shards(&self, context: &StepContext, step: Step) -> Result<(), StepError> {
         let StepContext { driver, upgrade, transaction } = context;
         if !transaction.topology.has_shards() {

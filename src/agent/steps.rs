@@ -89,7 +89,7 @@ impl<'a> StepRun<'a> {
     }
 }
 
-/// The dependencies of a step on a node that runs a server. A fresh context is built for each try.
+/// The server driver, upgrade config and transaction snapshot that a step runs with. The context is rebuilt for each retry.
 pub struct StepContext {
     pub driver: Arc<dyn Store>,
     pub upgrade: Upgrade,

@@ -117,7 +117,7 @@ struct Attempt {
     observed_at: Option<Duration>,
     /// Durations of the write pauses that the driver measured.
     pauses: Vec<Duration>,
-    /// The impact of the most recent pause on clients.
+    /// The impact of the most recent write pause on clients.
     impact: Option<ClientImpact>,
 }
 
@@ -214,9 +214,9 @@ impl Agreement for Mover<'_> {
 
 #[async_trait]
 impl SwitchoverControl for Mover<'_> {
-    /// Returns whether a switchover may proceed, for the kind of switchover that the agreed state records only afterwards.
-    /// Outside a sharded cluster, this also saves the successor's name to disk, since that node may become master at any time
-    /// from now on.
+    /// Returns whether an unfenced switchover may proceed. Such a switchover is recorded in the agreed state only once the role
+    /// has moved. Outside a sharded cluster, the successor's name is therefore saved to disk first, since it may become master at
+    /// any time from now on.
     async fn still_wanted(&self) -> bool {
         let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
         if transaction.topology.has_shards() {

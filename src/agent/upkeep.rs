@@ -53,18 +53,20 @@ impl WriteRate {
     }
 }
 
-/// Which servers have their role saved to their config files during a phase.
+/// Selects which servers persist their replication role to their config files in a given upgrade phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RoleSaving {
     None,
-    /// A promoted server that restarts from a snapshot should come back as a replica, because its replicas have newer data. One with
-    /// a write log may have writes that they lack, so it comes back as the master, as it would without Segue.
+    /// Only servers with a write log (such as an AOF) persist their role. They may have writes that their replicas lack, so a
+    /// promoted one must restart as master, as it would without Segue. A promoted server that restarts from a snapshot should
+    /// come back as a replica, because its replicas have newer data.
     WithWriteLog,
     All,
 }
 
 impl RoleSaving {
-    /// Without `[upgrade.host]`, the operator's hooks own the config files until the upgrade is over.
+    /// Returns which servers persist their role during `phase`. Without `[upgrade.host]`, none do until the upgrade is over,
+    /// because the operator's hooks manage the config files.
     fn during(phase: &Phase, has_host: bool) -> Self {
         match phase {
             Phase::Done | Phase::RolledBack { .. } => Self::All,
@@ -76,7 +78,7 @@ impl RoleSaving {
     }
 }
 
-/// A role that was written to the config files. It is written again when any of these fields changes.
+/// The replication role last written to the server's config files. The role is written again when any of these fields changes.
 #[derive(PartialEq, Eq)]
 struct SavedRole {
     transaction: u64,
@@ -85,13 +87,13 @@ struct SavedRole {
     source: Option<PeerName>,
 }
 
-/// The state of the background task.
+/// State of the background task that sizes the replication backlog, persists the server's role and cleans up after an upgrade.
 struct Keeper<'a> {
     agent: &'a Agent,
     upkeep: &'a dyn Upkeep,
     rate: WriteRate,
     saved: Option<SavedRole>,
-    /// When saving the role last failed.
+    /// The time of the last failed attempt to write the server's role to its config files.
     failed_at: Option<Instant>,
     /// The ID of the last upgrade whose cleanup is complete.
     completed: Option<u64>,
@@ -142,7 +144,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// Saves the server's role if the phase requires it and it isn't saved yet.
+    /// Writes the server's role to its config files if the current upgrade phase requires that and the role isn't saved yet.
     async fn save_role(&mut self, transaction: &Transaction, source: Option<PeerName>) {
         let agent = self.agent;
         let role = SavedRole { transaction: transaction.id, phase: transaction.phase.label(), source };
@@ -171,7 +173,7 @@ impl Keeper<'_> {
     }
 }
 
-/// Returns whether the server is working in its role, and neither a switchover nor a correction is about to change that role.
+/// Returns whether the server is a master or a connected replica, and no switchover or role correction is about to change that.
 fn is_role_stable(transaction: &Transaction, node: &PeerName, store: &StoreReport) -> bool {
     let is_switching = transaction.is_moving_master() || transaction.is_held(node);
     let is_working = store.is_master || store.link_up;
@@ -208,8 +210,8 @@ impl Agent {
         self.driver.as_ref()?.setup().upkeep()
     }
 
-    /// Enlarges the replication backlog while nodes are being restarted, and restores it afterwards. Every node does this,
-    /// because any of them may become master.
+    /// Enlarges the replication backlog while nodes are being restarted, and restores its size once they are done. Every node
+    /// does this, because any of them may become master.
     async fn size_backlog(
         &self,
         upkeep: &dyn Upkeep,
