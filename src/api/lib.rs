@@ -128,8 +128,8 @@ pub struct LinkStatus {
     pub verdict: String,
     /// The release whose format is sent to the receiving server.
     pub target: Option<String>,
-    /// Set if an upgrade has limited links to one release's formats, but this link's receiving server shares no format with that
-    /// release. Holds the release's name.
+    /// The release that an upgrade has pinned the links to, if this link can't honor the pin because its receiving server has no
+    /// format in common with that release.
     #[serde(default)]
     pub unspoken: Option<String>,
     pub bytes_from_dialer: u64,
@@ -162,8 +162,8 @@ pub struct EndStatus {
     /// assumes that none are.
     #[serde(default)]
     pub names_unknown: Option<String>,
-    /// What the sidecar could not find out about this server: its number of `databases`, its `modules`, or both. Without that
-    /// information, what is forwarded depends only on the two servers' releases.
+    /// The server capabilities that the sidecar could not query: `databases` (their number), `modules`, or both. Without them,
+    /// translation is based only on the two servers' releases.
     #[serde(default)]
     pub capabilities_unknown: Vec<String>,
 }
@@ -296,8 +296,8 @@ pub struct PinStatus {
     /// the old release's formats until the operator sets the translation mode to `auto`.
     #[serde(default)]
     pub orphaned: bool,
-    /// The first content exchanged by upgraded nodes that the old release can't represent. If set, links are no longer limited to
-    /// that release's formats, and a rollback would lose data.
+    /// Describes the first content replicated between upgraded nodes that the old release can't represent. If set, links are no
+    /// longer limited to the old release's formats, and a rollback would lose data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exceeded_by: Option<String>,
 }

@@ -76,7 +76,7 @@ pub struct UpgradeNode {
     pub role: NodeRole,
     pub in_sync: bool,
     pub reachable: bool,
-    /// Lag behind the master's stream, if it is known.
+    /// The server's replication lag in bytes, if known.
     pub behind_bytes: Option<u64>,
     /// The number of the node's shard, in a sharded cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -172,13 +172,13 @@ pub enum NodeRole {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProgressStatus {
-    /// The generation that the node runs according to the agreed state: `old` or `new`.
+    /// Which of the upgrade's two releases the node runs according to the agreed state: `old` or `new`.
     pub generation: String,
-    /// The generation that the node is switching to, if a change is in progress.
+    /// The release that the node is switching to (`old` or `new`), if it is being upgraded or rolled back.
     pub heading: Option<String>,
     /// The steps of the node's current upgrade or rollback, in order.
     pub steps: Vec<StepStatus>,
-    /// Reason why the node can't continue.
+    /// The reason why the node's upgrade or rollback is blocked, if it is.
     pub blocked: Option<String>,
     pub finalized: bool,
 }
