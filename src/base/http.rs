@@ -8,7 +8,7 @@ use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// Sends requests over one connection.
+/// A handle for sending HTTP requests over a single connection.
 pub type Sender = http1::SendRequest<Full<Bytes>>;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ where
     Ok((sender, driver))
 }
 
-/// Reads a whole body.
+/// Reads an entire HTTP body into memory.
 ///
 /// # Errors
 /// The connection breaks, or the body exceeds `bytes_max`.
@@ -61,7 +61,7 @@ impl Lines {
         Self { body, buffer: BytesMut::new(), searched: 0, line_bytes_max }
     }
 
-    /// Returns the next line with its newline, or `None` at the end of the body. Cancelling the call loses nothing.
+    /// Returns the next line including its newline, or `None` at the end of the body. This method is cancel safe.
     ///
     /// # Errors
     /// The connection breaks, or the line exceeds the limit.

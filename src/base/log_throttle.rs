@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Time after a log line during which further lines of its kind are suppressed.
+/// How long further messages of the same kind are suppressed after one is logged.
 pub const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of kinds to track. The limit is needed because a kind may contain external text, such as an error or a name.
 /// Kinds beyond the limit are grouped under [`OTHERS`].

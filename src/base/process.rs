@@ -317,7 +317,7 @@ async fn next<'a>(output: &mut Option<impl AsyncRead + Unpin>, buffer: &'a mut [
     buffer.get(..count).unwrap_or_default()
 }
 
-/// A process group that is killed when this is dropped.
+/// A guard that kills a process group on drop.
 pub struct ProcessGroup {
     id: Option<Pid>,
 }

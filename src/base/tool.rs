@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-/// The failure of a tool.
+/// An error from running an external command.
 #[derive(Debug)]
 pub enum ToolError {
     NotStarted(io::Error),

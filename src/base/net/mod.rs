@@ -73,7 +73,7 @@ pub async fn dial(address: &str, limit: Duration) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Returns whether a failed connection points to a firewall or a host that is down, rather than to a closed port.
+/// Returns whether a connection error suggests a firewall or an unreachable host, rather than a closed port.
 #[must_use]
 pub fn is_blocked(error: &io::Error) -> bool {
     use io::ErrorKind::{HostUnreachable, NetworkUnreachable, PermissionDenied, TimedOut};

@@ -51,7 +51,7 @@ struct Pipe {
 #[derive(Debug)]
 pub struct PooledPipe<'a> {
     pool: &'a PipePool,
-    /// `None` only while this is being dropped.
+    /// The borrowed pipe. It is `None` only during drop.
     pipe: Option<Pipe>,
     buffered_bytes: usize,
 }

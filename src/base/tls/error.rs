@@ -74,7 +74,7 @@ impl TlsError {
         error.get_ref()?.downcast_ref::<rustls::Error>().map(|error| error.clone().into())
     }
 
-    /// All labels. [`Self::label`] takes its labels from here, so the list is complete.
+    /// The metric labels of all TLS errors. [`Self::label`] reads from this array, which keeps it complete.
     pub const LABELS: [&str; 11] = [
         "tls-timeout",
         "plain-on-tls",
