@@ -74,8 +74,8 @@ pub fn command() -> clap::Command {
         .mut_subcommands(with_added_options)
 }
 
-/// Adds or relaxes those options of a subcommand that can't be changed in its public argument struct without breaking the Rust
-/// API. Subcommands are matched by name, because clap's `mut_subcommand` would move them to the end of the help.
+/// Adds options to a subcommand or makes them optional, where changing its public argument struct would break the Rust API.
+/// Subcommands are matched by name, because clap's `mut_subcommand` would move them to the end of the help.
 fn with_added_options(command: clap::Command) -> clap::Command {
     let optional = |argument: Arg| argument.required(false);
     match command.get_name() {

@@ -95,8 +95,8 @@ pub(super) fn of_node(status: Status, now_unix_s: u64) -> String {
     render::brief_status(&attention(status, now_unix_s), now_unix_s)
 }
 
-/// Reduces a status to what needs attention, dropping client connections, limits that were never hit, and certificates that
-/// aren't close to expiry.
+/// Filters a status down to the entries that need attention, dropping client connections, limits that were never hit, and
+/// certificates that aren't close to expiry.
 fn attention(mut status: Status, now_unix_s: u64) -> Status {
     status.links.retain(|link| !matches!(&*link.verdict, "client" | "handshake"));
     status.limits.retain(|limit| limit.hits > 0);

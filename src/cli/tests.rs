@@ -56,7 +56,7 @@ fn every_command_is_parsed() {
     assert_eq!((args.input, args.output), ("-".into(), "out.rdb".into()));
 }
 
-/// A page may leave a value open, but no command or flag in it may be unknown.
+/// Examples in the documentation may use placeholder values, but every command and flag in them must exist.
 #[test]
 fn the_commands_in_the_pages_exist() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -101,7 +101,8 @@ fn a_wrong_command_line_exits_with_2() {
     }
 }
 
-/// A command without an answer runs until it is stopped, is a container's entrypoint, hook or probe, or writes for other programs.
+/// Every command must support `--json`, except those that run until stopped, serve as a container's entrypoint, hook or probe, or
+/// generate input for other programs.
 #[test]
 fn every_command_with_an_answer_gives_it_as_json() {
     const WITHOUT_ANSWER: [&str; 8] = [
@@ -128,7 +129,7 @@ fn every_command_with_an_answer_gives_it_as_json() {
     assert_eq!(found, WITHOUT_ANSWER);
 }
 
-/// The package and `segue init` put the file there.
+/// The config path defaults to `/etc/segue/segue.toml`, where the package and `segue init` put the file.
 #[test]
 fn commands_that_read_the_whole_config_know_where_it_usually_is() {
     let scratch = ["segue", "rehearse", "--to", "redis-6.0", "--scratch", "redis-server --port {port}"];

@@ -165,7 +165,8 @@ impl PodArgs {
         upkeep::start(self, config, file, None)
     }
 
-    /// Starts the background thread that keeps the generated config in step with the server.
+    /// Starts the background thread that keeps the generated config in sync with the server, and warns if the metrics or admin
+    /// port was already in use.
     pub(crate) fn start_upkeep(
         &self,
         config: &Config,

@@ -22,7 +22,7 @@ use super::{Failure, print, sample};
 use crate::registry;
 use questions::Prompts;
 
-/// The protocol that `segue init` generates configs for. It is the one whose servers Segue can query to discover a cluster.
+/// The protocol that `segue init` generates configs for. No other protocol supports cluster discovery.
 const PROTOCOL: &str = "redis";
 
 #[derive(Clone, Debug, Args)]
@@ -100,7 +100,7 @@ fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError>
     text.parse().or_else(|error| StoreAddress::from_parts(text, "6379").ok_or(error))
 }
 
-/// Returns the probe with which `segue init` and `segue deploy` query Redis servers to discover their cluster.
+/// Returns the probe that `segue init` and `segue deploy` use to discover a cluster of Redis servers.
 pub(super) fn probe() -> Result<Arc<dyn Probe>, Failure> {
     registry::family(PROTOCOL)
         .and_then(|family| family.probe)

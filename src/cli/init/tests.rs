@@ -34,7 +34,7 @@ fn nodes(addresses: &[&str], change: impl Fn(&mut StoreDescription)) -> Vec<Node
     addresses.iter().enumerate().map(node).collect()
 }
 
-/// Writes the directories for these nodes, and returns the config of each with the plan.
+/// Generates the sidecar directories for `nodes`. Returns each node's config, the plan and the temporary output directory.
 fn write(line: &str, nodes: Vec<Node>) -> Result<(Vec<Config>, Plan, tempfile::TempDir), Failure> {
     write_with(line, nodes, &Prompts::new(false))
 }

@@ -365,7 +365,7 @@ mod tests {
         capture
     }
 
-    /// Returns the events of a file as text, and whether the file is truncated.
+    /// Parses a capture file, and returns its events as text and whether the file is truncated.
     fn events(content: &[u8], port: Option<u16>) -> Result<(Vec<String>, bool), String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), content).unwrap();

@@ -158,7 +158,8 @@ fn stamped(at_ms: u64, lines: impl IntoIterator<Item = String>) -> String {
     lines.into_iter().map(|line| format!("{time} {line}\n")).collect()
 }
 
-/// Explains a failed poll. For a deployed cluster, the failure itself would only identify the local end of an SSH tunnel.
+/// Returns the message for a failed status poll. For a deployed cluster, it gives the cluster's name, because the original error
+/// would show only the local end of an SSH tunnel.
 pub(super) fn describe_silence(failure: &Failure, hosts: &HostNames) -> String {
     match &hosts.cluster {
         Some(cluster) => format!("no status from cluster {cluster}; segue status tries every host"),

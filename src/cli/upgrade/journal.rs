@@ -115,7 +115,7 @@ struct Running {
     last_wait: Option<String>,
 }
 
-/// The time that a restarting node is out of service.
+/// A node's downtime during a restart, from when its server stops until it has caught up.
 struct Absence {
     stopped_at_ms: u64,
     caught_up_at_ms: Option<u64>,
@@ -134,7 +134,7 @@ pub(super) struct Narrator {
     running: BTreeMap<String, Running>,
     /// The nodes that are being restarted.
     absences: BTreeMap<String, Absence>,
-    /// The total length of each node's completed absences, including failed attempts.
+    /// Each node's total downtime over its completed restarts, including failed attempts.
     absent_ms: BTreeMap<String, u64>,
     /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
@@ -143,7 +143,7 @@ pub(super) struct Narrator {
     failures: BTreeSet<(String, String)>,
     has_passed_preflight: bool,
     is_rolling_back: bool,
-    /// The node that the previous line appointed. The next line may record the same failover again.
+    /// The node that the previous journal line recorded as master. The next line may report the same failover again.
     just_appointed: Option<String>,
 }
 

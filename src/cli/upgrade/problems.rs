@@ -75,12 +75,12 @@ fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause>
     Some(Cause::new(NodeProblem::NO_MASTER, problem, "see its log, and start it".to_owned()))
 }
 
-/// An agreed master that is unreachable, in a shard that has no other. It may still be accepting writes, because the status
-/// can't distinguish an unreachable server from an unreachable sidecar.
+/// An unreachable node that the agreed state records as its shard's only master. It may still be accepting writes, because the
+/// status can't distinguish an unreachable server from an unreachable sidecar.
 struct AbsentMaster<'a> {
     agreed: &'a UpgradeNode,
-    /// The servers of its shard that report the master role. The sidecars haven't adopted them, for example because no Sentinel
-    /// confirms the change.
+    /// Other servers in the unreachable master's shard that claim to be master. The sidecars haven't accepted them as such, for
+    /// example because no Sentinel confirms the change.
     claimants: Vec<&'a UpgradeNode>,
 }
 
@@ -128,7 +128,7 @@ fn absent_masters(status: &UpgradeStatus) -> Vec<AbsentMaster<'_>> {
         .collect()
 }
 
-/// Only a master reports its replication without a link.
+/// Returns whether a node is reachable and reports being a master, which shows as a replication status with no upstream link.
 fn reports_master_role(node: &UpgradeNode) -> bool {
     node.reachable && node.replication.as_ref().is_some_and(|state| state.link.is_none())
 }

@@ -635,8 +635,8 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
     found
 }
 
-/// Counts the causes that need operator action. Steps that are progressing normally are excluded, and so are the decisions
-/// that the operator has planned to make: continuing with the master, and finalizing.
+/// Counts the problems that need operator action. This excludes steps that are progressing normally, and the planned waits for
+/// approval before upgrading the master and before finalizing.
 pub(in crate::cli) fn problem_count(status: &UpgradeStatus) -> usize {
     let mut settled = status.clone();
     if let Some(transaction) = &mut settled.transaction {

@@ -12,7 +12,7 @@ use super::{
     watch::{REFRESH, fetch},
 };
 
-/// How long after an upgrade finishes an out-of-sync replica is still expected to recover on its own.
+/// Grace period after an upgrade finishes, during which out-of-sync replicas are expected to recover on their own.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Waits up to `SETTLE_TIME_MAX` for replicas to resync after the previous upgrade, then returns the current status.

@@ -23,7 +23,7 @@ use crate::admin::{
     upgrade_tests::FakeControl,
 };
 
-/// Returns the status right after the preflight checks, when the upgrade waits at the gate of the first node.
+/// Returns the status of an upgrade that has just passed its preflight checks and is waiting for the first node's health gate.
 pub(in crate::cli) fn upgrading() -> UpgradeStatus {
     let control = started();
     control.complete(3);

@@ -9,7 +9,7 @@ use super::{super::tests::upgrading, *};
 const BRIEF: View = View { details: false };
 const DETAILS: View = View { details: true };
 
-/// Returns the status of 1000 nodes, many of which have some trouble.
+/// Returns the upgrade status of a 1000-node cluster in which some nodes are unreachable, out of sync or waiting.
 pub(in crate::cli::upgrade) fn troubled() -> UpgradeStatus {
     let mut status = upgrading();
     let transaction = status.transaction.as_mut().unwrap();
@@ -98,7 +98,7 @@ fn the_plan_of_a_large_cluster_counts_its_steps() {
     assert!(DETAILS.plan(&plan).contains("shard 500: n500, replicated by n1000"));
 }
 
-/// Checks that `status` and `explain` begin with this finding, and mention it only once.
+/// Asserts that `status` and `explain` list the `no-master` cause first and only once, with the given `problem` and `remedy`.
 #[track_caller]
 fn assert_no_master_first(status: &UpgradeStatus, problem: &str, remedy: &str) {
     for (text, place) in [(BRIEF.status(status), "status"), (BRIEF.explain(status), "explain")] {

@@ -25,7 +25,7 @@ impl Goal {
     pub const ROLLED_BACK: Self = Self(&[PhaseKind::RolledBack]);
     pub const DONE: Self = Self(&[PhaseKind::Done]);
 
-    /// Returns the goal that an upgrade in `phase` is heading toward.
+    /// Returns the goal to wait for when the upgrade is in `phase`.
     pub fn of(phase: &str) -> Self {
         match PhaseKind::of(phase) {
             PhaseKind::RollingBack => Self::ROLLED_BACK,

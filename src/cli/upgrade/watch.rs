@@ -31,11 +31,11 @@ pub(in crate::cli) enum Until {
     Decision,
 }
 
-/// The condition on which watching stops.
+/// The exit condition for `--watch`.
 #[derive(Clone, Copy)]
 struct End {
     until: Until,
-    /// Whether there was an upgrade when watching began.
+    /// Whether an upgrade existed when `--watch` started. If so, a later status without one is an error.
     had_upgrade: bool,
 }
 

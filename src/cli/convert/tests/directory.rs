@@ -2,9 +2,9 @@
 
 use super::*;
 
-/// `SELECT 0` and `SET k v`
+/// An AOF fragment with the commands `SELECT 0` and `SET k v`.
 const COMMAND: &[u8] = b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n";
-/// `HPEXPIREAT h 1 FIELDS 1 f`
+/// An AOF fragment with `HPEXPIREAT h 1 FIELDS 1 f`, a command that older releases don't support.
 const NEWER: &[u8] =
     b"*6\r\n$10\r\nHPEXPIREAT\r\n$1\r\nh\r\n$1\r\n1\r\n$6\r\nFIELDS\r\n$1\r\n1\r\n$1\r\nf\r\n";
 const BASE: &str = "appendonly.aof.1.base.rdb";

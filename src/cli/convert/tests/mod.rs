@@ -15,11 +15,11 @@ use crate::cli::{Exit, LossChoice};
 
 /// Start of a dump: magic and version 12, then `SELECTDB 0`.
 const HEAD: &[u8] = b"REDIS0012\xfe\x00";
-/// Type 0, key `k`, text value `v`.
+/// An RDB string entry (type 0) with the key `k` and the value `v`.
 const STRING: &[u8] = b"\x00\x01k\x01v";
-/// Opcode 245 (FUNCTION2) and the code of a library.
+/// An RDB function library entry: opcode 245 (`FUNCTION2`) followed by the library's code.
 const FUNCTION: &[u8] = b"\xf5\x10#!lua name=mylib";
-/// Opcode 255, and a checksum of 0, which means that there is none.
+/// The end of an RDB file: the EOF opcode (255) and a zero checksum, which disables verification.
 const TAIL: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
 
 mod directory;
@@ -66,7 +66,7 @@ async fn convert(args: &ConvertArgs) -> Result<String, Failure> {
     super::convert(args, &(Arc::new(drop) as Progress)).await
 }
 
-/// Converts without a report on stderr.
+/// Runs the conversion without printing its report to stderr.
 async fn run(args: &ConvertArgs) -> Result<(), Failure> {
     convert(args).await.map(drop)
 }
@@ -76,7 +76,7 @@ fn mode_of(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-/// Checks that the file has the one string, in a form that redis 6.0 reads. Ignores the checksum.
+/// Asserts that `rdb` has the RDB version of Redis 6.0 and ends with the `STRING` entry. The checksum is ignored.
 fn assert_old_string(rdb: &[u8]) {
     assert!(rdb.starts_with(b"REDIS0009"), "{}", rdb.escape_ascii());
     let body = rdb.get(..rdb.len() - 8).unwrap();
@@ -193,7 +193,8 @@ async fn errors_name_the_position_of_the_damage() {
     }
 }
 
-/// `redis-cli --rdb -` saves the end mark of a diskless transfer. Stores load such a file.
+/// `redis-cli --rdb -` leaves the EOF marker of a diskless transfer after the RDB data. Servers load such a file, so the
+/// conversion must accept it too.
 #[tokio::test]
 async fn bytes_behind_an_rdb_file_are_left_out() {
     for behind in [&[b'f'; 40][..], b"\n", b"a*"] {
