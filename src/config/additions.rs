@@ -46,8 +46,8 @@ impl Settings {
 }
 
 impl Additions {
-    /// Reads only the additions from a config file, for callers that have just a [`Config`]. Returns the defaults if the file
-    /// can't be read, since a `Config` built in code may not have one.
+    /// Reads only the settings that [`Config`] has no fields for, for callers that have just a `Config`. Returns the defaults if
+    /// the file can't be read, since a `Config` built in code may not have one.
     #[must_use]
     pub fn in_file(file: &Path) -> Self {
         let raw = text_of(file).ok().and_then(|text| raw::read(&text, &mut Problems::default()));

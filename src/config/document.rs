@@ -80,7 +80,7 @@ impl<'i> Section<'i> {
         self.sub_table(format!("[{key}]"), span, value, problems)
     }
 
-    /// Consumes the nested table `[this.key]`.
+    /// Consumes the subtable `key` of this table, such as `[upgrade.host]` within `[upgrade]`.
     pub(super) fn inner_table(&mut self, key: &'static str, problems: &mut Problems) -> Option<Self> {
         let (span, value) = self.take(key)?;
         let title = format!("[{}.{key}]", self.title.trim_matches(['[', ']']));

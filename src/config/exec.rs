@@ -63,7 +63,8 @@ pub enum CommandsError {
     Unknown(&'static str, String, String),
 }
 
-/// The placeholders that each command accepts. An address comes in three forms, such as `{to}`, `{to_host}` and `{to_port}`.
+/// The placeholders that the `see` command accepts. The constants below list those of the other commands. Each address
+/// placeholder has three forms, such as `{to}`, `{to_host}` and `{to_port}`.
 const SEE: &[&str] = &["store"];
 const FOLLOW: &[&str] = &["store", "master"];
 const SWITCH: &[&str] = &["store", "to", "dial", "pause_ms"];

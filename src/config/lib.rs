@@ -153,7 +153,7 @@ pub enum ReleaseSetting {
     Fixed(Release),
 }
 
-/// User name and password with which the sidecar logs in to a server or to etcd.
+/// The user name and password that the sidecar uses to authenticate with a server or etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     pub username: Option<String>,

@@ -30,14 +30,15 @@ pub struct Upgrade {
     pub strategy: UpgradeStrategy,
     pub driver: DriverKind,
     pub hooks: Hooks,
-    /// Settings with which Segue stops, installs and starts the server itself, for each of these steps that has no hook.
+    /// The `[upgrade.host]` settings, which let Segue stop, install and start the server itself. They apply to each step that has
+    /// no hook.
     pub host: Option<Host>,
     /// Server settings and users that are allowed to differ after a restart or between nodes.
     pub ignore_settings: Vec<String>,
-    /// True if the node that was master before the upgrade becomes master again afterwards.
+    /// Whether the original master gets its role back at the end of the upgrade.
     pub return_master: bool,
     pub fixed_limits: FixedLimits,
-    /// Maximum number of losses that a gate, the health check before and after each node's upgrade, tolerates.
+    /// Maximum number of losses tolerated by the health gates before and after each node's upgrade.
     pub losses_max: u64,
     /// Maximum replication lag at which a server still counts as in sync.
     pub lag_bytes_max: u64,

@@ -137,7 +137,7 @@ fn relative_paths_start_at_the_folder_of_the_file() {
     assert_eq!(config.unwrap().state.dir, Path::new("/etc/segue/state"));
 }
 
-/// Loads the shipped file as it is, and with every commented key enabled.
+/// The bundled example config must load both unmodified and with all of its commented-out keys enabled.
 #[test]
 fn the_shipped_example_loads() {
     let shipped = segue_lab::workspace().join("config/segue.toml");

@@ -40,7 +40,7 @@ mesh = "127.0.0.1:9902"
 listen = "127.0.0.1:9922"
 "#;
 
-/// Creates a directory with the files that `[mesh]` names.
+/// Creates a temporary directory with the TLS files that the `[mesh]` table refers to.
 pub(super) fn directory_with_keys() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let ca = TestCa::new("the lab").unwrap();

@@ -10,7 +10,7 @@ mod refused;
 mod tls;
 mod upgrade;
 
-/// A complete config. Later releases must accept it, too.
+/// A complete example config, which future Segue releases must continue to accept.
 const EXAMPLE: &str = r#"[node]
 id = "n1"
 protocol = "redis"
@@ -48,7 +48,7 @@ fn parse(text: &str) -> Result<Config, ConfigError> {
     Config::parse(Path::new("segue.toml"), text, &[redis])
 }
 
-/// Returns [`EXAMPLE`] with its first `from` replaced; panics if there is none.
+/// Returns [`EXAMPLE`] with the first occurrence of `from` replaced by `to`. Panics if `from` doesn't occur.
 fn changed(from: &str, to: &str) -> String {
     assert!(EXAMPLE.contains(from), "the example has no {from:?}");
     EXAMPLE.replacen(from, to, 1)

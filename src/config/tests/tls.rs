@@ -8,7 +8,7 @@ use super::*;
 
 const FILE: &str = include_str!("../../../config/examples/tls.toml");
 
-/// Creates a directory with the files that the example names.
+/// Creates a temporary directory with the files that the example config refers to.
 fn directory() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let files = TestCa::new("the lab").unwrap();

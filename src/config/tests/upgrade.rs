@@ -28,12 +28,13 @@ switch = ["switch"]
 compare = ["compare"]
 "#;
 
-/// Appends tables to the example. They start at line 30.
+/// Returns the example config with `tables` appended, starting at line 30.
 fn with(tables: &str) -> String {
     format!("{EXAMPLE}{tables}")
 }
 
-/// Returns the example with [`TABLES`], in which the first `from` is replaced; panics if there is none.
+/// Returns the example config followed by [`TABLES`], with the first occurrence of `from` in those tables replaced by `to`.
+/// Panics if `from` doesn't occur.
 fn replaced(from: &str, to: &str) -> String {
     assert!(TABLES.contains(from), "the tables have no {from:?}");
     with(&TABLES.replacen(from, to, 1))
@@ -82,7 +83,7 @@ fn the_example_loads_and_its_comments_are_the_defaults() {
     assert_eq!((commands.time_max, commands.switch.len()), (Duration::from_secs(30), 9));
 }
 
-/// Enables every key that follows a `#` directly.
+/// Uncomments every config line that starts with `#` followed by no space.
 fn uncommented(text: &str) -> String {
     let line = |line: &str| match line.strip_prefix('#') {
         Some(key) if !key.starts_with(' ') => format!("{key}\n"),
