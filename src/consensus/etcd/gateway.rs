@@ -55,7 +55,7 @@ pub(super) enum GatewayError {
     /// The request did not reach etcd and had no effect.
     #[error("{0}")]
     Unreached(String),
-    /// The request may have taken effect, or may yet do so.
+    /// The request failed in flight. It may have been applied, or may still be applied later.
     #[error("{0}")]
     Broken(String),
     /// The request timed out. As with [`Self::Broken`], its outcome is unknown.
@@ -92,7 +92,7 @@ struct Connection {
     sender: http::Sender,
 }
 
-/// The active endpoint, with the failover count at which it was selected.
+/// The etcd endpoint in use, and the number of endpoint failovers that had occurred when it was selected.
 #[derive(Clone)]
 struct ActiveEndpoint {
     changes: usize,

@@ -41,7 +41,7 @@ impl History {
         Ok(())
     }
 
-    /// Resets the history and returns the highest revision seen.
+    /// Resets the highest etcd revision seen to 0, and returns its previous value.
     pub fn forget(&self) -> i64 {
         self.newest.swap(0, Ordering::SeqCst)
     }

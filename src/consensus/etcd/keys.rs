@@ -21,7 +21,7 @@ pub(super) enum Key<'k> {
     Proposal(&'k str),
     /// Holds the position of the last proposal appended to the log.
     Position,
-    /// Holds one batch of log entries: those after the previous batch, up to the given log position.
+    /// The key of one batch of log entries, which starts after the previous batch and ends at the given log position.
     Batch(i64),
     /// Identifies the snapshot that the log starts from.
     Snapshot,

@@ -49,7 +49,7 @@ pub(super) struct LeaseKeeper {
     last_written: Option<WrittenReport>,
     /// Revision of this node's key when it was last read or written, or 0 if the key does not exist.
     key_revision: i64,
-    /// Another sidecar that was seen holding this node's key.
+    /// Another sidecar with the same node ID, if one was seen holding this node's etcd key.
     duplicate_id: Option<DuplicateId>,
     log_throttle: LogThrottle,
 }

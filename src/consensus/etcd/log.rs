@@ -21,8 +21,8 @@ use crate::StateMachine;
 pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Size at which a batch is written without waiting for further proposals.
 const BATCH_BYTES_FULL: usize = 256 << 10;
-/// Multiplied by the number of members to give the minimum interval between batches of log entries. Every member receives every
-/// batch, so this caps etcd's log traffic at 10,000 messages per second.
+/// Minimum interval between batches of log entries, per cluster member. Every member receives every batch, so scaling the
+/// interval with the cluster size caps etcd's log traffic at 10,000 messages per second.
 const BATCH_PAUSE_PER_MEMBER: Duration = Duration::from_micros(100);
 /// Log size at which the log is compacted into a snapshot.
 const LOG_BYTES_MAX: u64 = 512 << 10;

@@ -45,7 +45,7 @@ pub(super) struct VersionedState<M> {
     pub log_bytes: u64,
 }
 
-/// The value of the key `snapshot`.
+/// The value of the `snapshot` key in etcd, which identifies the current snapshot of the agreed state.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct SnapshotHead {
     /// The snapshot's ID, which appears in the keys of its parts.

@@ -16,13 +16,13 @@ use super::{
 };
 use crate::StateMachine;
 
-/// Multiplied by the number of members to give the maximum delay before a sidecar in a large cluster fetches a non-urgent update
-/// of the agreed state. This limits etcd to sending about 200 copies of the state per second, however many sidecars register.
+/// Maximum delay, per cluster member, before a sidecar in a large cluster fetches a non-urgent update of the agreed state.
+/// Scaling the delay with the cluster size limits etcd to sending about 200 copies of the state per second.
 const STATE_PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
-/// Multiplied by the number of members to give the maximum jitter added to the retry delay, so that sidecars don't all reconnect
-/// at once.
+/// Maximum jitter added to the retry delay, per cluster member, so that sidecars don't all reconnect at once.
 const RETRY_SPREAD_PER_MEMBER: Duration = Duration::from_millis(1);
-/// How often a sidecar that isn't watching the other sidecars' status reports counts how many of them are connected to etcd.
+/// Polling interval for the number of sidecars connected to etcd. It is used only by sidecars that don't watch the status
+/// reports.
 const COUNT_PERIOD: Duration = Duration::from_secs(8);
 
 pub(super) struct Watcher<M: StateMachine> {

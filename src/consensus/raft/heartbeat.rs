@@ -38,8 +38,8 @@ impl Member {
     }
 
     /// Returns whether the sidecar at the address of member `other` belongs to `mesh`. If its last heartbeat doesn't confirm
-    /// this, it is queried again, because it may have joined since. The query times out after half a heartbeat interval, because
-    /// the member whose request is being checked waits only one interval for the response.
+    /// that, it is queried again, because it may have joined since. The query times out after half a heartbeat interval, because
+    /// it runs while handling a request that times out after a full one.
     pub async fn is_in_mesh(&self, other: Id, mesh: u64) -> bool {
         let answered = || self.liveness.hello(other).is_some_and(|hello| hello.mesh == Some(mesh));
         answered() || (self.greet(other, self.timing.heartbeat / 2).await.is_ok() && answered())

@@ -16,8 +16,8 @@ use super::{
     types::{Id, LogId, Types},
 };
 
-/// Returns whether an election must be postponed because `incomplete` of the `voters` may have lost log entries, for example with
-/// a replaced disk. That is the case if a committed entry might survive only on the other voters.
+/// Returns whether an election must be postponed because it could lose a committed entry. `incomplete` is the number of voters
+/// that may have lost their log, for example after a disk replacement, so that the entry survives only on the other voters.
 const fn must_wait(voters: usize, incomplete: usize) -> bool {
     let majority = voters / 2 + 1;
     incomplete > 0 && incomplete < majority && voters > majority
@@ -74,9 +74,8 @@ impl Member {
     }
 }
 
-/// Extracts a follower's progress from an append request: the last entry that the follower holds afterwards, the leader's commit
-/// point, and whether that commit point is from the leader's own term. A commit point from an earlier term may not be the latest
-/// one.
+/// Extracts a follower's progress from an append request: its last log entry once the request is applied, the leader's commit
+/// index, and whether that index is from the leader's own term. A commit index from an earlier term may be out of date.
 pub fn progress(request: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>, bool) {
     let up_to = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
     let agreed = request.leader_commit;

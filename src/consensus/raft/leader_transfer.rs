@@ -15,7 +15,7 @@ use super::{
 struct MuteGuard<'a>(&'a Member);
 
 impl<'a> MuteGuard<'a> {
-    /// Returns `None` if another transfer is in progress.
+    /// Suspends Raft heartbeats for a leadership transfer. Returns `None` if another transfer is in progress.
     fn new(member: &'a Member) -> Option<Self> {
         if member.is_transferring.swap(true, Relaxed) {
             return None;

@@ -16,8 +16,8 @@ const TEXT_CHARS_MAX: usize = 500;
 /// Prefix of the warning for a vote that arrives after a majority has decided the election, which happens in most elections.
 const LATE_VOTE: &str = "A message will be ignored because vote changed";
 
-/// A tracing layer that re-emits the Raft library's warnings and errors as throttled Segue log lines. Add it after the layer that
-/// writes the log, or the re-emitted events will let the original ones through the filter.
+/// A tracing layer that re-emits the Raft library's warnings and errors as rate-limited Segue log lines. Register it after the
+/// output layer. Otherwise re-emitting an event makes the original bypass the output layer's filter, and both are logged.
 #[derive(Debug, Default)]
 pub struct LibraryLog {
     throttle: LogThrottle,

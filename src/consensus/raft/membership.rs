@@ -20,7 +20,7 @@ use super::{
 /// Maximum number of entries that a member may lag behind when it is promoted to voter. Within this limit it catches up from the
 /// log without a snapshot, so it won't delay the next commit.
 const LAG_ENTRIES_MAX: u64 = KEPT_ENTRIES;
-/// Time after the start in which other members are expected to be starting too, so their absence isn't logged.
+/// Grace period after startup during which unreachable members aren't logged, because they are probably still starting.
 const START_GRACE: std::time::Duration = std::time::Duration::from_secs(3);
 
 pub async fn run(member: Arc<Member>) {

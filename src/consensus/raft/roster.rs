@@ -39,8 +39,8 @@ impl Roster {
 /// Raft timeouts and intervals, mostly derived from `election_timeout_ms`.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Minimum election timeout. A member that hears from no leader starts an election after a random time between this and
-    /// `lease`.
+    /// Minimum election timeout. A member that receives no heartbeat from a leader starts an election after a random delay
+    /// between this timeout and `lease`.
     pub election: Duration,
     /// Leader lease: how long members refuse to vote for anyone else after hearing from the leader. A leader acknowledged by a
     /// majority can rely on its role for this long.

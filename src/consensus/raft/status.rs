@@ -29,8 +29,8 @@ pub async fn run(member: Arc<Member>) {
     }
 }
 
-/// Checks for renewed certificates if a check is due. Mesh connections are long-lived, so there may be no handshake to trigger
-/// it.
+/// Checks for renewed certificate files if a check is due. TLS handshakes normally trigger this check, but they are rare because
+/// mesh connections are long-lived.
 async fn notice_renewal(member: &Member) {
     if let Some(tls) = &member.tls {
         let _newest = tls.keys().await;
