@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use segue_config::host::VERSION;
 
 /// Returns the existing files that match a binary's path template for a `version` such as `8.0`. If the template contains one of
-/// the product names in `relatives`, such as `redis`, it is also tried with `product` in that place.
+/// the product names in `relatives`, such as `redis`, it is also tried with that name replaced by `product`.
 #[must_use]
 pub fn candidates(template: &str, product: &str, relatives: &[&str], version: &str) -> Vec<PathBuf> {
     let mut patterns = vec![String::new()];

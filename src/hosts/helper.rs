@@ -66,7 +66,7 @@ pub enum Task {
     Start,
     /// Persists the server's role to its config files.
     PersistRole,
-    /// Persists the server's role, and deletes what the upgrade kept for a rollback.
+    /// Persists the server's role, and deletes the files that were kept for a rollback.
     Finish,
 }
 

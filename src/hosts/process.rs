@@ -100,7 +100,8 @@ impl Process {
         Some((file.dev(), file.ino()))
     }
 
-    /// Returns the command line, or the process title if that has overwritten it.
+    /// Returns the contents of `/proc/PID/cmdline` as one string: the command line, or the process title if the process has set
+    /// one.
     #[must_use]
     pub fn title(self) -> String {
         self.read("cmdline").replace('\0', " ")

@@ -90,7 +90,8 @@ impl Properties {
         lost
     }
 
-    /// Applies these attributes as far as privileges allow and runs `start`, so that any processes it spawns inherit them.
+    /// Applies these process attributes, as far as privileges allow, and calls `start` so that the processes it spawns inherit
+    /// them.
     ///
     /// # Errors
     /// Returns the error from `start`.

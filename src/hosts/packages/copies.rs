@@ -12,10 +12,10 @@ use segue_base::atomic_file;
 use super::{Packages, ROOT, create, create_public};
 use crate::command::{run, tool};
 
-/// The directory that holds one subdirectory per copy. Unlike the cache, it survives uninstalling Segue for as long as a unit
-/// needs it.
+/// The directory for persistent copies of unpacked server packages, one subdirectory each. Unlike the download cache, it is kept
+/// after Segue is uninstalled for as long as a systemd unit needs it.
 pub const COPIES: &str = "/opt/segue-packages";
-/// The file that lists the packages in a copy.
+/// The manifest file that lists the packages unpacked in its directory.
 const DESCRIPTION: &str = "packages.json";
 
 /// A file inside a persistent copy of unpacked packages.
@@ -27,7 +27,7 @@ pub struct Copied {
 }
 
 impl Copied {
-    /// Identifies the copy that contains `file`. Returns `None` if the file is not inside one.
+    /// Finds the directory of unpacked packages under `COPIES` that contains `file`. Returns `None` if there is none.
     #[must_use]
     pub fn at(file: &Path) -> Option<Self> {
         let mut parts = file.strip_prefix(COPIES).ok()?.components();
@@ -36,16 +36,16 @@ impl Copied {
         Some(Self { copy: Path::new(COPIES).join(name), installed })
     }
 
-    /// Returns the directory into which this copy's packages were unpacked, which takes the place of `/` in their paths.
+    /// Returns the directory that the packages were unpacked into. It corresponds to `/` in a normal installation.
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.copy.join(ROOT)
     }
 
-    /// Returns the packages that this file's copy was made from.
+    /// Reads the package names and version from the manifest of the unpacked package directory that contains this file.
     ///
     /// # Errors
-    /// The copy is damaged.
+    /// The manifest is missing or unreadable.
     pub fn packages(&self) -> Result<Packages> {
         let file = self.copy.join(DESCRIPTION);
         atomic_file::read_json(&file)?.with_context(|| format!("{} is missing", file.display()))

@@ -29,7 +29,7 @@ const WRAPPERS_MAX: usize = 3;
 /// server makes progress.
 const RUNIT_WAIT_S: &str = "86400";
 
-/// The supervisor of a process.
+/// The process supervisor, such as runit or supervisord, that manages a server.
 #[derive(Debug)]
 pub struct Supervisor {
     pub name: String,
