@@ -37,7 +37,7 @@ pub use crate::legacy::guard::*;
 const LOCK_FILE: &str = "intercept.lock";
 /// How long to wait for the kernel to release an exited process's file locks.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
-/// How much later than its guard a sidecar may react to a signal that was sent to both.
+/// Maximum time by which the sidecar may lag behind its guard process in handling a signal sent to both.
 const SIGNAL_SKEW_MAX: Duration = Duration::from_secs(1);
 const END_CHECK_PERIOD: Duration = Duration::from_millis(10);
 /// Interval between a sidecar's heartbeats to its guard.
@@ -54,8 +54,8 @@ pub struct RunLock {
     shutdown: ShutdownFlag,
 }
 
-/// Records that the sidecar is shutting down. The guard's exit is then no fault, because systemd stops a unit by signalling all of
-/// its processes.
+/// A flag that is set while the sidecar is shutting down. The guard process is then expected to exit, because systemd stops a
+/// unit by signalling all of its processes.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ShutdownFlag(Arc<AtomicBool>);

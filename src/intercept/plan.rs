@@ -59,7 +59,7 @@ pub enum Match {
     Remote(Cidr),
     /// Connections from a remote address in none of these ranges.
     Outside(Family, Vec<Cidr>),
-    /// Connections to one of these ports of this host.
+    /// Connections to any of the given local ports.
     ToStore(Family, Vec<u16>),
     /// Connections from the local server to one of these ports.
     FromStore(Family, StoreProcess, Vec<u16>),

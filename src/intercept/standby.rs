@@ -24,8 +24,8 @@ const ADD_TIME_MAX: Duration = Duration::from_secs(2);
 /// guard missed the nftables event.
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 const POLL_PERIOD: Duration = Duration::from_millis(5);
-/// How often the standby table is given a new name. The kernel refuses to load a saved ruleset that contains a table owned by
-/// another process, so the name must not stay the same as in a saved copy.
+/// Interval at which the standby nftables table is renamed. The kernel refuses to load a saved ruleset that contains a table
+/// owned by another process, so the live table must not keep the name under which it may have been saved.
 const RENAMING_PERIOD: Duration = Duration::from_secs(600);
 
 /// The guard's standby table, if one is installed. Dropping this value removes the table.
@@ -67,7 +67,7 @@ impl Standby {
         Ok(())
     }
 
-    /// Removes the table, if there is one.
+    /// Removes the standby nftables table, if one is installed.
     pub fn remove(&mut self) {
         self.0 = None;
     }

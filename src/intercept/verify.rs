@@ -50,7 +50,7 @@ pub enum Outcome {
     StandsBy,
     /// No connection can ever match the rule, for the given reason.
     Unneeded(&'static str),
-    /// The test failed for this reason.
+    /// The test of the rule failed. Holds the reason.
     NotProved(String),
 }
 
@@ -88,7 +88,7 @@ pub fn verify(plan: &Plan, config: &Config) -> Result<Vec<Proof>, InterceptError
     plan.inbound.iter().chain(&plan.outbound).map(prove).collect()
 }
 
-/// Facts about the network that determine which kinds of connection are possible.
+/// The host's IPv6 support and its peers' addresses, which determine the kinds of connection that can occur.
 struct Network {
     /// True if IPv6 is enabled on this host.
     has_ipv6: bool,

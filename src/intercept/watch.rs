@@ -22,7 +22,7 @@ use super::{
 const WANTED_FILE: &str = "intercept.installed";
 /// Suffix of the log line that reports restored rules.
 pub const REPAIRED: &str = " were gone, and are installed again";
-/// How log lines refer to the rules that can only be installed once the server's cgroup exists.
+/// The phrase used in log messages for the nftables rules that can be installed only once the server's cgroup exists.
 const STORE_RULES: &str = "the rules for the new cgroup of the server";
 /// Prefix of the log line that reports that the standby table can't be created.
 const STANDBY_MISSED: &str = "when a firewall flushes all tables, new connections pass Segue until the rules are installed again, \
