@@ -118,7 +118,7 @@ pub async fn get(admin: &Sidecar, path: &str) -> Result<Value, Error> {
     request(admin, Method::GET, path, Vec::new()).await
 }
 
-/// Deserializes a JSON response into this Segue version's type for it.
+/// Deserializes a sidecar's JSON response into `T`. This can fail if the sidecar runs a different Segue version.
 pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error> {
     serde_json::from_value(response).map_err(|e| {
         Error::failed(format_args!(
@@ -155,7 +155,7 @@ fn refusal(admin: &Sidecar, path: &str, status: StatusCode, json: Option<Value>)
     Error::failed(message.unwrap_or_else(|| format!("{admin} answered {path} with {status}")))
 }
 
-/// Awaits one phase of a response with a timeout of [`RESPONSE_TIME_MAX`].
+/// Awaits `part`, one stage of an HTTP exchange with the sidecar, with a timeout of [`RESPONSE_TIME_MAX`].
 async fn in_time<T>(admin: &Sidecar, part: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     timeout(RESPONSE_TIME_MAX, part).await.unwrap_or_else(|_| {
         Err(Error::failed(format_args!(
@@ -231,8 +231,8 @@ async fn send(
     send_over(admin, connect(admin).await?, authorization, method, path, body).await
 }
 
-/// Builds the `Authorization` header. A generated token is only ever proved by challenge-response, so nothing is sent to a
-/// listener that offers no challenge.
+/// Builds the `Authorization` header. Generated tokens are used only for challenge-response authentication, so the header is
+/// omitted if the sidecar issues no challenge for such a token.
 async fn authorization(admin: &Sidecar) -> Result<Option<HeaderValue>, Error> {
     let Some(token) = &admin.token else { return Ok(None) };
     let value = if token::needs_challenge(token) {

@@ -69,8 +69,8 @@ impl Findings {
         self.0.push(Finding { check, node: node.to_owned(), result, text: text.to_string(), remedy });
     }
 
-    /// Records a failure to connect to `node` at `address`. The remedy mentions `listener`, the process that should be running
-    /// there, or `port`, the port to open in that node's firewall.
+    /// Records a failure to connect to `node` at `address`. Depending on the error, the suggested fix is to open `port` in that
+    /// node's firewall or to check that the `listener` process is running.
     pub fn unreachable(
         &mut self,
         check: &'static str,

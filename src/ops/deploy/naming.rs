@@ -66,8 +66,8 @@ pub fn name_all(mut hosts: Vec<Visited>) -> Result<Vec<Named>, Error> {
     Ok(named)
 }
 
-/// Returns the address for a server whose address can't be learned from any other server, which is its local IP address. Fails
-/// unless it is a standalone master, which can be upgraded on its own.
+/// Returns a server's local IP address, as a fallback when no other server reports an address for it. Fails unless it is a
+/// standalone master, which can be upgraded on its own.
 fn address_of_single(host: &Visited, servers: usize) -> Result<String, Error> {
     let is_single = |server: &&super::node::Server| {
         servers == 1 && server.description.is_master && !server.description.has_shards
@@ -129,7 +129,8 @@ pub fn is_numbered(id: &str) -> bool {
     number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
-/// Returns the name by which the operator reaches a server's host, or else the host's own name, unless another host shares that.
+/// Derives a node name from the SSH destination of a server's host. Falls back to the machine's hostname if that is unique among
+/// `all` hosts.
 fn host_name(host: &Visited, all: &[Visited]) -> Option<String> {
     let port = host.server()?.port;
     let mut others = all.iter().filter(|other| other.shell.destination.host != host.shell.destination.host);

@@ -66,7 +66,7 @@ pub struct Search {
     /// Whether credentials found in the server's own config may be tried as well.
     pub may_guess: bool,
     pub is_witness: bool,
-    /// The port under which the other servers know the wanted server. It is only a hint for choosing among several servers on the
+    /// The port of the server to look for, as reported by its peers. It is only a hint for choosing among several servers on the
     /// host, because a server may announce a port other than its real one.
     #[serde(default)]
     pub likely_port: Option<u16>,
@@ -123,7 +123,7 @@ impl Server {
 pub struct Inspection {
     pub found: Found,
     pub ips: Vec<IpAddr>,
-    /// The hosts that the server or the sidecar's config refers to.
+    /// The other cluster members, as reported by the server or listed in the sidecar's config.
     pub neighbours: Vec<Neighbour>,
     /// The sidecar's config, if there is one.
     pub config: Option<String>,
@@ -132,7 +132,7 @@ pub struct Inspection {
     /// for its token.
     #[serde(default)]
     pub is_after_0_3: bool,
-    /// Identifies the sidecar on the host that `config` belongs to or, if there is no config, the sidecar to be installed.
+    /// The sidecar instance that `config` belongs to, or the instance to install if the host has no config.
     #[serde(default)]
     pub instance: Instance,
     /// The sidecar slots, each a set of default ports, that are free on this host. Absent in replies from Segue 0.3, which
@@ -299,8 +299,8 @@ fn resolve(address: &StoreAddress, is_witness: bool) -> Neighbour {
     }
 }
 
-/// Returns the path of the marker file which shows that a running sidecar still uses an outdated config. The file exists from a
-/// config change until the sidecar process is replaced, so that a rerun can finish an interrupted deployment.
+/// Returns the path of the file that marks a running sidecar's config as outdated. The file exists from a config change until the
+/// sidecar process is replaced, so that a rerun can finish an interrupted deployment.
 fn stale_file(instance: Instance) -> PathBuf {
     format!("/run/{}-deploy.stale", instance.name()).into()
 }

@@ -87,8 +87,8 @@ fn first_host(options: &DeployOptions, known: Option<&Cluster>) -> Result<Destin
     Ok(Destination { user: options.user.clone().or(ssh.user.clone()), ..ssh.clone() })
 }
 
-/// If the operator selected a known cluster by name, returns the port of its server on the host `first`. This tells it apart from
-/// other clusters' servers on that host.
+/// If the operator selected a known cluster by name, returns the port of its server on the host `first`. The port distinguishes
+/// that server from those of other clusters on the same host.
 fn likely_port(options: &DeployOptions, known: Option<&Cluster>, first: &Destination) -> Option<u16> {
     if !is_cluster_given(options) {
         return None;
@@ -247,7 +247,7 @@ impl Deployment {
         self.nodes.iter().any(|node| node.changes.contains(&change))
     }
 
-    /// Restricts the deployment to what is allowed while an upgrade is running, if one is.
+    /// If an upgrade is running, restricts the deployment to the changes that are allowed during an upgrade.
     fn during_upgrade(mut self, left_over: &BTreeSet<String>) -> Result<Intent, Error> {
         let status = self.fleet.status_except(left_over);
         let Some(status) =

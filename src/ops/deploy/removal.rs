@@ -132,7 +132,8 @@ pub fn remove(
     Ok(packaged.into_iter().flatten().collect())
 }
 
-/// Refuses if all sidecars are stopped in the middle of an upgrade. While any of them runs, its `segue leave` makes that check.
+/// Fails if all sidecars were stopped in the middle of an upgrade. If any sidecar is still running, `segue leave` checks for an
+/// unfinished upgrade instead.
 fn check_stopped_sidecars(fleet: &mut Fleet) -> Result<(), Error> {
     for (_, shell) in &mut fleet.0 {
         if is_running(shell)? {
@@ -156,7 +157,7 @@ fn is_running(shell: &mut Shell) -> Result<bool, Error> {
     Ok(shell.run(&format!("systemctl --quiet is-active {}", shell.instance.name()))?.code == 0)
 }
 
-/// Runs `segue leave` on a host. Returns the error message if that command refuses.
+/// Runs `segue leave` on a host, and returns its error message if it fails.
 fn leave(
     shell: &mut Shell,
     skipped: &[&Host],

@@ -102,7 +102,7 @@ fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
     !PATHS.contains(&&*finding.check) || restarting.contains(&finding.node)
 }
 
-/// Checks all nodes and, if that shows it to be safe, lets the newly deployed sidecars install their interception rules.
+/// Checks all nodes, then lets the newly deployed sidecars install their interception rules unless a finding makes that unsafe.
 pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<Finding>, Error> {
     let forbids_rules = |finding: &Finding| situation.forbids_rules(finding);
     let mut new = BTreeSet::new();

@@ -128,7 +128,7 @@ pub async fn find(
     Ok(named(found.into_values().collect()))
 }
 
-/// Fails if this command and the other servers differ in whether they use TLS to reach a server. Sidecars must use the same port
+/// Checks that TLS options were given if and only if the server uses TLS to connect to its peers. Sidecars must use the same port
 /// as the servers do.
 fn check_tls(
     address: &StoreAddress,

@@ -99,7 +99,7 @@ pub enum Way {
     Interception { store_user: String, bus: bool },
 }
 
-/// A member of the mesh.
+/// A planned mesh member: the sidecar of a server, or a witness.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: String,

@@ -48,7 +48,7 @@ pub fn parse_hook(text: &str) -> Result<Hook, String> {
 /// Name of the file, next to the config, that holds the servers' password.
 pub const PASSWORD_FILE: &str = "store.password";
 
-/// Family-specific knowledge of how servers are installed and started.
+/// Detects how the servers of one family are installed and started, and selects the matching sample hook scripts.
 pub trait Recipes {
     /// Detects how a server was started. `program` is the binary path that the operator specified, if any.
     fn starter(&self, node: &Node, program: Option<&str>) -> Starter;

@@ -28,7 +28,7 @@ pub const CA_FILE: &str = "mesh-ca.crt";
 pub const CERTIFICATE_FILE: &str = "mesh.crt";
 pub const KEY_FILE: &str = "mesh.key";
 
-/// The CA of one mesh.
+/// The certificate authority that issues the TLS certificates for a mesh's sidecars.
 pub struct MeshCa {
     issuer: Issuer<'static, KeyPair>,
     /// The CA's certificate, in PEM format.

@@ -110,7 +110,7 @@ pub struct Context<'a> {
     pub questions: &'a dyn Questions,
 }
 
-/// Discovers the cluster, writes a directory for each sidecar, and returns what was written.
+/// Discovers the cluster, generates a directory for each sidecar, and returns the resulting plan.
 ///
 /// # Errors
 /// A server can't be reached, an option is missing, or the directory can't be written.
@@ -194,7 +194,7 @@ pub struct Plan {
 
 pub struct PlannedNode {
     pub node: Node,
-    /// The directory on the node's host that its files belong in.
+    /// The directory on the node's host where the sidecar's files are to be installed.
     pub directory: PathBuf,
 }
 
@@ -515,8 +515,7 @@ fn way(
     }
 }
 
-/// Returns the directory that a node's files belong in on its host. For a node on the local host, that is where they were
-/// generated.
+/// Returns the installation directory for a node's sidecar files. A node on the local host uses them where they were generated.
 fn directory(node: &Node, out: &Path, shares_host: bool) -> Result<PathBuf, Error> {
     if node.is_on_loopback() {
         let out = std::path::absolute(out).map_err(Error::failed)?;

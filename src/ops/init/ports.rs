@@ -11,7 +11,7 @@ use super::{
 };
 use crate::Error;
 
-/// What a probe found already running on a member's host.
+/// The result of probing a member's host for port conflicts and existing sidecars.
 enum Found {
     Nothing,
     /// Another sidecar is using the default ports.
