@@ -23,10 +23,10 @@ const LINK_FILES: usize = 2;
 /// File descriptors reserved for everything except links and pipes: listeners, admin API connections, probes, state files and the
 /// runtimes.
 const OTHER_FILES: usize = 256;
-/// When file descriptors are too scarce for both links and pipes, pipes get the available number divided by this value.
+/// Divisor for the share of file descriptors reserved for pipes (a quarter) when there aren't enough for both links and pipes.
 const PIPES_PART: usize = 4;
 
-/// One of the relay's limits. Per-session limits are instead identified by the faults that the session reports.
+/// A relay-wide resource limit or timeout. Per-session limits are not listed here, because sessions report them as faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     Links,

@@ -289,8 +289,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         matches!(readiness, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
-    /// Returns the pipe to the pool when the sender pauses. If the burst was short, later traffic has to qualify as a bulk
-    /// transfer again.
+    /// Returns the pipe to the pool when the sender goes idle. After a short burst, bulk transfer detection also starts over.
     fn pause(&mut self) {
         self.pipe = None;
         if std::mem::take(&mut self.burst_bytes) < BULK_BYTES_MIN {

@@ -14,13 +14,13 @@ use super::{context::RelayContext, link::Link};
 /// The `reason` label for links refused because the master is empty.
 pub const REASON: &str = "empty-master";
 
-/// The dataset of each master at the time that it was found empty. Syncs from it keep being refused even after clients have written
-/// to it, until it restarts or gets the data from another server.
+/// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused even
+/// after clients have written to it, until it restarts or syncs from another server.
 #[derive(Debug, Default)]
 pub struct EmptyMasters(Mutex<HashMap<PeerName, Dataset>>);
 
-/// Checks a replica that is about to request the replication stream. If a full sync would wipe its data, returns the reason for
-/// refusing it.
+/// Returns the reason to refuse a replica's sync request if its master is empty, so that a full sync would wipe the replica's
+/// data.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
     let directory = &context.directory;
     let known = &context.empty_masters.0;

@@ -18,9 +18,9 @@ pub enum Followed {
 }
 
 impl LinkTable {
-    /// Returns whether the replica that dialed `link` can detect that it has caught up with its master, which it must do before
-    /// taking over. It can if both use the same replication offsets, or if the master's cluster bus messages to the replica also
-    /// pass through this sidecar.
+    /// Returns whether the replica that dialed `link` can detect that it has caught up with its master, as it must before taking
+    /// over. This requires either that both servers use the same replication offsets, or that the master's cluster bus messages
+    /// to the replica also pass through this sidecar.
     pub fn can_hand_over(&self, link: &Link) -> bool {
         let [dialer, listener] = link.names();
         let streams = self.other_rewritten(link, dialer.as_ref(), listener.as_ref());
@@ -30,7 +30,7 @@ impl LinkTable {
         self.has_bus(&[listener, dialer])
     }
 
-    /// Returns whether this sidecar carries a cluster bus link from the first of these servers to the second.
+    /// Returns whether a cluster bus link from server `ends[0]` to server `ends[1]` passes through this sidecar.
     pub fn has_bus(&self, ends: &[Option<PeerName>; 2]) -> bool {
         self.lock().values().any(|other| other.info().bus && other.names() == *ends)
     }

@@ -112,7 +112,8 @@ pub use toggle::ChangeError;
 #[doc(hidden)]
 pub use crate::legacy::*;
 
-/// How long to wait to see whether a sidecar closes a new connection because it can't reach the server behind it.
+/// How long a test connection must stay open to count as successful. A sidecar that can't reach its server accepts the connection
+/// and then closes it.
 const CLOSED_WITHIN: Duration = Duration::from_millis(200);
 /// How often the local server is polled for its release, for the status output. Each new link also queries it.
 const OWN_RELEASE_PERIOD: Duration = Duration::from_secs(10);
@@ -291,8 +292,8 @@ impl RelayContext {
         toggle::lacking(self)
     }
 
-    /// Lifts an upgrade's limit on the release whose formats links may carry, because that release can't hold `content`; see
-    /// [`upgrade_pin::yield_pin`].
+    /// Stops restricting links to the old release's formats during an upgrade, because that release can't represent `content`;
+    /// see [`upgrade_pin::yield_pin`].
     pub fn yield_pin(self: &Arc<Self>, content: &str) {
         upgrade_pin::yield_pin(self, content, None);
     }
@@ -441,7 +442,7 @@ impl RelayContext {
         upgrade_pin::pin_release(self, release, who);
     }
 
-    /// Lifts an upgrade's limit on the formats that links may carry, without closing replication links yet; see
+    /// Stops restricting links to the old release's formats, but leaves existing replication links open; see
     /// [`upgrade_pin::unpin`].
     pub fn unpin(self: &Arc<Self>, who: &str) {
         upgrade_pin::unpin(self, who);

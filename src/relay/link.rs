@@ -32,10 +32,10 @@ pub enum EndReason {
     /// the process is shutting down.
     Ended,
     Io(Side, io::Error),
-    /// This side uses TLS although the config expects a plain connection, or vice versa.
+    /// The given side of the link uses TLS although the config expects a plain connection, or vice versa.
     Tls(Side, TlsError),
     Fault(Fault),
-    /// This side started a handshake command but didn't complete it in time.
+    /// The given side of the link started a handshake command but didn't complete it in time.
     HandshakeTimeout(Side),
     /// The shared buffer budget was exhausted, and this link exceeded it for too long.
     BufferLimit,
@@ -121,7 +121,7 @@ impl LinkTable {
     }
 }
 
-/// A live link.
+/// The shared state of an open connection through the sidecar.
 pub struct Link {
     pub id: u64,
     pub listen: SocketAddr,
@@ -147,7 +147,7 @@ pub struct Link {
     /// sync.
     pub snapshot_under_way: AtomicBool,
     info: Mutex<LinkInfo>,
-    /// Cancel this to make the link save its state and close.
+    /// Cancellation token that makes the link save its state and close.
     pub end: CancellationToken,
     /// Cancelled once the link has closed.
     pub ended: CancellationToken,
@@ -165,7 +165,7 @@ pub struct LinkInfo {
     pub client: bool,
     /// True if the link goes to whichever node is currently master.
     pub follows_master: bool,
-    /// True for a link of the cluster bus.
+    /// True if the link carries cluster bus traffic.
     pub bus: bool,
 }
 

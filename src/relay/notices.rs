@@ -81,7 +81,8 @@ pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadow
     }
 }
 
-/// Records what an operator's shadow translation would have done.
+/// Records an event from a shadow (dry-run) translation: a message it would rewrite, content it would drop, or a fault that
+/// stopped it.
 pub fn count_shadowed(context: &RelayContext, link: &Link, shadowed: Shadowed) {
     let metrics = &context.metrics;
     let peer = link.peer(context.directory.own_name());

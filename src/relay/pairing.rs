@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 
 use super::link::Link;
 
-/// Matches up the two links of each dual-channel sync. Holds at most one offer to pair per main link, keyed by link ID.
+/// Pairs the main link and the snapshot link of each dual-channel sync. Holds at most one registration per main link, keyed by
+/// link ID.
 #[derive(Debug, Default)]
 pub struct Pairing {
     offers: Mutex<BTreeMap<u64, Offer>>,

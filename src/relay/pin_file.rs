@@ -33,15 +33,15 @@ impl ReleasePin {
     }
 }
 
-/// The file that persists an upgrade's pin, the release whose formats links are limited to, across restarts.
+/// The file that persists an upgrade's pin across restarts. A pin restricts links to the formats of one release.
 #[derive(Debug)]
 pub struct PinFile {
     dir: PathBuf,
     saved: Mutex<Option<KeptPin>>,
 }
 
-/// A saved pin, which limits links to the formats of one release. If the pin was suspended because that release can't hold some
-/// content, this also describes that content.
+/// A saved pin, which restricts links to the formats of one release. If the pin was suspended, also describes the content that
+/// the release couldn't represent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptPin {
     pub pin: ReleasePin,

@@ -442,7 +442,8 @@ impl<'s> End<'s> {
         }
     }
 
-    /// Returns whether this side should be read, given the queue of the side that receives its bytes.
+    /// Returns whether to read more from this side of the link. Reading stops at EOF, while the session accepts no input from it,
+    /// and while `other` has at least `queue_bytes_max` bytes waiting to be written.
     fn reads(&self, other: &Self, queue_bytes_max: usize) -> bool {
         !self.read_closed && self.flow == Flow::More && other.queued_bytes < queue_bytes_max
     }
@@ -538,9 +539,9 @@ async fn read(
 }
 
 enum Written {
-    /// This many bytes of the first buffer were written, and some remain.
+    /// The first queued buffer was partially written. Holds the number of bytes written.
     Part(usize),
-    /// The remaining bytes of the first buffer were written.
+    /// The rest of the first queued buffer was written. Holds the number of bytes written.
     Rest(usize),
     /// The queue was empty, so the write side was shut down.
     End,

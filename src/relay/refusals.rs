@@ -38,7 +38,7 @@ struct Inner {
     /// Recent refusals, newest first. Identical refusals are merged into one entry with a count.
     recent: VecDeque<RefusalStatus>,
     backoffs: HashMap<PeerName, Backoff>,
-    /// When the backoffs were last cleared. An attempt that began earlier was judged by outdated settings.
+    /// When the backoffs were last cleared. A connection attempt that began before then was evaluated under outdated settings.
     cleared_at: Option<Instant>,
     /// The latest refusal of each peer, kept separately so that refusals of unknown dialers can't evict it.
     by_peer: HashMap<PeerName, Newest>,

@@ -21,8 +21,8 @@ use tokio::{
 /// Timeout for a receiving server to accept a cluster bus message, and for it to read the messages that precede a promotion. A
 /// slower server gets the messages in arbitrary order, as it would without a sidecar.
 pub const RECEIVE_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long after a server's promotion a message from it with a lower epoch is treated as stale. Later on, such a message means
-/// that the server has become the replica of a master with that epoch.
+/// Period after a server's promotion during which its cluster bus messages with a lower epoch are treated as stale. After this
+/// period, such a message means that the server has become the replica of a master with that epoch.
 const LATE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Identifies a pair of servers by the receiver's name and the sender's self-reported ID.

@@ -86,7 +86,7 @@ pub enum RouteError {
 }
 
 impl RouteError {
-    /// All labels, in the order of the variants. [`Self::label`] takes its labels from here, so the list is complete.
+    /// The metric labels of all routing errors, in variant order. [`Self::label`] reads from this array, which keeps it complete.
     pub const LABELS: [&str; 6] =
         ["no-original-destination", "self-loop", "peer-gone", "no-master", "stranger", "accept"];
 

@@ -56,8 +56,8 @@ pub struct SessionHost {
     main_link: OnceLock<u64>,
     /// The file of the most recently saved stream state, kept open for appending, and the key of that state.
     journal: Mutex<Option<(StreamKey, Journal)>>,
-    /// For the dialer and the listener, the state that keeps role announcements to that server in order. Holding it here keeps it
-    /// alive between messages.
+    /// The state that keeps cluster bus role announcements in order, for the dialer and for the listener. These references keep
+    /// it alive between messages.
     role_orders: Mutex<[Option<RoleOrder>; 2]>,
 }
 
@@ -181,8 +181,8 @@ impl SessionHost {
         Answer::Ends { dialer, listener, refuse_early, refused_before: None, joined: Some(offer), settings }
     }
 
-    /// Returns the translation settings for the peer, which is whichever of the two named servers isn't this node's. Returns
-    /// `None` if they don't differ from the defaults that the session started with.
+    /// Returns the translation settings for the remote peer in `names`, the two ends of a link. Returns `None` if the peer has no
+    /// overrides and no rules are disabled, so that the session's defaults apply.
     fn settings_for(&self, names: [&PeerName; 2]) -> Option<Box<PeerSettings>> {
         let own = self.context.directory.own_name();
         let peer = names.into_iter().find(|name| *name != own)?;
@@ -420,7 +420,7 @@ impl SessionHost {
         Answer::Stream { dialer: load(dialer), listener: load(listener) }
     }
 
-    /// Queries both servers to find out which commands these names refer to.
+    /// Queries the servers at both ends of `link` for the original names of the commands in `names`, which may have been renamed.
     async fn command_names(&self, link: &Link, names: &[Bytes]) -> Answer {
         let [dialer, listener] = {
             let info = link.info();

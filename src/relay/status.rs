@@ -25,8 +25,7 @@ pub struct ReplicationStatus {
     /// The local server's last known release. It is refreshed for each new link and every ten seconds.
     pub release: Option<Release>,
     pub links: Vec<ReplicationLink>,
-    /// Number of links that have to be closed because the release that an upgrade limits them to has changed since they were
-    /// opened.
+    /// Number of links that must be closed because the upgrade's pinned release has changed since they were opened.
     pub outdated: usize,
 }
 
@@ -38,7 +37,7 @@ pub struct ReplicationLink {
     pub verdict: Verdict,
     /// True while the replica on a rewritten link is waiting for, receiving or loading its snapshot.
     pub snapshot_under_way: bool,
-    /// The release that an upgrade requires this link to translate for, if the link can't do so.
+    /// The release that an upgrade has pinned the links to, if this link can't be translated to that release's formats.
     pub unspoken: Option<Release>,
     /// True if the link was set up for a different target release than a new link would get.
     pub outdated: bool,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// How long failures must persist before the relay gives up and passes links through.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// A gap of this length between failures starts a new streak.
+/// Maximum interval between two failures for them to count as part of the same streak.
 const GAP_MAX: Duration = Duration::from_secs(60);
 
 /// A run of consecutive failures, with the times of the first and the latest.
@@ -50,7 +50,8 @@ impl StepAside {
         self.is_allowed.store(true, Relaxed);
     }
 
-    /// Returns whether these failures have lasted long enough to give up and pass the link through.
+    /// Returns whether the streak of `failures` has lasted long enough for the relay to fall back to passing the link through
+    /// untranslated. Always false unless that fallback is enabled.
     pub fn is_due(&self, failures: Option<Streak>) -> bool {
         self.is_allowed.load(Relaxed) && failures.is_some_and(|streak| streak.is_lasting(Instant::now()))
     }

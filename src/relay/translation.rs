@@ -21,8 +21,8 @@ use super::{
     temporary_file::TemporaryFile,
 };
 
-/// The operator's translation settings, and the pin with which an upgrade in progress limits links to the formats of its source
-/// release.
+/// The node's translation state: the operator's settings, and any upgrade pin, which restricts links to the old release's
+/// formats.
 #[derive(Debug)]
 pub struct Translation {
     inner: Mutex<Inner>,
@@ -35,7 +35,7 @@ pub struct Translation {
 struct Inner {
     /// The current settings. Each link keeps a reference to its snapshot, in order to detect later changes.
     settings: Arc<Settings>,
-    /// The pin with which an upgrade in progress limits links to the formats of its source release, if any.
+    /// The running upgrade's pin, if any, which restricts links to the old release's formats.
     pin: Option<ReleasePin>,
     /// Describes the first content seen that the upgrade's source release can't hold. Once this is set, links are no longer
     /// limited to that release's formats.
@@ -119,8 +119,8 @@ impl Translation {
         }
     }
 
-    /// Returns the release that the upgrade in progress started from, to whose formats it limits this peer's links. Returns
-    /// `None` if there is no such limit, or if an operator's translation mode overrides it.
+    /// Returns the old release that the running upgrade has pinned this peer's links to. Returns `None` if there is no pin, or if
+    /// an operator's translation mode overrides it.
     pub fn governing_pin(&self, peer: Option<&PeerName>) -> Option<Release> {
         let inner = self.inner.lock();
         let is_automatic = matches!(inner.settings.of(peer).mode, Mode::Auto | Mode::Shadow(_));

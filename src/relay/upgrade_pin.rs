@@ -35,8 +35,8 @@ pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>)
     end_outdated(context, move |link| link.is_replication() && link.info().dialer.name == replica);
 }
 
-/// Stops limiting links to the formats of the upgrade's source release, because a server sent content that the receiver can hold
-/// but that release can't. The content is recorded as something that a rollback would lose.
+/// Stops restricting links to the old release's formats, because upgraded servers have exchanged content that the old release
+/// can't represent. `loss` is recorded as a loss that a rollback would cause.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
         let peer = link.peer(context.directory.own_name());
@@ -87,8 +87,8 @@ fn end_outdated(context: &Arc<RelayContext>, is_concerned: impl Fn(&Link) -> boo
     });
 }
 
-/// Checks a link against the upgrade's pin, the release whose formats links are limited to, once its handshake is decided. Closes
-/// the link if the pin has changed since it opened, and logs a warning if the link can't honor the pin.
+/// Checks a link against the upgrade's pinned release after its handshake. Closes the link if the pin has changed since it
+/// opened, and logs a warning if the link can't be restricted to that release's formats.
 pub fn check_pin(context: &RelayContext, link: &Link) {
     if is_outdated(context, link) {
         link.end.cancel();
@@ -131,8 +131,8 @@ pub fn is_outdated(context: &RelayContext, link: &Link) -> bool {
     !is_for_target && (verdict, &verdict_now) != (&Verdict::Same, &Verdict::Same)
 }
 
-/// Returns the upgrade's source release if this link can't be limited to its formats, because no release's format is readable by
-/// both it and the receiver.
+/// Returns the upgrade's old release if `link` can't be pinned to it, because that release and the receiving server have no
+/// format in common.
 pub fn unpinnable(context: &RelayContext, link: &Link) -> Option<Release> {
     let peer = link.peer(context.directory.own_name());
     let info = link.info();

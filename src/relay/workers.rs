@@ -19,8 +19,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Number of consecutive connections, each within [`BURST_GAP_MAX`] of the previous one, that count as a burst.
 const BURST_CONNECTIONS_MIN: u32 = 32;
 const BURST_GAP_MAX: Duration = Duration::from_millis(10);
-/// During a burst of connections, how many more links than the least loaded thread the accepting thread may have and still keep a
-/// new link for itself.
+/// Load imbalance tolerated during a burst of connections. The accepting thread keeps a new link as long as it has at most this
+/// many more links than the least loaded thread.
 const BURST_SURPLUS_MAX: usize = 16;
 
 /// Detects bursts of connections on a listener. In a burst most connections are short-lived, so waking another thread costs more
@@ -32,8 +32,8 @@ pub struct Arrivals {
 }
 
 impl Arrivals {
-    /// Records a new connection. Returns how many more links than another thread the accepting thread may have and still keep
-    /// this one, which is the `surplus_max` argument of [`Workers::assign_nearby`].
+    /// Records a new connection, and returns the load imbalance to tolerate when assigning it to a thread, which is 0 outside a
+    /// burst. Pass the result to [`Workers::assign_nearby`] as `surplus_max`.
     pub fn count(&mut self, now: Instant) -> usize {
         let is_close = self.last.replace(now).is_some_and(|last| now - last <= BURST_GAP_MAX);
         self.in_a_row = if is_close { self.in_a_row.saturating_add(1) } else { 1 };

@@ -31,8 +31,8 @@ use crate::{copy::CopyError, link::Link};
 const READ_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of read rounds before yielding to other connections.
 const ROUNDS_MAX: u32 = 32;
-/// During a switchover, replies are buffered for slow clients only until total buffer usage reaches `held_bytes_total_max`
-/// divided by this value. That leaves room for other links and new connections.
+/// Divisor for the share of `held_bytes_total_max` (half) up to which replies are buffered for slow clients during a switchover.
+/// The rest is left for other links and new connections.
 const ABSORBED_PART: usize = 2;
 const CLIENT: usize = 0;
 const SERVER: usize = 1;
@@ -128,8 +128,8 @@ impl<'a> Exchange<'a> {
         self.ends[SERVER].unsent.extend_from_slice(&out.to_server);
     }
 
-    /// Moves the client's session to its standby connection on the new master. `replayed` is the last part of the session already
-    /// restored there, and `unread` holds the bytes received on that connection since.
+    /// Moves the client's session to its standby connection on the new master. `replayed` is the last part of the session state
+    /// that was restored on the standby, and `unread` holds the bytes that the standby received after that.
     pub fn attach(
         &mut self,
         replayed: Option<Part>,

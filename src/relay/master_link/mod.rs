@@ -43,9 +43,9 @@ use memory::SharedMemory;
 use roster::{Audience, Phase, Roster};
 pub use watch::watch;
 
-/// How long a switchover step may go without progress before it gives up, if clients are still being served.
+/// Timeout for a switchover step that makes no progress while clients are still being served.
 const STALL_TIME_MAX: Duration = Duration::from_secs(1);
-/// How long a switchover step may go without progress before it gives up, if clients' commands are being held.
+/// Timeout for a switchover step that makes no progress while client commands are being held.
 const HELD_STALL_TIME_MAX: Duration = Duration::from_millis(400);
 /// Maximum number of standby connections being opened concurrently, because TLS handshakes take CPU time away from active
 /// clients.
@@ -59,8 +59,8 @@ pub struct Carried {
     state_dir: PathBuf,
     /// True after a switchover until the idle connections have also moved to the new master.
     has_stragglers: AtomicBool,
-    /// Held while the remaining idle connections are being moved, so that the next switchover starts with all connections on one
-    /// server.
+    /// Lock held while the remaining idle connections are moved to the new master, so that the next switchover starts with all
+    /// connections on one server.
     gathering: Mutex<()>,
 }
 

@@ -25,7 +25,7 @@ use crate::{
     route::{Route, link_to},
 };
 
-/// The parts of a connection that a switchover step operates on.
+/// Borrows a client connection's link, route and buffers for the duration of a switchover step.
 pub struct Mover<'a, 'b> {
     pub context: &'a RelayContext,
     pub link: &'b Link,
@@ -71,7 +71,7 @@ pub struct Move<'a> {
 }
 
 impl<'a> Move<'a> {
-    /// Creates the switchover state for a connection that has nothing left to do in the step `order`.
+    /// Creates a connection's switchover state, with the step `order` already marked as complete.
     pub fn after(order: Arc<Order>) -> Self {
         let turn = Turn { order, is_awaited: false, is_called: false, is_late: false };
         Self { turn, is_done: true, standby: None, feed: Feed::Flowing, head_start: None }

@@ -25,7 +25,7 @@ use crate::{
 /// Size of one read. It is small because the replies are short and every standby may keep a buffer of this size.
 const READ_BYTES_MAX: usize = 512;
 
-/// An open standby connection.
+/// A connection to the future master, opened on a client's behalf so that its session can move there in a switchover.
 pub struct Standby {
     pub stream: Stream,
     pub route: Route,

@@ -13,7 +13,7 @@ use crate::{context::RelayContext, link::Link};
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between checks of the master's role while clients are idle.
 const IDLE_CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// Delay before retrying after a reachable master has refused to let this sidecar listen for its switchover notifications.
+/// Delay before retrying after a reachable master has rejected this sidecar's subscription to switchover notifications.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// How often new scripts are saved to disk.
 const SAVE_PERIOD: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ fn carries(context: &RelayContext) -> bool {
     accepts_clients || context.carried.roster.len() > 0
 }
 
-/// Waits for this master to start a switchover, and carries the clients through it.
+/// Waits for the master to start a switchover, and moves the client connections to its successor.
 async fn follow(context: &RelayContext, master: &PeerName) {
     if !carries(context) {
         return sleep(IDLE_CHECK_PERIOD).await;
@@ -79,8 +79,7 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     }
 }
 
-/// Waits until `master` loses its role by any means other than a planned switchover that this sidecar is moving its clients
-/// through.
+/// Waits until `master` loses its role. Polling is suspended while this sidecar is moving its clients in a planned switchover.
 async fn await_change(context: &RelayContext, master: &PeerName) {
     let mut bytes = 0;
     let mut checked = Instant::now();
