@@ -14,8 +14,8 @@ use crate::{directory::NodeDirectory, driver::DriverError};
 /// Listens for switchover notifications, regardless of which process runs the switchover.
 #[async_trait]
 pub trait SwitchoverNotices: Send + Sync {
-    /// Waits for the master's next switchover and takes `clients` through it. If clients are still held when this returns, the
-    /// outcome of the switchover is unknown.
+    /// Waits for the master's next switchover and runs its steps on `clients` to move them to the new master. If their commands
+    /// are still being held on return, the outcome of the switchover is unknown.
     ///
     /// # Errors
     /// A server is unreachable, or doesn't allow the sidecar to listen for notifications ([`DriverError::Failed`]).
@@ -41,8 +41,8 @@ pub trait CarriedClients: Send + Sync {
     /// Returns the script bodies first seen since the last call to [`Self::scripts`].
     fn new_scripts(&self) -> Vec<Bytes>;
 
-    /// Waits until each connection has once reached a point at which it could move, to verify that all of them can. Clients
-    /// continue to be served.
+    /// Verifies that every connection can be moved to a new master, by waiting until each has been in a movable state at least
+    /// once. Clients continue to be served.
     async fn settle(&self) -> Result<(), NotReady>;
 
     /// Opens a standby connection to the successor for each client, and restores its login and settings there.

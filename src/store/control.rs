@@ -55,7 +55,7 @@ pub trait Store: Send + Sync {
     /// Promotes the server to master. Called only when there is no other master.
     async fn promote(&self) -> Result<(), DriverError>;
 
-    /// Returns whether the server has been demoted and promoted again since it was master under this replication ID.
+    /// Returns whether the server has been demoted and promoted again since it was master with the ID `replication_id`.
     async fn has_followed_since(&self, replication_id: &str) -> bool;
 
     /// Moves the master role to a replica: pauses writes until the replica has caught up, demotes this server, then promotes the
@@ -87,8 +87,8 @@ pub enum DataPlan {
 }
 
 impl DataPlan {
-    /// Decides whether data files can be kept, for servers whose files are readable by another release exactly when their
-    /// replication stream needs no translation for it.
+    /// Keeps the data files if replication from release `writer` to release `reader` needs no translation, and sets them aside
+    /// otherwise. Use it for servers whose file compatibility matches their replication compatibility.
     pub fn by_link(protocol: &dyn Protocol, writer: &Release, reader: &Release) -> Self {
         match protocol.verdict(writer, reader) {
             Verdict::Same => Self::Keep,
@@ -100,8 +100,8 @@ impl DataPlan {
 /// Queries how a server is configured, without changing it.
 #[async_trait]
 pub trait Setup: Send + Sync {
-    /// Checks any node's server for anything that it would refuse during an upgrade. If `compares_keys` is set, this includes
-    /// reading keys.
+    /// Checks whether the server at `store` would reject any command that an upgrade needs. If `compares_keys` is set, this
+    /// includes the commands that read keys.
     async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError>;
 
     /// Returns the config files that the server reads when it starts.
@@ -120,8 +120,8 @@ pub trait Setup: Send + Sync {
     /// Returns the command that an operator would run to promote the server manually, if there is one.
     fn promotion_command(&self) -> Option<&'static str>;
 
-    /// Returns the driver's support for restarts, or `None` if preparing and restoring the server is left to the operator's
-    /// hooks.
+    /// Returns the interface that prepares the server for a restart and restores its settings, or `None` if that is left to the
+    /// operator's hooks.
     fn upkeep(&self) -> Option<&dyn Upkeep> {
         None
     }

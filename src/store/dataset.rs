@@ -31,7 +31,8 @@ impl Dataset {
         self.would_be_replaced_by(master) && is_empty
     }
 
-    /// Returns whether this dataset has keys, and `master` doesn't continue its history.
+    /// Returns whether a sync from `master` would discard existing data: this dataset has keys, and the master's replication
+    /// history is unrelated to it.
     #[must_use]
     pub fn would_be_replaced_by(&self, master: &Self) -> bool {
         let is_related =
@@ -39,8 +40,8 @@ impl Dataset {
         self.keys > 0 && !is_related
     }
 
-    /// Returns whether this is still the dataset that was seen as `before`, apart from clients' writes. It isn't if the server
-    /// has restarted since, or was promoted after a sync from another server.
+    /// Returns whether this is the same dataset as in the earlier observation `before`, ignoring client writes. Returns false if
+    /// the server has since restarted, or was promoted after syncing from another server.
     #[must_use]
     pub fn descends_from(&self, before: &Self) -> bool {
         let is_own =

@@ -33,7 +33,7 @@ mod hosts;
 
 /// Maximum size of a reply from a server that isn't in the config. The largest reply that the sidecar requests is a 1 MiB value.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
-/// Maximum number of servers outside the config that are remembered as needing this node's credentials. Any others are probed
+/// Capacity of the list of servers that aren't in the config but need this node's credentials. Servers that don't fit are probed
 /// again when they connect.
 const SHARED_LOGINS_MAX: usize = 1024;
 /// How long to cache whether a server rejects remote clients.
@@ -85,7 +85,8 @@ impl From<&ResolvedRelease> for KnownRelease {
 struct Asked {
     /// The server's release, or `None` if the protocol does not recognize its version.
     release: Option<Release>,
-    /// See [`ServerVersion::is_borrowed`](super::driver::ServerVersion::is_borrowed).
+    /// Whether the server reports another product's version for compatibility. See
+    /// [`ServerVersion::is_borrowed`](super::driver::ServerVersion::is_borrowed).
     is_borrowed: bool,
     capabilities: Capabilities,
 }

@@ -131,7 +131,8 @@ pub trait Probe: Send + Sync + 'static {
         None
     }
 
-    /// Takes `clients` through the next switchover, using the family's notifications. Never completes if the family has none.
+    /// Waits for the next switchover notification and moves `clients` to the new master. Never completes if the server family
+    /// doesn't announce switchovers.
     ///
     /// # Errors
     /// A server is unreachable, or doesn't allow the sidecar to listen for notifications ([`DriverError::Failed`]).
@@ -164,7 +165,7 @@ pub trait Probe: Send + Sync + 'static {
         None
     }
 
-    /// Returns whether something is already listening at an address, which makes it unavailable to a new sidecar.
+    /// Returns whether a process is already listening on an address, so that a new sidecar can't bind it.
     #[doc(hidden)]
     async fn is_in_use(&self, _address: &StoreAddress) -> bool {
         false
@@ -207,7 +208,7 @@ pub struct StoreDescription {
     pub data_dir: Option<PathBuf>,
 }
 
-/// A server's own report of its state.
+/// A server's version, role and replication state, as reported by the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreStatus {
     /// The product's name, as in [`ServerVersion`].
@@ -290,7 +291,7 @@ pub struct Switchover {
 pub struct Moved {
     /// Follow-up actions that are left to the operator.
     pub notes: Vec<String>,
-    /// True if an earlier call had already moved the role.
+    /// True if an earlier switchover attempt had already moved the master role.
     pub had_moved: bool,
 }
 
@@ -379,7 +380,7 @@ pub trait ClusterDriver: Send + Sync {
 /// Receives notifications when the local server's role changes.
 #[async_trait]
 pub trait RoleListener: Send + Sync {
-    /// Returns whether [`RoleListener::promoted`] has anything to do.
+    /// Returns whether this listener needs to be notified of promotions through [`RoleListener::promoted`].
     fn is_interested(&self) -> bool;
 
     /// Called when another node's sidecar has promoted the local server. `known_as` is the address that other nodes use for it.
@@ -390,7 +391,7 @@ pub trait RoleListener: Send + Sync {
 /// Maximum time for which writes are held while a [`RoleListener`] runs.
 pub const PROMOTED_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Callbacks through which a driver consults and informs the sidecar during a switchover.
+/// Callbacks that a driver uses during a switchover to check whether it may proceed and to report progress to the sidecar.
 #[async_trait]
 pub trait SwitchoverControl: Send + Sync {
     /// Returns whether the switchover should still go ahead. Called shortly before the first irreversible step.

@@ -90,7 +90,7 @@ impl ExecDriver {
 /// Runs the commands that modify a server, one at a time. Any command left running by a killed sidecar is terminated first.
 struct Changes {
     note: Option<PathBuf>,
-    /// Held while a command runs.
+    /// Lock that ensures only one command modifies the server at a time.
     running: Mutex<()>,
 }
 

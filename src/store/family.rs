@@ -26,7 +26,8 @@ pub trait Family {
 /// Family-specific terms, settings and commands used in the messages of `init`, `check` and `leave`.
 #[derive(Clone, Copy, Default)]
 pub struct Wording {
-    /// What the family calls a process that monitors the servers and replaces a failed master, such as Sentinel.
+    /// The server family's term for its failover manager, such as Sentinel, which monitors the servers and replaces a failed
+    /// master.
     pub manager: &'static str,
     /// A reference to the manual's section on the family's managers.
     pub manager_guide: &'static str,

@@ -42,7 +42,7 @@ pub struct Verdict {
     /// The master's [`StoreStatus::run_id`], if the managers report it.
     pub run_id: Option<String>,
     pub is_own: bool,
-    /// Changes whenever the managers choose a different master.
+    /// The failover managers' epoch, which changes whenever they choose a different master.
     pub epoch: u64,
     /// True if the managers are, or may be, in the middle of a failover.
     pub is_busy: bool,
@@ -57,7 +57,7 @@ pub trait Session: Send {
     /// Promotes the server to master. [`DriverError::Failed`] means that the server refused.
     async fn promote(&mut self) -> Result<(), DriverError>;
 
-    /// See [`Store::follow`](crate::control::Store::follow).
+    /// Makes the server replicate from `master`. See [`Store::follow`](crate::control::Store::follow).
     async fn follow(&mut self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError>;
 
     /// Lifts any write pause or hold on the server.

@@ -31,10 +31,10 @@ pub trait Upkeep: Send + Sync {
     /// Checks that the server can replicate from each peer and can take over from its master.
     async fn readiness(&self, roles: &Roles<'_>) -> Result<Readiness, DriverError>;
 
-    /// Returns any long-running work that the server is doing, or is waiting for its `master` to finish.
+    /// Returns the progress of any save, load or sync that the server is running, or is waiting for its `master` to finish.
     async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity>;
 
-    /// Estimates how long any node's server takes to stop and start, based on its dataset size.
+    /// Estimates how long a restart of `server` would take, based on its dataset size. The server may belong to any node.
     async fn restart_time(&self, server: &StoreAddress) -> Option<Duration>;
 
     /// Enlarges the replication backlog to cover a replica's restart at the given write rate. Returns the new size in bytes, or

@@ -39,7 +39,7 @@ fn a_new_config_applies_at_once_and_unchanged_nodes_keep_their_release() {
     assert_eq!((directory.last_known(&n2), directory.last_known(&n3)), (None, Some(known)));
 }
 
-/// All servers have this version.
+/// A fake probe that reports the given version for every server.
 struct Reports(ServerVersion);
 
 #[async_trait]
