@@ -24,7 +24,8 @@ pub enum AddedEntry {
     Forget { who: String, node: PeerName },
     /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
     Clock { time_of_day: Timestamp },
-    /// Cancels a pending stop that has not touched its server, and returns the node to its first gate. Requires format level 10.
+    /// Cancels a pending stop step that has not affected the server yet, so that the node repeats its pre-upgrade health gate.
+    /// Requires format level 10.
     RepeatGate { stop: ActionId },
 }
 

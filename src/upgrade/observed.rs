@@ -28,7 +28,7 @@ pub(super) struct Observed {
     stranded: BTreeSet<PeerName>,
     /// Newly registered releases that the plan has not processed yet.
     reported: BTreeMap<PeerName, NamedRelease>,
-    /// For each node that was changed outside Segue, the release that it was last changed to.
+    /// The nodes whose release was changed outside Segue, each with the release that the latest such change installed.
     changed_outside: BTreeMap<PeerName, NamedRelease>,
     /// When the transaction started waiting for an unreachable node to confirm its release.
     silent_since: Option<Timestamp>,
@@ -88,7 +88,7 @@ impl Observed {
         Self { began_upgraded, stranded, ..Self::default() }
     }
 
-    /// Returns the generation that a node had when the transaction began.
+    /// Returns which release, old or new, a node ran when the transaction began.
     pub fn original(&self, node: &PeerName) -> Generation {
         if self.began_upgraded.contains(node) { Generation::New } else { Generation::Old }
     }
@@ -113,7 +113,7 @@ impl Transaction {
         self.observed.is_some()
     }
 
-    /// Returns the release that a node was last changed to outside Segue, if any.
+    /// If a node's release was changed outside Segue, returns the release that the latest such change installed.
     #[doc(hidden)]
     #[must_use]
     pub fn changed_outside(&self, node: &PeerName) -> Option<&Release> {
@@ -139,7 +139,7 @@ impl Transaction {
         Timestamp(agreed.0.saturating_add_signed(lag_ms))
     }
 
-    /// Returns the node's generation at the start of the transaction, which is what a rollback restores.
+    /// Returns which release, old or new, the node ran when the transaction began. A rollback restores that release.
     pub(super) fn original(&self, node: &PeerName) -> Generation {
         self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
     }

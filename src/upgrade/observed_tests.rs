@@ -96,7 +96,7 @@ impl Cluster {
         }
     }
 
-    /// Completes steps until a stop is pending, and returns it.
+    /// Completes upgrade steps until a stop action is pending, and returns that action.
     fn run_until_stop(&mut self) -> ActionId {
         loop {
             let action = self.transaction().unfinished().next().unwrap().clone();

@@ -39,8 +39,8 @@ pub struct Options {
 pub struct Returning {
     /// Nodes that have not yet been given their master role back.
     left: BTreeSet<PeerName>,
-    /// When to stop waiting for the nodes in `left` to get in sync. Once `left` is empty, this is when to stop waiting for the
-    /// replicas to switch to the restored master.
+    /// The deadline for the nodes in `left` to catch up. Once `left` is empty, it is the deadline for the replicas to switch to
+    /// the restored master.
     until: Option<Timestamp>,
 }
 

@@ -203,7 +203,7 @@ fn the_barrier_holds_before_the_master() {
     assert_eq!(upgrade.command(Command::Resume), Err(Rejected::NotPaused));
 }
 
-/// Also checks that a stale observation doesn't revert the master change.
+/// An external failover cancels the pending switchover, and a stale topology doesn't revert the master change.
 #[test]
 fn a_master_made_by_somebody_else_ends_a_pending_switchover() {
     let mut upgrade = Upgrade::new(UpgradeStrategy::default());
@@ -312,7 +312,8 @@ fn losses_prevent_an_automatic_rollback() {
     assert!(matches!(upgrade.transaction.phase, Phase::RolledBack { .. }));
 }
 
-/// An abandoned switchover may still take effect later.
+/// An abandoned switchover may still take effect later. The node that it promoted must then hand over the master role before its
+/// server is stopped.
 #[test]
 fn a_node_that_became_master_late_moves_the_role_before_it_is_stopped() {
     let mut upgrade = Upgrade::new(UpgradeStrategy::default());

@@ -30,8 +30,8 @@ fn up_to_date(tally: &Tally, release: Option<&str>) -> Tally {
     Tally { version_after, ..tally.clone() }
 }
 
-/// Returns whether a node's sidecar first saw its server only after the install, because the sidecar was set up again. The
-/// version from before the upgrade is then unknown.
+/// Returns whether the first server version that a node's sidecar recorded was already the new release. This happens if the
+/// sidecar was reinstalled during the upgrade, and leaves the pre-upgrade version unknown.
 fn was_first_seen_upgraded(first_seen: &str, steps: &[StepRecord], from: &Release, to: &Release) -> bool {
     let was_installed = steps.iter().any(|done| done.step == Step::Install.label());
     was_installed && from.short() != to.short() && release_of(first_seen) == Some(to.short())

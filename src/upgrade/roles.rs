@@ -52,8 +52,8 @@ pub struct View {
     /// Whether switchovers are fenced, which requires that the transaction has an [`Authority`](super::authority::Authority) and
     /// that the driver supports fencing.
     pub is_fenced: bool,
-    /// Whether this node's server replicates from an expected address: the one configured for the node that it should replicate
-    /// from, or the master's address according to the failover manager.
+    /// Whether this node's server replicates from an expected address: either the configured address of its intended upstream
+    /// node, or the master's address according to the failover manager.
     pub is_routed: bool,
     /// The node that may have become master in an unfenced switchover, which the agreed state records only afterwards. Set if
     /// this node's server has been demoted or restarted since that switchover began.
@@ -95,7 +95,7 @@ pub struct Manager {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Situation {
     Steady,
-    /// The situation can't be determined without querying all servers and the manager.
+    /// The cluster's state can't be diagnosed without querying all servers and the failover manager.
     Unclear,
     Switching,
     /// A switchover has stalled before its commit.
@@ -108,9 +108,9 @@ pub enum Situation {
     /// Another server has been promoted externally in place of the agreed master.
     Replaced,
     ManagerDecided,
-    /// The manager is failing over, or the server that it considers the master is unreachable.
+    /// The failover manager, such as Sentinel, is running a failover, or its chosen master is unreachable.
     ManagerBusy,
-    /// The manager has missed a switchover, and still considers a replica to be the master.
+    /// The failover manager, such as Sentinel, has missed a switchover and still considers a replica to be the master.
     ManagerBehind,
     MasterSilent,
     /// All reachable servers are replicas. Holds an unavailable node, if there is one, whose server might be master or have newer
@@ -226,7 +226,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
     }
 }
 
-/// Diagnoses a cluster in which the agreed master's server has the master role, although it may still be held.
+/// Diagnoses a cluster in which the agreed master's server has the master role, although its writes may still be blocked.
 fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let named = view.named().filter(|named| *named != agreed);
     let is_busy = view.is_busy();
@@ -390,8 +390,8 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
     (kind(None), action.map(|action| (action, wait)))
 }
 
-/// Returns the candidate with the newest data. That is the one with the highest offset among those that have either the most
-/// common replication ID or that of `last_master`.
+/// Returns the candidate with the newest data, judged by replication offset. A candidate normally qualifies only if it has the
+/// most common replication ID or shares the ID of `last_master`.
 ///
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
@@ -458,7 +458,7 @@ impl View {
         self.manager.as_ref()?.master.as_ref()
     }
 
-    /// Returns the master that the manager has chosen, unless a switchover has begun since then and superseded that choice.
+    /// Returns the master chosen by the failover manager, such as Sentinel, unless a later switchover has superseded that choice.
     fn decided(&self) -> Option<&PeerName> {
         let before = self.transaction.authority().and_then(|authority| authority.manager_epoch);
         self.manager.as_ref().filter(|manager| Some(manager.epoch) != before)?.master.as_ref()

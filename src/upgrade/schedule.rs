@@ -138,8 +138,9 @@ impl Transaction {
         Some(Some(NextStep { step, generation, new_master }))
     }
 
-    /// Returns whether `action` is a stop whose first gate no longer holds, because another node has become unreachable since.
-    /// A rollback has no gates, and a sharded cluster is checked again by the stop itself.
+    /// Returns whether `action` is a stop step whose preceding health gate must be repeated, because another node has become
+    /// unreachable since the gate passed. Always false in a rollback, which has no gates, and in a sharded cluster, where the
+    /// stop step rechecks the cluster itself.
     #[doc(hidden)]
     #[must_use]
     pub fn is_gate_outdated(&self, action: &Action) -> bool {
@@ -154,7 +155,8 @@ impl Transaction {
         self.topology.members.iter().any(|(name, member)| !member.reachable && !self.is_changing(name))
     }
 
-    /// Cancels a pending stop whose gate is outdated, so that the node starts over. Returns false if there is no such stop.
+    /// Cancels the pending action `stop` if its preceding health gate must be repeated, and restarts the node's upgrade from that
+    /// gate. Returns whether the action was cancelled.
     pub(super) fn return_to_gate(&mut self, stop: ActionId) -> bool {
         let action = self.unfinished().find(|action| action.id == stop && self.is_gate_outdated(action));
         let Some(name) = action.map(|action| action.node.clone()) else { return false };

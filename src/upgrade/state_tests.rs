@@ -71,7 +71,7 @@ fn a_thousand_nodes_fit_into_an_entry() {
     assert!((150_000..=ENTRY_BYTES_MAX).contains(&bytes), "the entry has {bytes} bytes");
 }
 
-/// Completes all actions until the transaction needs the operator.
+/// Completes all actions until the transaction is waiting for an operator command.
 fn all_done(state: &mut State) {
     while let Some(id) = pending(state) {
         assert_eq!(done(state, id), EntryResponse::Done);
@@ -122,8 +122,8 @@ fn a_second_start_is_rejected_and_names_the_first() {
     assert_eq!(state.running().unwrap().id, 2);
 }
 
-/// Before an upgrade is finalized, all nodes already run the requested release, but the error should point to the unfinished
-/// transaction.
+/// If an upgrade is requested again before it is finalized, the error must mention the unfinished transaction, rather than that
+/// all nodes already run the release.
 #[test]
 fn a_refused_request_names_the_transaction_that_is_not_finalized() {
     let mut state = started();

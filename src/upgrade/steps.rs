@@ -69,7 +69,7 @@ const ROLLBACK_STEPS: &[Step] =
     &[Step::MoveMaster, Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp, Step::Notify];
 
 impl Step {
-    /// Returns the steps that move a node to the generation `to`, in order.
+    /// Returns the ordered steps that upgrade a node or roll it back, depending on whether `to` is the new or the old release.
     #[must_use]
     pub const fn sequence(to: Generation) -> &'static [Self] {
         match to {
@@ -155,7 +155,8 @@ pub struct Action {
     pub id: ActionId,
     pub node: PeerName,
     pub step: Step,
-    /// The generation to prepare, install or confirm. `None` for steps that are the same in an upgrade and a rollback.
+    /// Which release, old or new, to prepare, install or confirm. `None` for steps that are the same in an upgrade and a
+    /// rollback.
     pub generation: Option<Generation>,
     /// The node that takes over as master. Only set for [`Step::MoveMaster`].
     pub new_master: Option<PeerName>,

@@ -87,7 +87,7 @@ pub struct Pending {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeState {
-    /// The generation that the node runs, as last confirmed in the agreed state.
+    /// Which release, old or new, the node runs, as last confirmed in the agreed state.
     pub generation: Generation,
     /// The progress of this node's upgrade or rollback, if one is under way.
     #[serde(rename = "course")]
@@ -100,7 +100,7 @@ pub struct NodeState {
     pub finalized: bool,
 }
 
-/// A node's progress through the steps that move it to a generation.
+/// A node's progress through the steps of its upgrade or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProgress {
     pub to: Generation,
@@ -110,7 +110,7 @@ pub struct NodeProgress {
     pub attempts: u32,
     /// When the node started waiting for a replica that can take over as master, or for another node in its shard to come back.
     pub waits_since: Option<Timestamp>,
-    /// For a master that is upgraded in place, when its stop was requested.
+    /// When the stop step was requested. Set only for a master that is upgraded in place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away_since: Option<Timestamp>,
 }
