@@ -34,7 +34,7 @@ fn prose(text: &str, width: usize) -> String {
     lines.join("\n")
 }
 
-/// Wraps a line, and keeps its indentation on every part.
+/// Wraps a line to `width`, repeating its indentation on each continuation line.
 pub fn indented(line: &str, width: usize) -> Vec<String> {
     let content = line.trim_start_matches(' ');
     let indent = " ".repeat((line.len() - content.len()).min(width / 2));

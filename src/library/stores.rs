@@ -31,7 +31,7 @@ pub mod no_driver {
     pub use segue_store::no_driver::NoDriver;
 }
 
-/// The probe and the driver of Redis, Valkey and Redict.
+/// The release probe and server driver for Redis, Valkey and Redict.
 pub mod redis {
     pub use segue_container::fuzz_answer;
     pub use segue_family_redis::{RedisDriver, RedisProbe, same_address};

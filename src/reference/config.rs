@@ -200,7 +200,7 @@ const PLACEHOLDERS: &[[&str; 2]] = &[
     ["`{{`, `}}`", "a literal brace"],
 ];
 
-/// Two configs that together have every table, in each of its forms.
+/// Returns two sample configs that together cover every variant of every config table.
 fn configs(ca: &TestCa) -> [String; 2] {
     let common = format!(
         "[node]\nid = 'n1'\nprotocol = 'redis'\nstore = '127.0.0.1:6401'\n[[link]]\nlisten = '127.0.0.1:7400'\nto = 'master'\n\
