@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     cluster::{Cluster, MESH_PORT, Node, TRANSACTION_TIME_MAX},
+    sentinel::Sentinel,
 };
 
 use super::{
@@ -154,7 +155,22 @@ impl<'a> Injection<'a> {
             }
             self.start_store().map(Some)
         })?;
-        answers.with_context(|| format!("the server of {} stays down\n{}", self.node.id, self.lab.logs()))
+        answers.with_context(|| format!("the server of {} stays down\n{}", self.node.id, self.lab.logs()))?;
+        self.await_end_of_failover()
+    }
+
+    /// Waits until the Sentinels could fail over again: they all know the new master, and it has a replica. After a missed step, the
+    /// next fault follows at once, and could otherwise kill the only server that has the data.
+    fn await_end_of_failover(&self) -> Result<()> {
+        let Some(sentinels) = self.sentinels else { return Ok(()) };
+        let ended = wait_for(REPLACED_TIME_MAX, || {
+            let masters = masters(self.lab);
+            let is_known = sentinels.each(Sentinel::master)?.iter().all(|named| masters.contains(named));
+            let has_replica =
+                self.lab.sites().any(|site| site.info("replication").is_ok_and(|info| info.is_link_up()));
+            Ok((is_known && has_replica).then_some(()))
+        })?;
+        ended.with_context(|| format!("the failover does not end\n{}", sentinels.logs()))
     }
 
     fn sentinels(&self) -> Result<&Sentinels<'a>> {
