@@ -66,19 +66,19 @@ pub struct DeployArgs {
     /// Local file with the servers' password [default: the one in the server's config].
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// Server binary of every release, with VERSION for its number, if it doesn't come from a package.
+    /// Path of the server binary, with VERSION in place of the version number, if it doesn't come from a package.
     #[arg(long, value_name = "PATH")]
     pub program: Option<String>,
     /// Hosts without a server, separated by commas, for sidecars that only vote. Two servers need one. Sentinels there are upgraded too.
     #[arg(long, value_name = "HOST")]
     pub witness: Option<String>,
-    /// Binary of Segue to install [default: this one].
+    /// Segue binary to install [default: this one].
     #[arg(long, value_name = "FILE")]
     pub binary: Option<PathBuf>,
     /// Show the plan, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
-    /// Don't ask for confirmation. Without a terminal, there is no question.
+    /// Don't ask for confirmation. Implied when not in a terminal.
     #[arg(long)]
     pub yes: bool,
     /// Print JSON.
@@ -97,7 +97,7 @@ pub struct RemoveArgs {
     /// Accept a full sync of replicas that can't resume without Segue.
     #[arg(long)]
     pub full_sync: bool,
-    /// Don't ask for confirmation. Without a terminal, there is no question.
+    /// Don't ask for confirmation. Implied when not in a terminal.
     #[arg(long)]
     pub yes: bool,
     /// Print JSON.
@@ -306,7 +306,7 @@ pub(super) fn skip_option() -> Arg {
         .long(SKIP)
         .value_name("HOST")
         .action(ArgAction::Append)
-        .help("Host or node that can't be reached, and keeps its files; repeatable")
+        .help("Unreachable host or node on which Segue stays installed; repeatable")
 }
 
 /// Runs `segue remove` from the raw matches, which include `--skip` as well as [`RemoveArgs`].

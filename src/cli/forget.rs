@@ -25,7 +25,7 @@ use super::{
 It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the \
 cluster, it also removes the node from the other hosts' configs. A rerun of segue deploy adds a rebuilt host again.")]
 pub struct ForgetArgs {
-    /// Name of the node. In a deployed cluster, that of a host drops all its nodes.
+    /// Name of the node. In a deployed cluster, a host name drops all nodes of that host.
     #[arg(value_name = "NODE")]
     pub name: String,
     /// Print the result as JSON.

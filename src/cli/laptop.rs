@@ -67,7 +67,7 @@ pub fn command() -> clap::Command {
         };
         command
             .arg(option("cluster", "Cluster that was deployed from this machine [default: the only one]"))
-            .arg(option("node", "Node of that cluster to run this on"))
+            .arg(option("node", "Node of the deployed cluster to run the command on"))
     }
     <Added>::extend(Cli::command())
         .mut_subcommands(|command| with_target(command, true))

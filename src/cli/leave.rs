@@ -25,7 +25,7 @@ It refuses while an upgrade is not over or the servers run different releases. N
 pub struct LeaveArgs {
     #[command(flatten)]
     pub config: ConfigArgs,
-    /// Accept a full sync, if this node's server can't continue from where it is.
+    /// Accept a full sync, if this node's server can't resume with a partial resync.
     #[arg(long)]
     pub full_sync: bool,
     /// Only check whether this node still needs its sidecar. Exit code 1: it does.

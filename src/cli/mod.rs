@@ -378,7 +378,7 @@ pub struct TranslateArgs {
     /// switched on again; none switches on all [default: unchanged].
     #[arg(long, value_name = "RULE", conflicts_with = "all")]
     pub without_rule: Vec<String>,
-    /// Apply the change only to the replication with this peer, as shown by segue status.
+    /// Apply the change only to links with this peer, as shown by segue status.
     #[arg(long, value_name = "NAME")]
     pub peer: Option<String>,
     /// Print the response as JSON.
@@ -410,16 +410,16 @@ pub struct ConvertArgs {
     /// Handling of content that the release of --to can't represent.
     #[arg(long, default_value = "refuse")]
     pub loss: LossChoice,
-    /// Modules that the server that will load OUT has too, such as `ReJSON,bf`, or `all`.
+    /// Modules available on the server that will load OUT, such as `ReJSON,bf`, or `all`.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub modules: Vec<String>,
-    /// Number of databases of the server that will load OUT [default: as many as IN needs].
+    /// Number of databases on the server that will load OUT [default: as many as IN needs].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub databases: Option<u64>,
     /// Command that both servers have renamed, such as `DEL=zap`; repeatable.
     #[arg(long, value_name = "COMMAND=NAME", value_parser = renamed_command)]
     pub renamed: Vec<(String, String)>,
-    /// Print the report as JSON. It goes to standard error, as the text does.
+    /// Print the report as JSON. Like the text report, it goes to stderr.
     #[arg(long)]
     pub json: bool,
     /// RDB file, AOF or AOF directory (appendonlydir) to read, or `-` for stdin.

@@ -58,10 +58,10 @@ pub struct RehearseArgs {
     /// Older release, such as redis-6.0 [default: the one from before the latest upgrade].
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
-    /// Command that runs a server of that release, with {port} where it has to listen. It runs in an empty directory, unless it uses {dir} for its data [default: the release as [upgrade.host] provides it].
+    /// Command that runs a server of the older release, listening on {port}. It runs in an empty directory, unless it uses {dir} for its data [default: the release as [upgrade.host] provides it].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub scratch: ScratchCommand,
-    /// The same for a server of the live release [default: the live server's binary].
+    /// Like --scratch, for a reference server of the live release [default: the live server's binary].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub reference: Option<ScratchCommand>,
     /// Number of newly written keys to compare after the snapshot; without a reference server, of all keys.

@@ -35,7 +35,7 @@ pub struct TapArgs {
     /// Exit after this many messages.
     #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: u64,
-    /// Show values too, up to 256 bytes of each. Needs the same right as a change.
+    /// Show values too, up to 256 bytes of each. Requires admin access.
     #[arg(long)]
     pub show_values: bool,
     /// Print the lines of `GET /v1/tap`.

@@ -322,7 +322,7 @@ fn stores_with_tls_are_upgraded_with_what_init_has_written() -> Result<()> {
 
     let plain = format!("127.0.0.1:{}", stores.nodes[0].plain);
     let refused = segue(&["init", "--store", &plain]).map(drop).unwrap_err().to_string();
-    ensure!(refused.contains("name its tls-port by --store"), "{refused}");
+    ensure!(refused.contains("pass its tls-port to --store"), "{refused}");
     let [ca, certificate, key] =
         [&shown.ca, &shown.certificate, &shown.key].map(|file| file.display().to_string());
     let options = ["--tls-ca", &ca, "--tls-certificate", &certificate, "--tls-key", &key];

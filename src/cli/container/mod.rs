@@ -83,13 +83,13 @@ pub struct HandOverArgs {
     /// Replica that becomes master [default: the one with the best priority that started last].
     #[arg(long, value_name = "HOST:PORT")]
     pub to: Option<StoreAddress>,
-    /// Time after which no further attempt begins.
+    /// How long to keep retrying.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "15s")]
     pub timeout: Duration,
-    /// Also append the output to this file. Kubernetes discards that of a hook.
+    /// Also append the output to this file. Kubernetes discards the output of hooks.
     #[arg(long, value_name = "FILE")]
     pub log: Option<PathBuf>,
-    /// Command to run afterwards, even if the role has not moved.
+    /// Command to run after the switchover, even if it fails.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }

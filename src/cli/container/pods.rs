@@ -31,7 +31,7 @@ pub struct PodsArgs {
     /// Namespace of the servers [default: that of the context].
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Context of kubectl [default: the current one].
+    /// The kubectl context [default: the current one].
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
     #[command(flatten)]

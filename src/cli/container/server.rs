@@ -57,7 +57,7 @@ pub struct PodArgs {
     /// Move the server to loopback and listen at this address of the pod, instead of relying on redirected connections.
     #[arg(long, value_name = "IP")]
     pub front: Option<IpAddr>,
-    /// Command of the server, from which its port, password and TLS files are read.
+    /// The server's command line, from which its port, password and TLS files are read.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }

@@ -50,10 +50,10 @@ pub struct InitArgs {
     pub sentinel_password_file: Option<PathBuf>,
     #[command(flatten)]
     pub tls: TlsArgs,
-    /// New directory for what is written.
+    /// Output directory to create.
     #[arg(long, value_name = "DIR", default_value = "segue-nodes")]
     pub out: PathBuf,
-    /// Server binary of every release, with VERSION for its number.
+    /// Path of the server binary, with VERSION in place of the version number.
     #[arg(long, value_name = "PATH")]
     pub program: Option<String>,
     /// The servers of --program run under systemd, and so will the sidecars.
@@ -78,7 +78,7 @@ pub struct InitArgs {
     /// Renew the certificates in the output directory.
     #[arg(long, conflicts_with_all = ["store", "witness", "program"])]
     pub renew: bool,
-    /// Print what was written as JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -88,7 +88,7 @@ pub struct TlsArgs {
     /// CA of the servers' certificates, if they use TLS: the same as their tls-ca-cert-file.
     #[arg(long, value_name = "FILE", requires_all = ["tls_certificate", "tls_key"])]
     pub tls_ca: Option<PathBuf>,
-    /// Certificate that the sidecars show to the servers, signed by that CA.
+    /// Certificate that the sidecars present to the servers, signed by that CA.
     #[arg(long, value_name = "FILE", requires = "tls_ca")]
     pub tls_certificate: Option<PathBuf>,
     /// Key of that certificate, without a passphrase.

@@ -49,10 +49,10 @@ pub struct ShowArgs {
     /// Description (.ksy), or the name of one that comes with Segue.
     #[arg(value_name = "FILE")]
     pub file: String,
-    /// Release of the node that sends.
+    /// Release of the sender.
     #[arg(long, value_name = "RELEASE")]
     pub from: Release,
-    /// Release of the node that receives.
+    /// Release of the receiver.
     #[arg(long, value_name = "RELEASE")]
     pub to: Release,
     /// Print the result as JSON.
@@ -62,10 +62,10 @@ pub struct ShowArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct DiffArgs {
-    /// Description in use.
+    /// Current protocol description.
     #[arg(value_name = "OLD")]
     pub old: String,
-    /// Description that is to replace it.
+    /// New protocol description.
     #[arg(value_name = "NEW")]
     pub new: String,
     /// Print the result as JSON.
@@ -84,7 +84,7 @@ pub struct DecodeArgs {
     /// Release of both ends, where the messages don't report it [default: the newest].
     #[arg(long, value_name = "RELEASE")]
     pub release: Option<Release>,
-    /// End that has sent the bytes, if the capture is not one of packets.
+    /// Side that sent the bytes, if the file is a raw stream instead of a packet capture.
     #[arg(long, value_name = "END", default_value = "dialer", value_parser = side)]
     pub sender: Side,
     /// Only connections to this port.

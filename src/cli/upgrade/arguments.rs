@@ -78,19 +78,19 @@ pub struct RequestArgs {
     /// Number of nodes after which the upgrade waits for --canary-soak.
     #[arg(long, value_name = "NODES")]
     pub canary: Option<usize>,
-    /// Waiting time after the --canary nodes, such as 30m.
+    /// How long to wait after upgrading the --canary nodes, such as 30m.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub canary_soak: Option<Duration>,
     /// Pause before the master is upgraded, until `segue upgrade resume`.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub hold_before_master: Option<bool>,
-    /// Time for which all nodes must run the new release before `finalize` is possible.
+    /// How long all nodes must run the new release before `finalize` is possible.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub soak: Option<Duration>,
     /// Time after which the upgrade is finalized automatically, such as 24h, or manual.
     #[arg(long, value_name = "manual|TIME", value_parser = finalize)]
     pub finalize: Option<FinalizeOverride>,
-    /// What to do after a node has returned to the old release.
+    /// What to do after a node has failed and returned to the old release.
     #[arg(long)]
     pub on_failure: Option<OnFailureChoice>,
     /// Number of attempts for each step.
@@ -99,13 +99,13 @@ pub struct RequestArgs {
     /// Time limit for each attempt of a step.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub step_time_max: Option<Duration>,
-    /// Time limit for a closed health gate; then the upgrade pauses.
+    /// How long to wait for a health gate before pausing the upgrade.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub gate_time_max: Option<Duration>,
     /// Move the master role back to the node that has it now, at the end of the upgrade or its rollback.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub return_master: Option<bool>,
-    /// Accept a release that this Segue does not know, such as one that is newer than it.
+    /// Accept a release that this version of Segue doesn't know.
     #[arg(long)]
     pub force: bool,
     /// After `start`, show the progress until all nodes are upgraded, or on a node until the upgrade ends.

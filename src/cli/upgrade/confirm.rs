@@ -17,8 +17,8 @@ const YES: &str = "yes";
 /// breaking the API.
 pub fn with_yes_option(command: clap::Command) -> clap::Command {
     let help = match command.get_name() {
-        "start" => "Don't ask before an upgrade with downtime. Without a terminal, there is no question",
-        "finalize" => "Don't ask for confirmation. Without a terminal, there is no question",
+        "start" => "Don't ask before an upgrade with downtime. Implied when not in a terminal",
+        "finalize" => "Don't ask for confirmation. Implied when not in a terminal",
         _ => return command,
     };
     command.arg(Arg::new(YES).long(YES).action(ArgAction::SetTrue).help(help))

@@ -139,11 +139,11 @@ fn check_tls(
     let Wording { tls_port, enable_tls, .. } = wording;
     match (uses_tls, has_keys) {
         (Some(true), false) => Err(Error::failed(format_args!(
-            "the server at {address} connects to the others by TLS: name its {tls_port} by --store, and the files for it by \
+            "the server at {address} connects to the others by TLS: pass its {tls_port} to --store, and add \
              --tls-ca, --tls-certificate and --tls-key"
         ))),
         (Some(false), true) => Err(Error::failed(format_args!(
-            "the server at {address} connects to the others without TLS: {enable_tls}, or name its plain port by --store \
+            "the server at {address} connects to the others without TLS: {enable_tls}, or pass its plain port to --store \
              and omit --tls-ca"
         ))),
         _ => Ok(()),

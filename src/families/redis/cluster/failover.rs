@@ -118,8 +118,8 @@ impl Pair<'_> {
             return Ok(true);
         }
         Err(self.wait(&format!(
-            "it counts its stream differently from {}, which is older than 6.2 and can't hold its writes for it: lead the bus \
-             through the sidecars, by [intercept] with bus = true",
+            "its replication offsets differ from those of {}, which is older than 6.2 and can't pause writes: intercept the cluster \
+             bus with bus = true in [intercept]",
             self.own_options.address
         )))
     }

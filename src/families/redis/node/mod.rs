@@ -402,7 +402,7 @@ impl Node<'_> {
         self.start_as(record, &new)
             .await
             .with_context(|| format!("{why:#}, but it doesn't start with {writer} either"))?;
-        bail!("{why:#}, and it serves with {writer} again")
+        bail!("{why:#}, and it is running {writer} again")
     }
 
     async fn install(&self) -> Result<()> {
