@@ -25,9 +25,9 @@ pub enum Exit {
     Failed,
     /// Exit code 2: the command line or the config file is invalid.
     Usage,
-    /// Exit code 3: the upgrade being waited for has paused.
+    /// Exit code 3: the upgrade paused while the command was waiting for it.
     Paused,
-    /// Exit code 4: the upgrade being waited for finished without reaching its goal.
+    /// Exit code 4: the upgrade ended in a different phase than the command was waiting for.
     Missed,
     /// Exit code 5: the wait timed out.
     TimedOut,

@@ -96,7 +96,7 @@ pub struct Codes {
     /// The code for why the transaction was last paused, or why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub halt: Option<Code>,
-    /// For each node, the code for why its step is waiting or why it is blocked.
+    /// The cause code of each node that is waiting or blocked.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<PeerName, Code>,
 }

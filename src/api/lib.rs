@@ -279,7 +279,7 @@ pub struct PeerTranslation {
 pub struct SettingEnd {
     /// Seconds until the setting expires.
     pub in_s: u64,
-    /// The value that applies after the expiry.
+    /// The value that applies once the temporary setting expires.
     pub then: String,
     /// The author of the temporary change.
     pub who: String,

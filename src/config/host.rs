@@ -23,7 +23,7 @@ pub struct Host {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostKind {
-    /// Packages from apt or dnf, under systemd.
+    /// The server is installed with apt or dnf, and managed by systemd.
     Packages,
     /// One directory per release. The value is the path of the binary, with [`VERSION`] in place of the version number.
     Directory(String),

@@ -10,8 +10,8 @@ use ring::hmac;
 use segue_config::{Secret, secret};
 use serde::{Deserialize, Serialize};
 
-/// The prefix of tokens that are only used for challenge-response and must never be sent. This is marked in the token itself,
-/// because an impostor could otherwise obtain it by posing as an old sidecar without challenge support.
+/// The prefix of tokens that are only used for challenge-response and must never be sent. The restriction is encoded in the
+/// token, because an impostor could otherwise obtain the token by posing as an old sidecar without challenge support.
 const UNSENT_PREFIX: &str = "sgt1_";
 
 /// The route that returns a [`Challenge`].

@@ -73,7 +73,7 @@ struct Backoff {
     store: Option<(Release, Capabilities)>,
 }
 
-/// The latest refusal of a peer that has not connected since.
+/// The most recent refused connection from a peer that hasn't connected successfully since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LastRefusal {
     /// The peer is still in its backoff, so the refusal is repeated.

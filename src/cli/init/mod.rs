@@ -62,7 +62,7 @@ pub struct InitArgs {
     /// Hook to use instead of the built-in step, such as 'stop=systemctl stop redis'; repeatable.
     #[arg(long = "hook", value_name = "NAME=COMMAND", value_parser = hooks::parse_hook)]
     pub hooks: Vec<Hook>,
-    /// User that the servers run as. The kernel then redirects their connections; see segue intercept.
+    /// User that the servers run as. Enables interception of their links; see segue intercept.
     #[arg(long, value_name = "NAME")]
     pub store_user: Option<String>,
     /// Use explicit links even where the kernel could redirect connections.
@@ -91,7 +91,7 @@ pub struct TlsArgs {
     /// Certificate that the sidecars present to the servers, signed by that CA.
     #[arg(long, value_name = "FILE", requires = "tls_ca")]
     pub tls_certificate: Option<PathBuf>,
-    /// Key of that certificate, without a passphrase.
+    /// Unencrypted private key for --tls-certificate.
     #[arg(long, value_name = "FILE", requires = "tls_ca")]
     pub tls_key: Option<PathBuf>,
 }

@@ -26,7 +26,8 @@ pub struct Capability {
 pub enum Untold {
     /// The capability's value is a number that can be found by trial and error, such as the number of databases.
     Counted {
-        /// A command that succeeds for every argument below the number being determined.
+        /// A command that probes a server limit, such as `SELECT` for the number of databases. It succeeds for every argument
+        /// below the limit.
         by: &'static str,
         /// Derives the number from the server's other capabilities if the server rejects the `by` command too.
         otherwise: fn(&Capabilities) -> Option<Fact>,

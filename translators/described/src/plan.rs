@@ -240,7 +240,7 @@ impl ValueMap {
 /// A numeric field that announces the sender's release.
 #[derive(Debug, PartialEq)]
 pub struct Announcement {
-    /// The lowest value that announces each release, paired with the release's index and sorted by value.
+    /// For each release, the lowest value of the version field that identifies it, and the release's index. Sorted by value.
     pub releases: Vec<(i128, usize)>,
     /// The sender release that the plan was compiled for.
     pub sender: usize,
@@ -266,8 +266,8 @@ pub enum Back {
     /// Patches the length field in `slot` in place, which is safe because nothing else depends on it. The content size is
     /// computed from the field as `value * times + plus`.
     Length { slot: Slot, number: NumberType, times: i128, plus: i128 },
-    /// Compares the size expression with the size actually written, which is in [`RESULT`]. If they differ, sets each listed slot
-    /// to the value of its paired expression.
+    /// Updates the length fields behind a size expression that no longer matches the size written, which is in [`RESULT`]. The
+    /// list holds each field's slot and the formula for its new value.
     Solve(Expr, Vec<(Slot, Expr)>),
     /// Pads or trims the content to the size that the receiver expects.
     Fit(Box<Fit>),

@@ -15,7 +15,7 @@ use crate::{
 
 /// Maximum total size of the fixed-offset fields, in both the input and the output.
 const FIXED_BYTES_MAX: usize = 32;
-/// The fixed-offset fields, plus enough slack to access a whole word starting at any of their bytes.
+/// A buffer for a message's fixed-offset fields, with enough slack to access a whole word starting at any of their bytes.
 type Window = [u8; FIXED_BYTES_MAX + WORD_BYTES];
 /// Data up to this size is copied as one fixed-size block. Any excess bytes are overwritten by the next write.
 const BLOCK_BYTES: usize = 64;

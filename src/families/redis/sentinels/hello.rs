@@ -62,8 +62,8 @@ impl Hello {
     }
 
     /// Builds a hello that raises the receiving Sentinel's current epoch to `epoch` without changing its master, and makes it
-    /// drop this hello's Sentinel from its peers. To that end, the hello announces an invalid port: the receiver removes a peer
-    /// whose address has changed, and then fails to add it again.
+    /// drop the sender from its peers. This works by announcing an invalid port: the receiver removes a peer whose address has
+    /// changed, and then fails to add it again.
     pub fn withdrawal(&self, epoch: u64) -> String {
         let Self { sentinel, run_id, group, master, .. } = self;
         format!("{},-1,{run_id},{epoch},{group},{},{},0", sentinel.host(), master.host(), master.port())

@@ -264,7 +264,7 @@ impl RedisSession {
     }
 }
 
-/// Returns whether, according to the saved states, the offsets of the two ends may differ.
+/// Returns whether the saved resume states indicate that the master's and the replica's offsets may differ.
 fn is_shifted((replica, master): &(Option<ResumeState>, Option<ResumeState>)) -> bool {
     [replica, master].into_iter().flatten().any(ResumeState::is_shifted)
 }

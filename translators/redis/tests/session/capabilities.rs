@@ -299,7 +299,7 @@ fn a_pin_gives_way_only_to_content_that_the_replicas_own_release_can_hold() {
     assert_eq!(degraded.fault, None);
 }
 
-/// A command that the old release lacks needn't lift the pin if it stores no data, or only data that the old release supports.
+/// A link stays pinned to the old release if a command that this release lacks stores no data, or only data that it supports.
 #[test]
 fn a_pin_stays_if_the_old_release_lacks_only_the_command() {
     for on_loss in [LossPolicy::Refuse, LossPolicy::Degrade] {
