@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use segue::stores::driver::{Driver, DriverError};
 
-use segue_lab::{child::wait_for, server::Server};
+use segue_lab::{child::wait_for, command, server::Server};
 
 use super::{
     RETRY_PERIOD, Site, TRIES_MAX, Wanted, await_written, drivers,
@@ -189,4 +189,21 @@ fn a_5_0_that_serves_no_stale_data_has_a_master_after_every_crash() -> Result<()
         &[Fate::Delivered],
         &["--replica-serve-stale-data", "no"],
     )
+}
+
+/// The driver died after repointing the old master, which is still writable behind its pause, and the guard has not acted.
+#[test]
+fn a_resumed_switchover_leaves_the_old_master_read_only() -> Result<()> {
+    let site = Site::start(["redis-8.0.6", "redis-8.0.6"], false)?;
+    let mut old_master = site.stores[0].client()?;
+    command!("CLIENT", "PAUSE", 600_000, "WRITE").exec(&mut old_master)?;
+    command!("REPLICAOF", "NO", "ONE").exec(&mut site.stores[1].client()?)?;
+    command!("REPLICAOF", "127.0.0.1", site.stores[1].port()).exec(&mut old_master)?;
+    command!("CONFIG", "SET", "replica-read-only", "no").exec(&mut old_master)?;
+
+    site.switch_to(1)?;
+    site.await_follows(0)?;
+    let written = command!("SET", "late", 1).exec(&mut site.stores[0].client()?);
+    assert_eq!(written.err().context("the old master accepts writes")?.code(), Some("READONLY"));
+    Ok(())
 }

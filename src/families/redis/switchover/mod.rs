@@ -163,8 +163,14 @@ impl Pair for StorePair<'_> {
                 // Somebody else may have made this node's server follow the successor.
                 let is_linked = secondary.status().is_some_and(|secondary| secondary.link_up);
                 if !is_successor {
-                    Err(self.failed(&format!("{address} is not a master, but replicates from {followed}")))
-                } else if is_master {
+                    return Err(
+                        self.failed(&format!("{address} is not a master, but replicates from {followed}"))
+                    );
+                }
+                postpone::restore_read_only(&mut self.own.connection, &own)
+                    .await
+                    .map_err(not_yet(&self.own.options))?;
+                if is_master {
                     Ok(Stage::Moved)
                 } else if is_linked && !self.addresses.has_acknowledged(&own.replicas(), 0) {
                     Err(self.failed(&format!("{} replicates from another master", self.switchover.to)))

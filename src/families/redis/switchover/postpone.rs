@@ -88,14 +88,28 @@ impl Postponement {
 /// switchover. This must run before any other change to the server's role or pause.
 pub async fn end_left_over(server: &mut RedisSession<'_>) -> Result<(), StoreError> {
     let info = Info::from(server.connection.ask::<String>(redis::cmd("INFO").arg("replication")).await?);
-    // A server that can't be held was writable by the operator's choice.
-    if info.follows() != Some(parking_address())
-        || info.get("slave_read_only") != Some("0")
-        || info.get("master_failover_state").is_none()
-    {
+    if info.follows() != Some(parking_address()) || !may_be_postponing(&info) {
         return Ok(());
     }
     end_if_writable(&mut server.connection).await
+}
+
+/// Makes the old master read-only when an interrupted switchover is resumed. Disconnecting its clients also disconnects the
+/// earlier attempt's guard process, so lifting the pause would otherwise leave a replica that accepts writes.
+pub async fn restore_read_only(old_master: &mut Connection, info: &Info) -> Result<(), StoreError> {
+    if !may_be_postponing(info) {
+        return Ok(());
+    }
+    match old_master.ask(&read_only()).await {
+        // Without the command, no attempt can have made the server writable.
+        Err(StoreError::Redis(error)) if matches!(error.code(), Some("NOPERM" | "ERR")) => Ok(()),
+        result => result,
+    }
+}
+
+/// Returns whether a server is a writable replica of 6.2 or later. An older one can only be writable by the operator's choice.
+fn may_be_postponing(info: &Info) -> bool {
+    info.get("slave_read_only") == Some("0") && info.get("master_failover_state").is_some()
 }
 
 async fn end_if_writable(server: &mut Connection) -> Result<(), StoreError> {
