@@ -195,13 +195,14 @@ impl UpgradeControl for Agent {
         };
         let chained =
             follows.iter().filter(|(node, source)| is_replica(node) && is_replica(source) && leads_up(*node));
+        let chained = chained.map(|(node, source)| (node.clone(), source.clone())).collect();
         let cluster = self.driver.as_ref().and_then(|driver| driver.cluster());
         Some(Options {
             steps_follow_progress: !fixed.step && rules.step_time_max_ms.is_none(),
             gates_follow_progress: !fixed.gate && rules.gate_time_max_ms.is_none(),
             return_to: topology.masters().into_values().flatten().filter(|_| returns).cloned().collect(),
             empty_masters: cluster.iter().flat_map(|cluster| cluster.empty_masters()).collect(),
-            sources: chained.map(|(node, source)| (node.clone(), source.clone())).collect(),
+            sources: self.confirm_sources(chained).await,
             absences_ms: self.absences_ms(topology).await,
             ..Options::default()
         })
@@ -283,6 +284,27 @@ impl UpgradeControl for Agent {
 }
 
 impl Agent {
+    /// Drops the chained replicas whose servers have moved to another source. Outside an upgrade, a report can be 10 s old, and the
+    /// upgrade would recreate a chain that no longer exists.
+    async fn confirm_sources(&self, reported: BTreeMap<PeerName, PeerName>) -> BTreeMap<PeerName, PeerName> {
+        let mut confirmed = BTreeMap::new();
+        for (node, source) in reported {
+            if self.observed_source(&node).await.is_none_or(|observed| observed == source) {
+                confirmed.insert(node, source);
+            }
+        }
+        confirmed
+    }
+
+    /// Queries a node's server for its source. Returns `None` for a loopback address, which only that node's sidecar can interpret.
+    async fn observed_source(&self, node: &PeerName) -> Option<PeerName> {
+        let status = self.probe(self.driver.as_deref()?, node).await?;
+        if status.follows.as_ref()?.is_loopback() {
+            return None;
+        }
+        self.followed_node(&status)
+    }
+
     /// Estimates how long each node's server will be down for its restart. Large clusters get no estimates, because every sidecar
     /// has to store them.
     async fn absences_ms(&self, topology: &Topology) -> BTreeMap<PeerName, u64> {
