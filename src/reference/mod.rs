@@ -3,7 +3,6 @@
 mod causes;
 mod commands;
 mod config;
-mod description;
 mod metrics;
 mod rights;
 mod rules;

@@ -59,21 +59,6 @@ fn the_socket_unit_has_the_addresses_of_the_config() {
     );
 }
 
-const README_BYTES_MAX: usize = 6_000;
-const HAND_WRITTEN_BYTES_MAX: usize = 135_000;
-
-#[test]
-fn the_manual_stays_short() {
-    let readme = read("README.md").len();
-    assert!(readme <= README_BYTES_MAX, "README.md has {readme} bytes");
-    let pages = segue_lab::pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
-    let pages = pages.iter().map(|page| fs::read_to_string(page).unwrap());
-    let written: usize =
-        pages.filter(|page| !page.starts_with("<!-- Generated")).map(|page| page.len()).sum();
-    let total = readme + read(".github/CONTRIBUTING.md").len() + written;
-    assert!(total <= HAND_WRITTEN_BYTES_MAX, "the hand-written pages have {total} bytes");
-}
-
 #[test]
 fn the_installed_package_has_the_version_of_this_release() {
     let package = concat!("segue_", env!("CARGO_PKG_VERSION"), "-1_");

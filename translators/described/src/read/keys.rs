@@ -199,3 +199,17 @@ fn distance(one: &str, other: &str) -> usize {
     }
     row.last().copied().unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_lists_every_key_that_segue_adds() {
+        let page = include_str!("../../../../docs/description-keys.md");
+        let keys = [TOP, FIELD, ENUM_VALUE, VALUES].into_iter().flat_map(|keys| keys.known);
+        for key in keys.filter(|key| key.starts_with("-segue-")) {
+            assert!(page.contains(&format!("`{key}")), "docs/description-keys.md lacks {key}");
+        }
+    }
+}
