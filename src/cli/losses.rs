@@ -12,11 +12,12 @@ const PATH: &str = "/v1/losses";
 /// # Errors
 /// Fails if the sidecar is unreachable or its response can't be parsed.
 pub async fn run(args: &LossesArgs) -> Result<(), Failure> {
-    let admin = args.admin.sidecar()?;
-    if args.json {
-        return print(&format!("{:#}\n", client::get(&admin, PATH).await?));
-    }
-    print_prose(&describe(&admin).await?).map(drop)
+    let page = page(&args.admin.sidecar()?, args).await?;
+    if args.json { print(&page) } else { print_prose(&page).map(drop) }
+}
+
+pub(super) async fn page(admin: &Sidecar, args: &LossesArgs) -> Result<String, Failure> {
+    if args.json { Ok(format!("{:#}\n", client::get(admin, PATH).await?)) } else { describe(admin).await }
 }
 
 pub(super) async fn describe(admin: &Sidecar) -> Result<String, Failure> {

@@ -49,7 +49,7 @@ async fn watch(admin: &Sidecar, args: &StatusArgs, terminal: Terminal) -> Result
     }
 }
 
-async fn page(admin: &Sidecar, args: &StatusArgs) -> Result<String, Failure> {
+pub(super) async fn page(admin: &Sidecar, args: &StatusArgs) -> Result<String, Failure> {
     let response = client::get(admin, "/v1/status").await?;
     if args.json {
         return Ok(format!("{response:#}\n"));

@@ -189,12 +189,20 @@ async fn changes_are_sent_and_refusals_are_reported() {
 async fn status_and_losses_are_fetched() {
     let sidecar = start(Routes::Admin, FakeBackend::default()).await;
     let admin = at(sidecar.address);
-    for json in [false, true] {
-        losses::run(&LossesArgs { admin: admin.clone(), json }).await.unwrap();
-        status::run(&StatusArgs { admin: admin.clone(), json, watch: false, details: false }, DUMB)
-            .await
-            .unwrap();
-    }
+    let client = admin.sidecar().unwrap();
+    let pages = async |json| {
+        let status = StatusArgs { admin: admin.clone(), json, watch: false, details: false };
+        let losses = LossesArgs { admin: admin.clone(), json };
+        [status::page(&client, &status).await.unwrap(), losses::page(&client, &losses).await.unwrap()]
+    };
+
+    let [status, losses] = pages(false).await;
+    assert!(status.contains("n1") && status.contains("127.0.0.1:6401"), "{status}");
+    assert!(losses.contains("vector-set") && losses.contains(crate::admin::tests::KEY), "{losses}");
+
+    let [status, losses] = pages(true).await.map(|page| page.parse::<serde_json::Value>().unwrap());
+    assert_eq!(status["node"]["id"], "n1");
+    assert_eq!(losses["counts"][0]["count"], 2);
 }
 
 /// clap wraps an overlong line at the left margin, which would break up an example.

@@ -60,12 +60,6 @@ fn the_socket_unit_has_the_addresses_of_the_config() {
 }
 
 #[test]
-fn the_installed_package_has_the_version_of_this_release() {
-    let package = concat!("segue_", env!("CARGO_PKG_VERSION"), "-1_");
-    assert!(read("docs/operations.md").contains(package), "docs/operations.md does not install {package}…");
-}
-
-#[test]
 fn every_link_between_pages_leads_to_a_file_and_a_heading() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut links = 0;

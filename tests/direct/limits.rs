@@ -172,8 +172,10 @@ fn undecided_links_leave_room_for_others_and_many_refusals_are_logged_once() {
     await_metric(&lab.sidecar, "segue_limit_hits_total{limit=\"undecided_links_max\"}", FLOOD.into());
     await_metric(&lab.sidecar, "segue_refusals_total{reason=\"undecided-links-max\"}", FLOOD.into());
     assert_eq!(limit(&lab.sidecar, "undecided_links_max"), (Some(20), u64::from(FLOOD)));
-    let log_lines = lab.sidecar.log_text().matches("link refused").count();
-    assert_eq!(log_lines, 1, "{}", lab.sidecar.log_text());
+    let log = lab.sidecar.log_text();
+    let refusals: Vec<_> = log.lines().filter(|line| line.contains("link refused")).collect();
+    assert_eq!(refusals.len(), 1, "{log}");
+    assert!(refusals[0].contains(" link="), "the line doesn't identify its link: {log}");
     // Once these links are known to come from clients, there is room for others.
     for (mut client, mut store) in silent.iter().map(|(client, store)| (client, store)) {
         client.write_all(b"*1\r\n$4\r\nINFO\r\n").unwrap();
