@@ -8,12 +8,12 @@ use std::{
 
 use anyhow::{Result, ensure};
 
-use crate::workspace;
+use crate::{cache, workspace};
 
 /// Returns the path of the root file system, building it unless the current version of the script has already done so.
 pub fn prepare() -> Result<PathBuf> {
-    let root = workspace().join("target/packages-root");
-    fs::create_dir_all(workspace().join("target"))?;
+    let root = cache().join("packages-root");
+    fs::create_dir_all(cache())?;
     let lock = File::create(root.with_extension("lock"))?;
     lock.lock()?;
     let script = workspace().join("tests/netns/packages/root.sh");

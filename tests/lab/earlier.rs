@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{cargo::cargo, stores::remove_folder, workspace};
+use crate::{cache, cargo::cargo, stores::remove_folder, workspace};
 
 /// A released version of Segue. Its compatibility samples are in `tests/compat/format-<level>`.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ fn is_known(commit: &str) -> bool {
 /// # Errors
 /// The commit isn't in the git history, or fails to build.
 pub fn segue(commit: &str) -> Result<PathBuf> {
-    let folder = workspace().join("target/earlier").join(commit);
+    let folder = cache().join("earlier").join(commit);
     let program = folder.join("segue");
     if program.is_file() {
         return Ok(program);
@@ -53,44 +53,50 @@ pub fn segue(commit: &str) -> Result<PathBuf> {
         workspace().display()
     );
     fs::create_dir_all(&folder)?;
-    let lock = File::create(folder.join(".lock"))?;
+    let lock = File::create(folder.with_file_name(".lock"))?;
     lock.lock().with_context(|| format!("cannot lock {}", folder.display()))?;
     if !program.is_file() {
-        build(commit, &folder, &program)?;
+        build(commit, &program)?;
     }
     Ok(program)
 }
 
 /// Builds the binary and moves it into place as the last step, so that an interrupted build isn't mistaken for a finished one.
-fn build(commit: &str, folder: &Path, program: &Path) -> Result<()> {
-    let (source, target) = (folder.join("src"), folder.join("target"));
+fn build(commit: &str, program: &Path) -> Result<()> {
+    // The releases share a target directory, so their common dependencies are compiled once.
+    let target = workspace().join("target/earlier/build");
+    let source = target.with_file_name("source");
     remove_folder(&source)?;
     fs::create_dir_all(&source)?;
     unpack(commit, &source).with_context(|| format!("cannot unpack commit {commit}"))?;
+    simplify_profile(&source.join("Cargo.toml"))?;
     let mut build = cargo();
     build
         .current_dir(&source)
         .args(["build", "--quiet", "--locked", "--bin", "segue", "--target-dir"])
         .arg(&target);
-    // Debug information would take most of the space, and nobody needs it.
-    build.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0");
-    // Optimizing would take longer than the few tests that use the binary.
-    build.env_remove("CARGO_PROFILE_DEV_OPT_LEVEL");
+    build.env("CARGO_INCREMENTAL", "0");
     let status = build.status().context("cannot run cargo")?;
     ensure!(status.success(), "commit {commit} does not build in {}: {status}", source.display());
-    let built = folder.join("segue.new");
+    let built = program.with_extension("new");
     fs::copy(target.join("debug/segue"), &built)?;
     fs::rename(&built, program)?;
-    // The build takes a gigabyte that is not needed any more.
-    remove_folder(&target)?;
     remove_folder(&source)
+}
+
+/// Turns off optimization, which would take longer than the few tests that use the binary, and debug information.
+fn simplify_profile(manifest: &Path) -> Result<()> {
+    let mut tables: toml::Table = fs::read_to_string(manifest)?.parse()?;
+    tables.insert("profile".to_owned(), toml::toml! { dev = { debug = 0, strip = true } }.into());
+    Ok(fs::write(manifest, tables.to_string())?)
 }
 
 fn unpack(commit: &str, source: &Path) -> Result<()> {
     let mut archive =
         git().args(["archive", commit]).stdout(Stdio::piped()).spawn().context("cannot run git")?;
     let content = archive.stdout.take().context("no standard output of git")?;
-    let unpacked = Command::new("tar").arg("x").current_dir(source).stdin(content).status();
+    // With the times of the commit, cargo would mistake the files for those of the release that it built last.
+    let unpacked = Command::new("tar").args(["-x", "--touch"]).current_dir(source).stdin(content).status();
     let archived = archive.wait()?;
     match unpacked.context("cannot run tar")? {
         status if status.success() && archived.success() => Ok(()),
@@ -112,6 +118,6 @@ mod tests {
     fn the_error_names_the_missing_commit_and_a_remedy() {
         let error = segue("0000000").unwrap_err().to_string();
         assert!(error.contains("commit 0000000") && error.contains("git fetch --unshallow"), "{error}");
-        assert!(!workspace().join("target/earlier/0000000").exists());
+        assert!(!cache().join("earlier/0000000").exists());
     }
 }

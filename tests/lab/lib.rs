@@ -57,7 +57,7 @@ pub mod tier;
 pub mod usage;
 
 use std::{
-    fs, io,
+    env, fs, io,
     path::{Path, PathBuf},
 };
 
@@ -71,6 +71,15 @@ pub const DOCUMENTED_PASSWORD: &str = "secret";
 pub fn workspace() -> PathBuf {
     let lab = Path::new(env!("CARGO_MANIFEST_DIR"));
     lab.ancestors().nth(2).unwrap_or(lab).to_owned()
+}
+
+/// Returns the directory for what is slow to build and doesn't depend on the working tree. It survives `cargo clean`, and all
+/// clones share it.
+#[must_use]
+pub fn cache() -> PathBuf {
+    let configured = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let base = configured.or_else(|| Some(env::home_dir()?.join(".cache")));
+    base.unwrap_or_else(|| workspace().join("target")).join("segue-lab")
 }
 
 /// Returns the last lines of a log, for an error message.

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{cargo::cargo, workspace};
+use crate::{cache, cargo::cargo, workspace};
 
 /// Version requirement for cargo-deb, covering the releases that support this tree's package metadata.
 const CARGO_DEB: &str = "^3";
@@ -52,14 +52,23 @@ pub fn rpm(deb: &Path, directory: &Path) -> Result<()> {
     run(build.args(["--quiet", "-bb"]).arg(workspace().join("config/packaging/segue.spec")))
 }
 
-/// Returns the directory that contains `cargo-deb`, installing it under `target` on first use.
+/// Returns the directory that contains `cargo-deb`, installing it into the cache on first use.
 fn cargo_deb() -> Result<PathBuf> {
-    let root = workspace().join("target/tools");
+    let root = cache().join("tools");
     let tools = root.join("bin");
     if !tools.join("cargo-deb").exists() {
         let mut install = cargo();
-        install.args(["install", "--quiet", "--locked", "cargo-deb", "--version", CARGO_DEB, "--root"]);
-        run(install.arg(root))?;
+        install.args([
+            "install",
+            "--quiet",
+            "--locked",
+            "--debug",
+            "cargo-deb",
+            "--version",
+            CARGO_DEB,
+            "--root",
+        ]);
+        run(install.arg(root).env("CARGO_PROFILE_DEV_DEBUG", "0"))?;
     }
     Ok(tools)
 }
