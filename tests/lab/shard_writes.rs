@@ -83,6 +83,13 @@ impl Writers {
         Duration::from_micros(self.shared.longest_pause_us.load(Relaxed))
     }
 
+    /// Stops the clients without checking their writes. Returns the longest pause that any client saw.
+    #[must_use]
+    pub fn stop(self) -> Duration {
+        self.shared.stop.store(true, Relaxed);
+        self.longest_pause()
+    }
+
     /// Stops the clients and checks that no acknowledged write was lost. Returns the longest pause that any client saw.
     ///
     /// # Errors

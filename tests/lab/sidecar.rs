@@ -22,13 +22,17 @@ pub const READY_TIME_MAX: Duration = Duration::from_secs(60);
 const SERVES_CLIENTS: &str = "serving the connected clients";
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Returns the path of the `segue` binary that cargo built along with the running test or example.
+/// Returns the path of the `segue` binary that cargo built along with the running test, example or benchmark.
 #[must_use]
 pub fn binary() -> &'static str {
     static BINARY: LazyLock<String> = LazyLock::new(|| {
-        // Tests are in target/<profile>/deps, and examples in target/<profile>/examples.
-        let own = env::current_exe().unwrap_or_default();
-        own.parent().unwrap_or(&own).with_file_name("segue").display().to_string()
+        let mut directory = env::current_exe().unwrap_or_default();
+        directory.pop();
+        // Tests and examples are one level below the binaries.
+        if directory.ends_with("deps") || directory.ends_with("examples") {
+            directory.pop();
+        }
+        directory.join("segue").display().to_string()
     });
     &BINARY
 }

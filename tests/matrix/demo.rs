@@ -22,7 +22,7 @@ fn assert_nothing_lost(options: &[&str]) -> Result<()> {
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses of two clusters, for which the machine must be idle"]
+#[ignore = "too long for every change: upgrades two clusters twice"]
 fn both_demos_end_without_a_lost_write() -> Result<()> {
     assert_nothing_lost(&[])?;
     assert_nothing_lost(&["--cluster"])

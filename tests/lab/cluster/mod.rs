@@ -6,6 +6,7 @@
 mod faults;
 mod group;
 mod plan;
+mod sentinels;
 mod site;
 
 use std::{
@@ -38,10 +39,13 @@ pub use faults::{Clock, Disk, Disks};
 pub use group::{Group, GroupBuilder};
 use plan::Member;
 pub use plan::{Plan, Routing};
+pub use sentinels::SENTINEL_PORT;
 pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};
 
 /// Timeout for an upgrade transaction on three nodes, under load on a slow machine.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(240);
+/// How long a client may be unable to write before a test considers the cluster hung. `cargo bench-pauses` judges shorter pauses.
+pub const HANG_TIME: Duration = Duration::from_secs(30);
 /// Server port used when each node has its own host.
 pub const STORE_PORT: u16 = 6379;
 /// UID of servers whose connections are intercepted. It can't be root, because the sidecar makes its own connections as root.

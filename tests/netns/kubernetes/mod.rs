@@ -14,13 +14,12 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
+    cluster::HANG_TIME,
     command,
     kubernetes::{IMAGE, Kubernetes},
 };
 use serde_json::{Value, json};
 use set::{EXAMPLE, PASSWORD, Set, Shape};
-
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Runs `segue inject`, and returns the processed manifests, or the policy if no manifests are given.
 fn inject(manifests: Option<&str>) -> Result<String> {
@@ -61,14 +60,14 @@ fn there_and_back(shape: Shape) -> Result<()> {
         for (lost, pause) in [there, back] {
             ensure!(lost == 0, "{name}: {lost} writes were lost\n{}", set.describe());
             let has_limit = shape != Shape::FixedMaster;
-            ensure!(!has_limit || pause < PAUSE_MAX, "{name}: no write for {pause:?}\n{}", set.describe());
+            ensure!(!has_limit || pause < HANG_TIME, "{name}: no write for {pause:?}\n{}", set.describe());
         }
         Ok(())
     };
     both(|| journey("newer", "redis:7.0", "redis:8.0"), || journey("valkey", "redis:8.0", "valkey:8.1"))
 }
 
-/// The shortest rollback test, for CI. It runs alongside other tests, so it doesn't check the length of the pause.
+/// The shortest rollback test, for CI.
 #[test]
 fn a_rollback_keeps_every_write_and_only_the_sidecars_user_has_control() -> Result<()> {
     let cluster = cluster()?;

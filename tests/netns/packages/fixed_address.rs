@@ -5,12 +5,12 @@ use std::{
     thread,
 };
 
+use segue_lab::cluster::HANG_TIME;
+
 use super::{
     laptop::{DEPLOY, Site},
     *,
 };
-
-const WAIT_TIME_MAX: Duration = Duration::from_secs(1);
 
 fn connect_to(address: SocketAddr) -> redis::RedisResult<redis::Connection> {
     redis::Client::open(format!("redis://{address}"))?.get_connection()
@@ -53,10 +53,7 @@ impl Client {
             (self.closed.swap(0, Relaxed), Duration::from_millis(self.longest_wait_ms.swap(0, Relaxed)));
         println!("{phase}: {closed} closed connections, longest wait {wait:?}");
         ensure!(closed <= 1, "{phase}: {closed} connections were closed");
-        ensure!(
-            !segue_lab::tier::is_idle() || wait < WAIT_TIME_MAX,
-            "{phase}: the client has waited {wait:?}"
-        );
+        ensure!(wait < HANG_TIME, "{phase}: the client has waited {wait:?}");
         Ok(())
     }
 }

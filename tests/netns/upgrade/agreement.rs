@@ -21,9 +21,8 @@ use crate::lab::STORE_PORT;
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
 /// Interval at which a thread subscribed to a Sentinel checks whether it should stop.
 const LISTEN_TIME: Duration = Duration::from_millis(100);
-/// How long managers and servers may disagree, on an idle machine and under load. Without Segue's notification, Sentinels take half
-/// a minute to catch up.
-pub const AGREE_TIME_MAX: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(20)];
+/// How long managers and servers may disagree. Without Segue's notification, Sentinels take half a minute to catch up.
+pub const AGREE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The Sentinel event from which libraries such as Jedis learn about a new master.
 const SWITCH: &str = "+switch-master";
 

@@ -14,7 +14,7 @@ use segue_lab::{
     acked_writes::Finder,
     child::write_script,
     child::{ChildProcess, wait_for},
-    cluster::{Cluster, Plan, Site, write_to},
+    cluster::{Cluster, HANG_TIME, Plan, Site, write_to},
     dns,
     netns::Host,
     programs::Programs,
@@ -26,8 +26,6 @@ use tempfile::TempDir;
 use super::{masters::Watch, upgrade};
 use crate::lab::STORE_PORT;
 
-/// Maximum write pause on a loaded machine.
-const PAUSE_TIME_MAX: Duration = Duration::from_secs(15);
 const START_TIME_MAX: Duration = Duration::from_secs(20);
 const VIRTUAL_ADDRESS: &str = "10.77.0.100";
 /// Address of HAProxy, which runs on the fourth host along with the clients.
@@ -97,8 +95,7 @@ fn assert_clients_are_led(lab: &Cluster, finder: Finder) -> Result<()> {
         }
         ensure!(!Arc::ptr_eq(lab.master()?, master), "the role has not moved");
         let moved_at = writers.acknowledged();
-        let writes_go_on =
-            wait_for(PAUSE_TIME_MAX, || Ok((writers.acknowledged() > moved_at).then_some(())))?;
+        let writes_go_on = wait_for(HANG_TIME, || Ok((writers.acknowledged() > moved_at).then_some(())))?;
         writes_go_on.with_context(|| format!("clients can't write after the move\n{}", lab.logs()))?;
     }
     let history = writers.stop()?;
@@ -106,7 +103,7 @@ fn assert_clients_are_led(lab: &Cluster, finder: Finder) -> Result<()> {
     watch.assert_never_two_masters()?;
     lab.assert_nothing_lost(&history)?;
     let pause = history.longest_pause;
-    ensure!(pause <= PAUSE_TIME_MAX, "clients could not write for {pause:?}\n{}", lab.logs());
+    ensure!(pause <= HANG_TIME, "clients could not write for {pause:?}\n{}", lab.logs());
     Ok(())
 }
 

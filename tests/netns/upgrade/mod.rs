@@ -8,7 +8,6 @@ mod disk;
 mod faults;
 mod leaders;
 mod libraries;
-mod limits;
 mod majority;
 mod masters;
 mod restarts;
@@ -22,16 +21,11 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     acked_writes::{Finder, History, Writers},
     child::wait_for,
-    cluster::{CLIENT_PORT, Cluster, Node, Plan, Routing, TRANSACTION_TIME_MAX, write_to},
+    cluster::{CLIENT_PORT, Cluster, HANG_TIME, Node, Plan, Routing, TRANSACTION_TIME_MAX, write_to},
 };
 
 use crate::lab::STORE_PORT;
-use limits::limit;
 use masters::Watch;
-
-/// Maximum pause for clients that connect through sidecars, on an idle machine and under load. They are disconnected within 0.2 s
-/// of a switchover.
-const LED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_millis(300), Duration::from_secs(15)];
 
 /// Runs `transactions` while clients write, and checks that no write is lost and there are never two masters.
 fn under_load(lab: &Cluster, transactions: impl FnOnce() -> Result<()>) -> Result<()> {
@@ -178,23 +172,13 @@ fn a_cluster_goes_from_redis_7_0_to_valkey_8_1_and_back_without_a_lost_write() -
 }
 
 /// Checks that clients can write while links with `to = "master"` are their only way to the master.
-fn assert_links_lead_clients() -> Result<()> {
+#[test]
+fn links_lead_clients_while_a_cluster_goes_from_redis_8_0_to_valkey_9_1_and_back() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-8.0", "valkey-9.1"))?;
     let links = lab.sites().map(|site| site.host.address(CLIENT_PORT));
     let writers = write_to(Finder::Stores(links.collect()), &lab.clients)?;
     let pause = assert_upgrade_rollback_and_upgrade(&lab, writers, ["8.0.", "9.1."])?;
     println!("longest pause of clients that links lead: {pause:?}");
-    ensure!(pause <= limit(LED_PAUSE_TIME_MAX), "clients could not write for {pause:?}\n{}", lab.logs());
+    ensure!(pause <= HANG_TIME, "clients could not write for {pause:?}\n{}", lab.logs());
     Ok(())
-}
-
-#[test]
-fn links_lead_clients_while_a_cluster_goes_from_redis_8_0_to_valkey_9_1_and_back() -> Result<()> {
-    assert_links_lead_clients()
-}
-
-#[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
-fn clients_that_links_lead_hardly_notice_an_upgrade_and_its_rollback() -> Result<()> {
-    assert_links_lead_clients()
 }

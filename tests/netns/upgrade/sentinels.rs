@@ -7,9 +7,8 @@ use parking_lot::Mutex;
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
-    cluster::{Cluster, Node, Plan, Routing, Site, TRANSACTION_TIME_MAX},
+    cluster::{Cluster, HANG_TIME, Node, Plan, Routing, SENTINEL_PORT, Site, TRANSACTION_TIME_MAX},
     sentinel::{self, Sentinel},
-    stores::Store,
     tail,
 };
 
@@ -18,17 +17,11 @@ use super::{
     confirmed::ConfirmedWriter,
     finalize, leave,
     libraries::Libraries,
-    limits::{limit, pause_time_max},
     masters::{Watch, Watched},
     upgrade,
 };
-use crate::lab::{STORE_PORT, STORE_USER};
+use crate::lab::STORE_PORT;
 
-const SENTINEL_PORT: u16 = 26_379;
-const DOWN_AFTER_MS: u32 = 5000;
-/// Maximum pause, idle and under load, for a client that uses Sentinel and waits for a replica after each write. The idle limit is
-/// shorter than any Sentinel failover.
-const CONFIRMED_PAUSE_TIME_MAX: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(15)];
 /// Timeout for a Sentinel failover, with a margin for slow machines.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -49,28 +42,8 @@ impl<'a> Sentinels<'a> {
 
     /// Starts Sentinels on the hosts of the first `count` nodes.
     pub fn start_some(lab: &'a Cluster, release: &str, count: usize) -> Result<Self> {
-        let store = Store::want(release)?;
-        let master = lab.master()?.host.address(STORE_PORT);
-        let start = |host: &segue_lab::netns::Host| {
-            let options = sentinel::Options {
-                port: SENTINEL_PORT,
-                bind: Some(host.ipv4().parse()?),
-                master,
-                down_after_ms: DOWN_AFTER_MS,
-                user: Some(STORE_USER + 1),
-            };
-            host.enter(|| Sentinel::start(&store, &options))
-        };
-        let sites = lab.sites().take(count);
-        let all = sites.map(|site| start(&site.host).map(Mutex::new)).collect::<Result<Vec<_>>>()?;
-        let sentinels = Self { lab, all };
-        let (others, replicas) = (count - 1, lab.sites().count() - 1);
-        let know_each_other = wait_for(SETTLE_TIME_MAX, || {
-            let know = sentinels.each(|sentinel| Ok(sentinel.knows(others, replicas)))?;
-            Ok(know.into_iter().all(|knows| knows).then_some(()))
-        })?;
-        know_each_other.with_context(|| sentinels.logs())?;
-        Ok(sentinels)
+        let all = lab.start_sentinels(release, count)?;
+        Ok(Self { lab, all: all.into_iter().map(Mutex::new).collect() })
     }
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
@@ -110,7 +83,7 @@ impl<'a> Sentinels<'a> {
     pub fn assert_agree(&self) -> Result<()> {
         let master: SocketAddr = self.lab.master()?.host.address(STORE_PORT);
         let mut named = Vec::new();
-        let agree = wait_for(limit(AGREE_TIME_MAX), || {
+        let agree = wait_for(AGREE_TIME_MAX, || {
             named = self.each(Sentinel::master)?;
             Ok(named.iter().all(|named| *named == master).then_some(()))
         })?;
@@ -144,7 +117,7 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
     let agreement = Agreement::of_sentinels(&sentinels);
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     let access = Access::Sentinels(sentinel::GROUP, sentinels.addresses());
-    let libraries = Libraries::start(&lab, libraries, access)?;
+    let libraries = Libraries::start(&lab, libraries, &access)?;
     upgrade(&lab)?;
     sentinels.assert_agree()?;
     assert_pause_is_shown(&lab)?;
@@ -165,12 +138,10 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
         "{from} to {to}: longest pause {:?}, of a client that asks Sentinels {:?}; {}",
         history.longest_pause, written.longest_pause, pauses
     );
-    let served = libraries.assert_served()?;
+    libraries.assert_served()?;
     written.assert_kept(&lab)?;
     watch.assert_never_two_masters()?;
-    agreement
-        .assert_kept(limit(AGREE_TIME_MAX), sentinels.addresses().len())
-        .with_context(|| sentinels.logs())?;
+    agreement.assert_kept(AGREE_TIME_MAX, sentinels.addresses().len()).with_context(|| sentinels.logs())?;
     lab.assert_nothing_lost(&history)?;
     sentinels.assert_passive()?;
     if lab.plan.documented_user {
@@ -179,14 +150,9 @@ fn assert_sentinels_follow(plan: Plan, libraries: &[Library]) -> Result<()> {
             ensure!(denied.is_empty(), "the user lacks rights on {}: {denied:#?}", site.host.ipv4());
         }
     }
-    let pauses = [
-        (history.longest_pause, pause_time_max(from)),
-        (written.longest_pause, limit(CONFIRMED_PAUSE_TIME_MAX)),
-    ];
-    for (pause, pause_time_max) in pauses {
-        ensure!(pause <= pause_time_max, "clients could not write for {pause:?}\n{}", lab.logs());
-    }
-    served.assert_no_longer_than_a_failover()
+    let pause = history.longest_pause.max(written.longest_pause);
+    ensure!(pause <= HANG_TIME, "clients could not write for {pause:?}\n{}", lab.logs());
+    Ok(())
 }
 
 /// Returns the journal entries about write pauses.
@@ -333,29 +299,20 @@ fn what_would_make_a_master_its_own_replica_is_found_before_the_upgrade() -> Res
 
 #[test]
 fn sentinels_follow_an_upgrade_from_6_0_and_its_rollback() -> Result<()> {
-    assert_sentinels_follow(Plan::on_hosts("redis-6.0", "redis-8.0"), &[Library::RedisPy])
-}
-
-#[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
-fn clients_of_sentinels_hardly_notice_an_upgrade_from_6_0_and_its_rollback() -> Result<()> {
     assert_sentinels_follow(Plan::on_hosts("redis-6.0", "redis-8.0"), &Library::ALL)
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_follow_an_upgrade_from_8_0_and_its_rollback() -> Result<()> {
     assert_sentinels_follow(Plan::on_hosts("redis-8.0", "valkey-9.1"), &Library::ALL)
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_of_valkey_follow_an_upgrade_and_its_rollback() -> Result<()> {
     assert_sentinels_follow(Plan::on_hosts("valkey-8.1", "valkey-9.1"), &Library::ALL)
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn sentinels_follow_an_upgrade_by_the_documented_user() -> Result<()> {
     assert_sentinels_follow(Plan { documented_user: true, ..Plan::on_hosts("redis-7.0", "redis-8.0") }, &[])
 }

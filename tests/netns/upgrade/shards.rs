@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
-    cluster::{Cluster, Plan, Routing, SYNC_TIME_MAX},
+    cluster::{Cluster, HANG_TIME, Plan, Routing, SYNC_TIME_MAX},
     shard_writes::Writers,
 };
 use serde_json::Value;
@@ -15,7 +15,6 @@ use super::{
     agreement::{AGREE_TIME_MAX, Agreement},
     finalize, leave,
     libraries::Libraries,
-    limits::{limit, pause_time_max},
     upgrade,
 };
 use crate::lab::STORE_PORT;
@@ -42,31 +41,20 @@ pub fn are_together(lab: &Cluster, one: &str, other: &str) -> bool {
 
 #[test]
 fn a_cluster_with_shards_goes_from_6_0_to_8_0_and_back_without_a_lost_write() -> Result<()> {
-    assert_nothing_lost(["redis-6.0", "redis-8.0"], ["6.0.", "8.0."], &[Library::RedisPy])
+    assert_nothing_lost(["redis-6.0", "redis-8.0"], ["6.0.", "8.0."])
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
-fn clients_of_shards_hardly_notice_an_upgrade_from_6_0_and_its_rollback() -> Result<()> {
-    assert_nothing_lost(["redis-6.0", "redis-8.0"], ["6.0.", "8.0."], &Library::ALL)
-}
-
-#[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn a_cluster_with_shards_goes_from_7_0_to_valkey_9_1_and_back_without_a_lost_write() -> Result<()> {
-    assert_nothing_lost(["redis-7.0", "valkey-9.1"], ["7.0.", "9.1."], &Library::ALL)
+    assert_nothing_lost(["redis-7.0", "valkey-9.1"], ["7.0.", "9.1."])
 }
 
-/// Upgrades, rolls back, upgrades again, finalizes and removes Segue, while plain clients and `libraries` write.
-fn assert_nothing_lost(
-    [from, to]: [&'static str; 2],
-    [before, after]: [&str; 2],
-    libraries: &[Library],
-) -> Result<()> {
+/// Upgrades, rolls back, upgrades again, finalizes and removes Segue, while plain clients and client libraries write.
+fn assert_nothing_lost([from, to]: [&'static str; 2], [before, after]: [&str; 2]) -> Result<()> {
     let lab = Cluster::start(plan(from, to))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let access = Access::Cluster(lab.sites().map(|site| site.address()).collect());
-    let libraries = Libraries::start(&lab, libraries, access)?;
+    let libraries = Libraries::start(&lab, &Library::ALL, &access)?;
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start(stores)))?;
     let agreement = Agreement::of_cluster(&lab);
     let own_ids = || lab.sites().map(|site| site.cluster(&["MYID"])).collect::<Result<Vec<String>>>();
@@ -81,16 +69,12 @@ fn assert_nothing_lost(
     finalize(&lab)?;
     lab.assert_all_run(after)?;
     leave(&lab, || writers.acknowledged())?;
-    agreement.assert_kept(limit(AGREE_TIME_MAX), 0).with_context(|| lab.logs())?;
+    agreement.assert_kept(AGREE_TIME_MAX, 0).with_context(|| lab.logs())?;
     let longest_pause = lab.clients.enter(|| writers.assert_nothing_lost())?;
     println!("{from} to {to} in shards: longest pause {longest_pause:?}");
-    let served = libraries.assert_served()?;
-    ensure!(
-        longest_pause <= pause_time_max(from),
-        "clients could not write for {longest_pause:?}\n{}",
-        lab.logs()
-    );
-    served.assert_no_longer_than_a_failover()
+    libraries.assert_served()?;
+    ensure!(longest_pause <= HANG_TIME, "clients could not write for {longest_pause:?}\n{}", lab.logs());
+    Ok(())
 }
 
 /// Rolls back while the link from n1 to n4 bypasses the sidecar on `passed`, by means of a rule at the netfilter hook `hook`.

@@ -5,12 +5,8 @@
 //!
 //! The default faults are [`CHOSEN`]. `SEGUE_TIER=all` tries every fault at every state, which takes minutes, in an order selected
 //! by `SEGUE_SEED=N`. With only a seed, the test tries as many faults as fit into [`TIME_MAX`].
-//!
-//! Where Sentinels or a cluster fail over on their own, clients may wait slightly longer than such a failover takes. See
-//! [`manager`].
 
 mod injection;
-mod manager;
 mod soak;
 
 use std::{
@@ -32,7 +28,6 @@ use serde_json::Value;
 
 use super::{agreement::Agreement, confirmed::ConfirmedWriter, sentinels::Sentinels, shards, under_load};
 use injection::{Fault, Injection};
-use manager::Manager;
 
 /// Steps that can be pending, and a phase in which all nodes wait.
 const STATES: [&str; 11] = [
@@ -89,6 +84,8 @@ const SEED: u64 = 1;
 /// Time budget when only a seed is given. Once it is used up, only the final transaction is started.
 const TIME_MAX: Duration = Duration::from_secs(45);
 const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long clients may be unable to write before a failover is considered hung.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(70);
 const RESUME_PERIOD: Duration = Duration::from_secs(1);
 const RESUMES_MAX: u32 = 20;
 /// Maximum number of faults that may miss their step by arriving too late.
@@ -186,8 +183,7 @@ fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<(
     let sentinels = Sentinels::start(&lab, from)?;
     let client = ConfirmedWriter::start(&lab.clients, sentinels.addresses())?;
     let longest_pause = || client.longest_pause();
-    let manager = Manager::measure(&lab, Some(&sentinels), &longest_pause)?;
-    let time_max = manager.pause_time_max;
+    let manager = Manager { sentinels: Some(&sentinels), longest_pause: &longest_pause };
     let agreement = Agreement::of_sentinels(&sentinels);
     let mut fault_run = FaultRun { manager: Some(manager), ..FaultRun::new(&lab, choice.cases) };
     let run = fault_run.run(Case::new(Fault::OwnSidecar, FINALIZE), choice.time_max);
@@ -200,7 +196,7 @@ fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<(
     sentinels.assert_agree()?;
     println!("faults under Sentinels ({happened}): longest pause {:?}", written.longest_pause);
     // The others may be down at that moment.
-    agreement.assert_kept(time_max, 1).with_context(|| sentinels.logs())?;
+    agreement.assert_kept(FAILOVER_TIME_MAX, 1).with_context(|| sentinels.logs())?;
     written.assert_kept(&lab)
 }
 
@@ -220,14 +216,13 @@ fn assert_kept_in_shards(from: &'static str, to: &'static str, strategy: &'stati
     let stores = lab.sites().map(|site| site.address()).collect();
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
     let longest_pause = || writers.longest_pause();
-    let manager = Manager::measure(&lab, None, &longest_pause)?;
-    let time_max = manager.pause_time_max;
+    let manager = Manager { sentinels: None, longest_pause: &longest_pause };
     let agreement = Agreement::of_cluster(&lab);
     let mut fault_run = FaultRun { manager: Some(manager), ..FaultRun::new(&lab, choice.cases) };
     let run = fault_run.run(Case::new(Fault::OwnSidecar, FINALIZE), choice.time_max);
     let happened = list(&fault_run.happened);
     run.with_context(|| format!("{}; faults that happened: {happened}", choice.setting))?;
-    agreement.assert_kept(time_max, 0).with_context(|| lab.logs())?;
+    agreement.assert_kept(FAILOVER_TIME_MAX, 0).with_context(|| lab.logs())?;
     let longest_pause = lab.clients.enter(|| writers.assert_nothing_lost()).with_context(|| lab.logs())?;
     println!("faults in shards ({happened}): longest pause {longest_pause:?}");
     Ok(())
@@ -239,13 +234,6 @@ fn an_upgrade_under_sentinels_loses_no_confirmed_write_whatever_is_killed() -> R
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
-fn clients_of_sentinels_wait_hardly_longer_than_for_a_failover_whatever_is_killed() -> Result<()> {
-    assert_kept_under_sentinels("redis-6.0", "redis-8.0")
-}
-
-#[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn an_upgrade_to_valkey_under_sentinels_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
     assert_kept_under_sentinels("redis-8.0", "valkey-9.1")
 }
@@ -257,13 +245,11 @@ fn an_upgrade_of_shards_loses_no_confirmed_write_whatever_is_killed() -> Result<
 
 /// Every other shard always has a replica available to take over if its master dies.
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn an_upgrade_of_shards_node_by_node_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
     assert_kept_in_shards("redis-6.0", "redis-8.0", ONE_BY_ONE)
 }
 
 #[test]
-#[ignore = "too long for every change: measures pauses, for which the machine must be idle"]
 fn an_upgrade_of_shards_to_valkey_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
     assert_kept_in_shards("redis-8.0", "valkey-9.1", TOGETHER)
 }
@@ -273,6 +259,13 @@ struct PendingStep {
     node: String,
     step: String,
     action: Option<String>,
+}
+
+/// The failover manager, which is either Sentinel or the Redis Cluster itself.
+struct Manager<'a> {
+    sentinels: Option<&'a Sentinels<'a>>,
+    /// Returns the longest pause of a client so far.
+    longest_pause: &'a dyn Fn() -> Duration,
 }
 
 struct FaultRun<'a> {
@@ -429,10 +422,10 @@ impl<'a> FaultRun<'a> {
 
     /// Checks that clients haven't been blocked for too long since the last fault.
     fn assert_served(&self) -> Result<()> {
-        let Some(Manager { longest_pause, pause_time_max, .. }) = &self.manager else { return Ok(()) };
+        let Some(Manager { longest_pause, .. }) = &self.manager else { return Ok(()) };
         let pause = longest_pause();
         self.log(&format!("longest pause so far: {pause:?}"));
-        ensure!(pause <= *pause_time_max, "clients could not write for {pause:?}\n{}", self.lab.logs());
+        ensure!(pause <= FAILOVER_TIME_MAX, "clients could not write for {pause:?}\n{}", self.lab.logs());
         Ok(())
     }
 

@@ -15,11 +15,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
-    cluster::{self, Cluster, Node, Plan, Routing, SYNC_TIME_MAX},
+    cluster::{self, Cluster, HANG_TIME, Node, Plan, Routing, SYNC_TIME_MAX},
     tier,
 };
 
-use super::{limits::limit, sentinels::Sentinels, shards, upgrade};
+use super::{sentinels::Sentinels, shards, upgrade};
 use clients::{Clients, Write};
 use trap::{Step, Trap};
 
@@ -27,8 +27,6 @@ const FROM: &str = "redis-7.0";
 const TO: &str = "redis-8.0";
 /// Duration of each fault. It exceeds both `pause_time_max` and the time that Sentinel or a cluster needs to fail over.
 const FAULT_TIME: Duration = Duration::from_secs(12);
-/// Maximum pause when a majority can restore the old master: `pause_time_max` plus 5 s on an idle machine, and more under load.
-const RESUME_TIME_MAX: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(25)];
 /// Time by which the longest pause in the status may exceed the one that clients saw.
 const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
 
@@ -113,7 +111,7 @@ impl<'a> Run<'a> {
         clients.assert_one_master(|write| !(has_failed_over && is_isolated(write)))?;
         clients.assert_nothing_lost(|write| write.is_confirmed || !has_failed_over)?;
         let pause = clients.longest_pause(|_| true);
-        ensure!(!must_resume || pause <= limit(RESUME_TIME_MAX), "writes paused for {pause:?} at {step:?}");
+        ensure!(!must_resume || pause <= HANG_TIME, "writes paused for {pause:?} at {step:?}");
 
         let seen = clients.longest_pause(|write| write.is_confirmed || !is_isolated(write));
         self.longest_pause = if self.is_upgraded { seen.max(self.longest_pause) } else { seen };
@@ -171,8 +169,8 @@ impl<'a> Run<'a> {
         let must_resume =
             !lab.plan.cluster && step <= Step::Promote && (fault, &victim.id) != (Fault::Cut, &master.id);
         if must_resume {
-            // The limit under load is longer than the fault, whose end must not be what lets writes resume.
-            await_writes(clients, limit(RESUME_TIME_MAX)).context("the fault still lasts")?;
+            // The fault stays until writes resume, because they must not depend on its end.
+            await_writes(clients, HANG_TIME).context("the fault still lasts")?;
         }
         drop(frozen);
         lab.network()?.rejoin(&victim.host)?;
