@@ -6,7 +6,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `SEGUE_TIER` | `all` runs every case, and `idle` also asserts pause times. |
+//! | `SEGUE_TIER` | `all` runs every case. |
 //! | `SEGUE_SEED`, `PROPTEST_RNG_SEED` | Replay or vary randomized tests. |
 //! | `SEGUE_ONLY` | Selects servers or cases, such as `redis-8.10`. |
 //! | `CI=true` | Fails tests instead of skipping them. |

@@ -40,7 +40,7 @@ const REJECTED: &str = "sending an error to its master";
 
 #[test]
 fn every_ordered_pair_replicates_with_declared_losses_only() -> Result<()> {
-    let is_selected = masters::selection();
+    let is_selected = masters::selection()?;
     let stores: Vec<String> = stores::all_names().iter().map(ToString::to_string).collect();
     let mut replicas = stores.iter().map(|store| start(store)).collect::<Result<Vec<_>>>()?;
     let mut table = format!("{:14}", "master");

@@ -12,14 +12,13 @@ fn ask_both(cluster: &Cluster, command: &redis::Cmd) -> Result<[Value; 2]> {
 
 #[test]
 fn a_stored_search_has_the_masters_result_or_is_a_loss() -> Result<()> {
-    let (replicas, searches): (&[_], _) = match tier::is_all() {
-        true => (&["redis-6.0", "redis-6.2.5", "redis-6.2.14", "redis-5.0"], 10_000),
-        false => (&["redis-6.0"], 300),
-    };
-    for replica in replicas {
+    let replicas = ["redis-6.0", "redis-6.2.5", "redis-6.2.14", "redis-5.0"];
+    let searches = if tier::is_all() { 10_000 } else { 300 };
+    let seed = tier::seed()?.unwrap_or(1);
+    for replica in tier::rows(&replicas[..1], &replicas)? {
         let cluster = Plan { loss: "degrade", ..Plan::new("redis-8.0", replica) }.link()?;
         let (mut master, mut copy, mut rng) =
-            (cluster.master.client()?, cluster.replica.client()?, fastrand::Rng::with_seed(1));
+            (cluster.master.client()?, cluster.replica.client()?, fastrand::Rng::with_seed(seed));
         let place =
             |rng: &mut fastrand::Rng| format!("{} {}", rng.f64() * 360.0 - 180.0, rng.f64() * 170.0 - 85.0);
         let members: Vec<String> = (0..2000).map(|member| format!("{} m{member}", place(&mut rng))).collect();

@@ -41,18 +41,19 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
 
 #[test]
 fn every_seed_ends_well() {
-    if let Some(seed) = tier::seed().unwrap() {
+    let seeds = tier::seeds(0..SEEDS, 0..SEEDS_ALL).unwrap();
+    let count = seeds.end - seeds.start;
+    if count == 1 {
         let log = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false);
         log.with_test_writer().init();
-        let setup = Setup::random(seed);
+        let setup = Setup::random(seeds.start);
         println!("{setup:?}");
         return println!("{:?}", Runner::new().run(setup).unwrap().seen);
     }
-    let seeds = if tier::is_all() { SEEDS_ALL } else { SEEDS };
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let run_share = |first: usize| {
         let (mut runner, mut seen, mut failures) = (Runner::new(), Vec::new(), Vec::new());
-        for seed in (0..seeds).skip(first).step_by(threads) {
+        for seed in seeds.clone().skip(first).step_by(threads) {
             match runner.run(Setup::random(seed)) {
                 Ok(outcome) => seen.extend(outcome.seen),
                 Err(why) => {
@@ -74,8 +75,9 @@ fn every_seed_ends_well() {
             failures.extend(failed);
         }
     });
-    println!("{seeds} seeds: {counts:?}");
+    println!("{count} seeds: {counts:?}");
     assert!(failures.is_empty(), "replay these seeds with SEGUE_SEED: {failures:?}");
     let missed: Vec<_> = Seen::REQUIRED.iter().filter(|seen| !counts.contains_key(seen)).collect();
-    assert!(missed.is_empty(), "no seed reaches {missed:?}");
+    // A round of a search is too short to reach every rare situation.
+    assert!(missed.is_empty() || count < SEEDS, "no seed reaches {missed:?}");
 }

@@ -345,10 +345,7 @@ fn remove_stand_ins(segue: &Path) -> Result<()> {
 
 #[test]
 fn with_segue_a_volume_never_fares_worse_than_without() -> Result<()> {
-    let seeds = match tier::seed()? {
-        Some(seed) => seed..seed + 1,
-        None => 0..if tier::is_all() { 2000 } else { 16 },
-    };
+    let seeds = tier::seeds(0..16, 0..2000)?;
     // The other user may be unable to enter the target directory.
     let dir = tempfile::tempdir()?;
     let segue = dir.path().join("segue");

@@ -14,7 +14,7 @@ use segue_lab::{
     child::{ChildProcess, wait_for},
     client, command, forms, port,
     server::START_TIME_MAX,
-    stores::{Store, all_names},
+    stores::Store,
     tier,
 };
 use tempfile::TempDir;
@@ -241,9 +241,7 @@ fn a_conversion_waits_for_a_server_that_uses_the_volume() -> Result<()> {
 
 #[test]
 fn what_a_release_has_written_itself_is_left_alone() -> Result<()> {
-    let sample = ["redis-6.2", "redis-8.0"].map(str::to_owned).to_vec();
-    let releases =
-        if tier::is_all() { all_names().iter().map(ToString::to_string).collect() } else { sample };
+    let releases = tier::releases(&["redis-6.2", "redis-8.0"])?;
     let options = [
         "--appendonly",
         "yes",

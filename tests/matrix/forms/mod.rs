@@ -53,7 +53,7 @@ fn every_form_reaches_every_replica() -> Result<()> {
     let witness = Store::want(WITNESS)?;
     let start = |store| Server::start(store, Options::new());
     let replicas: Vec<Server> = stores.iter().map(start).collect::<Result<_>>()?;
-    let wanted = masters::selection();
+    let wanted = masters::selection()?;
 
     let forms = forms::all()?;
     let mut board = Board::new(&replicas);

@@ -165,8 +165,7 @@ fn loads_modules(store: &str) -> bool {
 fn the_content_of_modules_reaches_every_store_that_has_them() -> Result<()> {
     let stores: Vec<String> = stores::all_names().iter().map(ToString::to_string).collect();
     let masters = match tier::only().as_deref() {
-        None if tier::is_all() => stores.clone(),
-        None => vec![NEWEST_WITH_MODULES.to_owned()],
+        None => tier::releases(&[NEWEST_WITH_MODULES])?,
         Some(selected) => vec![selected.split('/').next().unwrap_or_default().to_owned()],
     };
     let mut wrong = Vec::new();

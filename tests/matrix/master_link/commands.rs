@@ -5,7 +5,6 @@ use redis::Value;
 use segue_lab::{
     server::{Options, Server},
     stores::{self, Store},
-    tier,
 };
 use segue_redis::carry::{is_blocking, is_followed};
 
@@ -92,14 +91,8 @@ fn is_overlooked(Command { name, traits }: &Command) -> bool {
 
 #[test]
 fn a_link_knows_every_blocking_and_session_command() -> Result<()> {
-    let some = ["redis-6.0", "redis-8.10", "valkey-9.1"].map(Store::want);
-    let stores = if tier::is_all() {
-        stores::all_names().iter().map(|name| Store::want(&name.to_string())).collect()
-    } else {
-        Vec::from(some)
-    };
-    for store in stores {
-        let store = store?;
+    for name in stores::all_names() {
+        let store = Store::want(&name.to_string())?;
         let server = Server::start(&store, Options::new())?;
         let commands = commands(&redis::cmd("COMMAND").query(&mut server.client()?)?)?;
         ensure!(commands.len() > 150, "{} lists {} commands", store.name(), commands.len());

@@ -143,7 +143,7 @@ fn a_session_that_is_cut_at_any_byte_gets_the_replies_of_an_undisturbed_one() ->
     let mut admin = Raw::connect(server.port())?;
     admin.ask("ACL SETUSER app on >word ~* &* +@all")?;
     let (mut moved, mut cuts) = (0, 0);
-    for seed in 0..if tier::is_all() { 300 } else { 12 } {
+    for seed in tier::seeds(0..12, 0..300)? {
         let mut random = fastrand::Rng::with_seed(seed);
         let session = [0; 6].map(|_| PARTS[random.usize(..PARTS.len())]).join(";");
         let (requests, mut direct) = (encode(&session), connect(&server)?);

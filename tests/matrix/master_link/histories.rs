@@ -236,8 +236,8 @@ fn play(ports: [u16; 2], seed: u64, disturb: impl FnOnce() -> Result<()>) -> Res
 #[test]
 fn every_reply_is_one_that_an_undisturbed_server_could_have_given() -> Result<()> {
     let all = ["redis-8.0", "redis-6.2", "redis-7.0", "redis-8.2", "valkey-8.1", "valkey-9.1"];
-    let (releases, moves) = if tier::is_all() { (all.len(), 30) } else { (1, 8) };
-    for (seed, release) in (tier::seed()?.unwrap_or(1)..).zip(all.into_iter().take(releases)) {
+    let moves = if tier::is_all() { 30 } else { 8 };
+    for (seed, release) in (tier::seed()?.unwrap_or(1)..).zip(tier::rows(&all[..1], &all)?) {
         let options = ["--notify-keyspace-events", "Ex", "--hz", "100", "--repl-backlog-size", "64mb"];
         let mut site = Site::start(release, &options, "")?;
         play([site.servers[0].port(); 2], seed, || Ok(()))

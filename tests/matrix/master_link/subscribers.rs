@@ -45,8 +45,8 @@ fn publish(port: u16, seed: u64, is_over: &AtomicBool) -> Result<[usize; SUBSCRI
 #[test]
 fn every_message_arrives_once_whenever_it_is_published() -> Result<()> {
     let all = ["redis-8.0", "redis-6.0", "redis-6.2", "valkey-8.1"];
-    let (releases, moves) = if tier::is_all() { (all.len(), 40) } else { (1, 10) };
-    for (seed, release) in (tier::seed()?.unwrap_or(1)..).zip(all.into_iter().take(releases)) {
+    let moves = if tier::is_all() { 40 } else { 10 };
+    for (seed, release) in (tier::seed()?.unwrap_or(1)..).zip(tier::rows(&all[..1], &all)?) {
         let mut site = Site::start(release, &[], "")?;
         let mut subscribers = Vec::new();
         for room in 0..SUBSCRIBERS {

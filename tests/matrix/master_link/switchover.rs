@@ -52,7 +52,7 @@ fn a_session_continues_on_the_new_master() -> Result<()> {
 #[test]
 fn writers_and_subscribers_of_different_sidecars_notice_nothing() -> Result<()> {
     let all = ["redis-6.0", "redis-7.0", "redis-5.0", "redis-6.2", "redis-8.2", "valkey-9.1"];
-    for release in all.into_iter().take(if tier::is_all() { all.len() } else { 2 }) {
+    for release in tier::rows(&all[..2], &all)? {
         let mut site = Site::start(release, &["--min-replicas-to-write", "1"], "")?;
         let [mut writer, mut subscriber, mut worker] =
             [0, 1, 1].map(|link| Raw::connect(site.links[link]).unwrap());

@@ -68,10 +68,10 @@ fn write(rng: &mut Rng, file: &Path, depth: u32, has_globs: bool) -> Result<()> 
 
 #[test]
 fn the_reader_agrees_with_config_get() -> Result<()> {
-    let seeds = if tier::is_all() { 200 } else { 12 };
+    let seeds = tier::seeds(0..12, 0..200)?;
     for (release, has_globs) in [("redis-6.0", false), ("redis-8.0", true), ("valkey-9.1", true)] {
         let store = Store::want(release)?;
-        for seed in 0..seeds {
+        for seed in seeds.clone() {
             let (dir, port) = (tempfile::tempdir()?, port::free()?);
             let main = dir.path().join("main");
             write(&mut Rng::with_seed(seed), &main, 0, has_globs)?;

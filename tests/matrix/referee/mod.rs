@@ -30,15 +30,14 @@ const OLDEST_DOCUMENTED: &str = "redis-7.0";
 
 /// The subset of the test selected by environment variables.
 struct Selection {
-    seeds: std::ops::RangeInclusive<u64>,
+    seeds: std::ops::Range<u64>,
     /// Name prefixes for the master and the replica.
     pair: (String, String),
 }
 
 impl Selection {
     fn read() -> Result<Self> {
-        let rounds = if tier::is_all() { ROUNDS_ALL } else { ROUNDS };
-        let seeds = tier::seed()?.map_or(1..=rounds, |seed| seed..=seed);
+        let seeds = tier::seeds(1..ROUNDS + 1, 1..ROUNDS_ALL + 1)?;
         let pair = tier::only().unwrap_or_default();
         let (master, replica) = pair.split_once('/').unwrap_or((&pair, ""));
         Ok(Self { seeds, pair: (master.to_owned(), replica.to_owned()) })

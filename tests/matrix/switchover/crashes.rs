@@ -27,10 +27,11 @@ const STEP: usize = 3;
 /// Server options that persist every write before acknowledging it. Otherwise a killed server could lose writes on a slow disk.
 const DURABLE_WRITES: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
-/// Returns the numbers of the requests at which to interrupt the driver, starting at `first`.
-pub fn requests(first: usize) -> impl Iterator<Item = usize> {
-    let (first, step) = if segue_lab::tier::is_all() { (1, 1) } else { (first, STEP) };
-    (first..REQUESTS_MAX).step_by(step)
+/// Returns the numbers of the requests at which to interrupt the driver. The fixed sample starts at `first`.
+pub fn requests(first: usize) -> Result<impl Iterator<Item = usize>> {
+    let firsts = segue_lab::tier::rows(&[first], &Vec::from_iter(1..=STEP))?;
+    let is_selected = move |request: &usize| firsts.iter().any(|first| first % STEP == request % STEP);
+    Ok((1..REQUESTS_MAX).filter(is_selected))
 }
 
 impl Site {
@@ -91,7 +92,7 @@ fn assert_finished_after_a_crash_at_every_request(
     let mut writers = Writers::start(site.ports());
     let mut master = 0;
     for (at, fate) in fates.iter().enumerate() {
-        for request in requests(1 + at) {
+        for request in requests(1 + at)? {
             let to = 1 - master;
             await_written(&writers, master)?;
             let was_cut = site.cut_switchover(&gate, request, *fate, to);
@@ -154,12 +155,12 @@ fn assert_restarted_master_follows(
 
 #[test]
 fn an_8_0_that_restarts_during_a_switchover_follows_the_new_master() -> Result<()> {
-    assert_restarted_master_follows(["redis-8.0.6", "redis-8.0.6"], false, requests(2))
+    assert_restarted_master_follows(["redis-8.0.6", "redis-8.0.6"], false, requests(2)?)
 }
 
 #[test]
 fn a_6_0_that_restarts_during_a_switchover_follows_the_new_master() -> Result<()> {
-    assert_restarted_master_follows(["redis-6.0.16", "redis-6.0.16"], false, requests(3))
+    assert_restarted_master_follows(["redis-6.0.16", "redis-6.0.16"], false, requests(3)?)
 }
 
 #[test]

@@ -173,7 +173,7 @@ fn sentinels_name_the_new_master_whenever_the_driver_dies() -> Result<()> {
     let sentinels = start_sentinels(&site, "redis-8.0", &vec![String::new(); 3])?;
     let mut writers = Writers::start(site.ports());
     let mut master = 0;
-    for request in crashes::requests(2) {
+    for request in crashes::requests(2)? {
         let to = 1 - master;
         await_written(&writers, master)?;
         let switch = site.to(to);

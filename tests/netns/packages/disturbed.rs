@@ -3,8 +3,6 @@
 //! The servers use append-only files, and each host comes back before the Sentinels fail over. None of the events would lose a
 //! write without Segue, so none may lose one with it.
 
-use std::ops::Range;
-
 use fastrand::Rng;
 use segue_lab::tier;
 
@@ -160,12 +158,11 @@ fn drive(site: &Site, goal: &str, start: &str) -> Result<()> {
     reached.with_context(|| format!("not {goal}: {:?}", site.expect("segue upgrade status", 0, &[]).is_ok()))
 }
 
-fn play(seeds: Range<u64>) -> Result<()> {
-    let chosen = tier::seed()?;
-    let seeds: Vec<_> = seeds.filter(|seed| chosen.is_none_or(|chosen| chosen == *seed)).collect();
-    if seeds.is_empty() {
-        return Ok(());
-    }
+#[test]
+#[ignore = "too long for every change: upgrades three Debian hosts, and rolls them back"]
+fn a_disturbed_round_loses_nothing() -> Result<()> {
+    // Seed 12 cuts the power of a successor, which loses a write unless its role has been saved.
+    let seeds = tier::seeds(12..13, 0..20)?;
     let mut site = Site::start()?;
     for machine in &site.machines {
         machine.run("redis-cli config set appendonly yes appendfsync no repl-diskless-sync-delay 0 && redis-cli config rewrite")?;
@@ -181,21 +178,4 @@ fn play(seeds: Range<u64>) -> Result<()> {
         played.with_context(|| format!("seed {seed}: {round:?}"))?;
     }
     Ok(())
-}
-
-macro_rules! rounds {
-    ($($name:ident: $seeds:expr,)*) => {$(
-        #[test]
-        #[ignore = "too long for every change: upgrades three Debian hosts five times, and rolls them back"]
-        fn $name() -> Result<()> {
-            play($seeds)
-        }
-    )*};
-}
-
-rounds! {
-    rounds_0_to_4_lose_nothing: 0..5,
-    rounds_5_to_9_lose_nothing: 5..10,
-    rounds_10_to_14_lose_nothing: 10..15,
-    rounds_15_to_19_lose_nothing: 15..20,
 }

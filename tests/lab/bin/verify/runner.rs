@@ -3,7 +3,7 @@
 use std::{env, num::NonZero, process::Command, thread};
 
 use anyhow::{Result, ensure};
-use segue_lab::{cargo::cargo, netns, tier};
+use segue_lab::{cargo::cargo, netns};
 
 use crate::{Arguments, suites::Pace, tally::Tally};
 
@@ -62,9 +62,6 @@ impl<'a> Runner<'a> {
         command.args(&batch.targets).arg("--").args(&batch.filters).args(&self.arguments.test_arguments);
         if batch.includes_ignored {
             command.arg("--include-ignored");
-        }
-        if self.arguments.all {
-            command.env(tier::VARIABLE, if batch.pace == Pace::Together { "all" } else { "idle" });
         }
         let threads = threads(batch.pace);
         command.env("RUST_TEST_THREADS", &threads).env("NEXTEST_TEST_THREADS", &threads);

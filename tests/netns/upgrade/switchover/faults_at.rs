@@ -1,4 +1,4 @@
-//! One test for each setup and command. Each tries every victim and fault.
+//! One test for each setup and command. Its cases are the victims and faults.
 
 use super::{Result, Setup, Step, assert_step};
 

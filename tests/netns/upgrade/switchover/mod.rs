@@ -229,12 +229,13 @@ fn assert_cases(setup: Setup, cases: &[Case]) -> Result<()> {
     Ok(())
 }
 
-/// Tries each fault on each node at the given command. The default tier runs only the first of these cases.
+/// Tries each fault on each node at the given command. The fixed sample is the first of these cases.
 fn assert_step(setup: Setup, step: Step) -> Result<()> {
     let victims = [Victim::Master, Victim::Successor, Victim::Third, Victim::Leader];
     let cases =
         victims.map(|victim| [Fault::Freeze, Fault::Cut].map(|fault| Case(step, victim, fault))).concat();
-    assert_cases(setup, if tier::is_all() || tier::only().is_some() { &cases } else { &cases[..1] })
+    let selected = if tier::only().is_some() { cases } else { tier::rows(&cases[..1], &cases)? };
+    assert_cases(setup, &selected)
 }
 
 #[test]

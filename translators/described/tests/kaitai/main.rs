@@ -17,7 +17,6 @@ mod oracle;
 use std::{
     env,
     io::Write,
-    ops::Range,
     path::PathBuf,
     process::{Command, Stdio},
 };
@@ -26,6 +25,7 @@ use captures::{captured, descriptions, read, root};
 use oracle::Generated;
 use segue_core::Side;
 use segue_described::Decoded;
+use segue_lab::tier;
 use tempfile::TempDir;
 
 /// Environment variable that specifies the directory of the official Kaitai tools, overriding the copy installed by
@@ -116,10 +116,10 @@ fn the_official_tools_read_the_same() {
 
 /// Generates a protocol description from each seed, translates random messages in both directions, and verifies the output with
 /// parsers built by the official Kaitai compiler. Returns the number of messages checked.
-fn check_generated(seeds: Range<u64>, messages: usize) -> usize {
+fn check_generated(seeds: &[u64], messages: usize) -> usize {
     let (sources, mut files, mut questions, mut expected) =
         (tempfile::tempdir().unwrap(), vec![], vec![], vec![]);
-    for seed in seeds {
+    for &seed in seeds {
         let (mut generated, module) = (Generated::new(seed), format!("generated{seed}"));
         files.push(sources.path().join(&module));
         std::fs::write(sources.path().join(&module), &generated.text).unwrap();
@@ -136,17 +136,10 @@ fn check_generated(seeds: Range<u64>, messages: usize) -> usize {
 
 #[test]
 fn the_official_tools_read_generated_translations() {
-    assert_eq!(check_generated(0..20, 10), 400);
-}
-
-#[test]
-#[ignore = "takes several minutes"]
-fn a_million_translations_are_read_by_the_official_tools() {
-    let half = |first: u64| {
-        (first..first + 1000).step_by(100).map(|seed| check_generated(seed..seed + 100, 250)).sum::<usize>()
-    };
-    let cases = std::thread::scope(|scope| {
-        [0, 1000].map(|first| scope.spawn(move || half(first))).map(|thread| thread.join().unwrap())
-    });
-    assert_eq!(cases, [500_000; 2]);
+    const COMPILED_AT_ONCE: usize = 100;
+    let seeds: Vec<_> = tier::seeds(0..20, 0..2000).unwrap().collect();
+    let messages = if tier::is_all() { 250 } else { 10 };
+    for seeds in seeds.chunks(COMPILED_AT_ONCE) {
+        assert_eq!(check_generated(seeds, messages), seeds.len() * messages * 2);
+    }
 }
