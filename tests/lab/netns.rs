@@ -94,6 +94,18 @@ pub fn cgroups() -> Result<PathBuf> {
     Ok(folder)
 }
 
+/// Deletes the namespaces of a test process that was killed.
+pub fn delete_left_by(test: rustix::process::Pid) {
+    let prefix = format!("segue-{}-", test.as_raw_nonzero());
+    for entry in fs::read_dir("/run/netns").into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            let mut delete = Command::new("ip");
+            let _stays =
+                delete.env("PATH", search_path()).args(["netns", "delete"]).arg(entry.file_name()).status();
+        }
+    }
+}
+
 impl Network {
     /// # Errors
     /// The process isn't running as root, a required tool is missing, or the kernel doesn't support namespaces, bridges or veth

@@ -7,10 +7,13 @@
 //! | `suites` | `tests/suites.toml`, which assigns each test to a part of the suite |
 //! | `needs` | required servers and tools, and the tests to skip without them |
 //! | `runner` | cargo invocations |
+//! | `search`, `orphans` | `--search`, and the cleanup of the rounds that it cuts short |
 //! | `tally` | test counts and durations, parsed from cargo's output |
 
 mod needs;
+mod orphans;
 mod runner;
+mod search;
 mod suites;
 mod tally;
 
@@ -22,6 +25,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use clap::{Parser, ValueEnum};
+use segue_lab::tier;
 
 use needs::Skip;
 use runner::{Batch, Runner};
@@ -32,12 +36,12 @@ const SLOWEST_SHOWN: usize = 10;
 
 /// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
 #[derive(Parser)]
-#[command(name = "cargo verify", after_help = format!("Areas: {}", Suites::read().area_names()))]
+#[command(name = "cargo verify", after_help = after_help())]
 struct Arguments {
-    /// Run every test with all its cases, which takes hours and builds the earlier releases
+    /// Run every scenario once, with a fixed sample of its cases. Builds the earlier releases
     #[arg(long)]
     all: bool,
-    /// Run only this part of --all, which takes under an hour; repeatable
+    /// Run only this part of --all; repeatable
     #[arg(long = "part", value_name = "PART", requires = "all")]
     parts: Vec<Part>,
     /// Also deploy to hosts with systemd and roll back on Kubernetes, as CI does. Needs root
@@ -46,13 +50,17 @@ struct Arguments {
     /// Upgrade and roll back a cluster for this long, such as 1h, while injecting faults. Needs root
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "names")]
     soak: Option<Duration>,
+    /// Look for new faults with fresh seeds for this long, such as 30m, not counting the build
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(conflicts_with_all = ["all", "end_to_end", "soak", "release", "targets", "test_arguments"])]
+    search: Option<Duration>,
     /// Test the optimized build
     #[arg(long)]
     release: bool,
     /// Run only this test target, such as matrix
     #[arg(long = "test", value_name = "TARGET")]
     targets: Vec<String>,
-    /// An area, or a part of the names of tests
+    /// An area, or a part of the names of tests; with --search, an area or a search
     #[arg(value_name = "AREA or NAME")]
     names: Vec<String>,
     /// Arguments for the test programs, such as --nocapture
@@ -70,6 +78,11 @@ impl Arguments {
     }
 }
 
+fn after_help() -> String {
+    let suites = Suites::read();
+    format!("Areas: {}\n\nSearches: {}", suites.area_names(), suites.search_names())
+}
+
 fn main() -> ExitCode {
     run(Arguments::parse()).unwrap_or_else(|error| {
         eprintln!("verify: {error:#}");
@@ -84,9 +97,12 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
         arguments.test_arguments.extend(["--include-ignored", "--nocapture"].map(str::to_owned));
     }
     let suites = Suites::read();
+    if let Some(budget) = arguments.search {
+        return search(arguments, &suites, budget);
+    }
     let mut runner = Runner::new(&arguments);
     let mut skips = build_and_fetch(&mut runner, &arguments)?;
-    if arguments.all {
+    if arguments.all || tier::seed()?.is_some() {
         skips.extend(suites.manual.iter().map(|name| Skip::new(name, "records samples or needs input")));
     }
     let mut targets =
@@ -101,6 +117,19 @@ fn run(mut arguments: Arguments) -> Result<ExitCode> {
         run.parts()?;
     }
     run.report()
+}
+
+fn search(mut arguments: Arguments, suites: &Suites, budget: Duration) -> Result<ExitCode> {
+    let searches = suites.select_searches(&arguments.names)?;
+    arguments.targets = searches.values().map(|search| search.target.clone()).collect();
+    arguments.names = searches.values().flat_map(|search| search.tests.clone()).collect();
+    let mut runner = Runner::new(&arguments);
+    let skips = build_and_fetch(&mut runner, &arguments)?;
+    for Skip { tests, why } in &skips {
+        println!("skipped: {tests}: {why}");
+    }
+    let shares = searches.into_iter().map(|(name, search)| search::Share::new(name, search, &runner, &skips));
+    search::run(shares.collect::<Result<_>>()?, budget, &runner)
 }
 
 /// Compiles the tests while fetching the servers, and returns the tests that must be skipped on this machine.
@@ -139,6 +168,8 @@ impl Run<'_> {
     fn parts(&mut self) -> Result<()> {
         let Self { arguments, suites, .. } = *self;
         let slow = self.slow_tests(&suites.expand_areas(&arguments.names))?;
+        // A round of a search must be replayed even if its test is too slow for the default tier.
+        let includes_ignored = arguments.all || tier::seed()?.is_some();
         for part in Part::value_variants().iter().copied().filter(|part| arguments.includes(*part)) {
             let (before, began) = (self.runner.tally.counts, Instant::now());
             if part == Part::Quick && arguments.targets.is_empty() {
@@ -147,7 +178,7 @@ impl Run<'_> {
             for pace in [Pace::Together, Pace::Paired, Pace::Alone] {
                 let belongs = |test: &&String| suites.part_of(test) == part && suites.pace_of(test) == pace;
                 let tests: Vec<_> = slow.iter().filter(belongs).cloned().collect();
-                self.run_slow(&tests, pace, arguments.all)?;
+                self.run_slow(&tests, pace, includes_ignored)?;
             }
             let counts = self.runner.tally.counts.since(before);
             if arguments.all && counts.total() > 0 {

@@ -95,7 +95,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Returns a cargo command that selects the whole workspace, so that every invocation resolves the same features.
-    fn cargo(&self, subcommand: &[&str]) -> Command {
+    pub fn cargo(&self, subcommand: &[&str]) -> Command {
         let mut command = cargo();
         command.args(subcommand).arg("--workspace").args(self.arguments.release.then_some("--release"));
         // The backtrace of an error that a test returns would bury its message.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
 #[derive(serde::Deserialize)]
@@ -13,6 +14,20 @@ pub struct Suites {
     paired: Vec<String>,
     pub manual: Vec<String>,
     pub areas: BTreeMap<String, Vec<String>>,
+    pub searches: BTreeMap<String, Search>,
+}
+
+/// A group of tests that can look for new faults with fresh seeds.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Search {
+    pub area: String,
+    pub target: String,
+    pub tests: Vec<String>,
+    /// Number of seeds in a round, if it has more than one.
+    pub seeds: Option<u64>,
+    /// The expected duration of a round.
+    pub round_s: u64,
 }
 
 /// A part of `--all`. Every test belongs to exactly one.
@@ -72,6 +87,33 @@ impl Suites {
             .collect()
     }
 
+    pub fn search_names(&self) -> String {
+        let described = self.searches.iter().map(|(name, search)| format!("{name} ({})", search.area));
+        described.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the searches with these names or in these areas, or all of them if `names` is empty.
+    pub fn select_searches(&self, names: &[String]) -> Result<BTreeMap<&String, &Search>> {
+        if names.is_empty() {
+            return Ok(self.searches.iter().collect());
+        }
+        let mut selected = BTreeMap::new();
+        for wanted in names {
+            let found: Vec<_> = self
+                .searches
+                .iter()
+                .filter(|(name, search)| [*name, &search.area].contains(&wanted))
+                .collect();
+            ensure!(
+                !found.is_empty(),
+                "{wanted} is neither a search nor an area that has one; the searches are {}",
+                self.search_names()
+            );
+            selected.extend(found);
+        }
+        Ok(selected)
+    }
+
     pub fn pace_of(&self, test: &str) -> Pace {
         if matches(test, &self.alone) {
             Pace::Alone
@@ -113,7 +155,9 @@ mod tests {
     #[test]
     fn the_suites_agree_with_the_tests() {
         let mut tests = Vec::new();
-        for target in ["matrix", "netns", "compat", "lab/tests", "../translators/described/tests/kaitai"] {
+        for target in
+            ["matrix", "netns", "compat", "sim", "lab/tests", "../translators/described/tests/kaitai"]
+        {
             let root = workspace().join("tests").join(target);
             for file in rust_files(&root).unwrap() {
                 let module = file.strip_prefix(&root).unwrap().with_extension("");
@@ -124,9 +168,12 @@ mod tests {
                 tests.extend(names.map(|name| (target, format!("{module}::{name}"))));
             }
         }
-        let Suites { sample, end_to_end, alone, paired, manual, areas, .. } = Suites::read();
+        let Suites { sample, end_to_end, alone, paired, manual, areas, searches, .. } = Suites::read();
+        assert!(searches.values().all(|search| areas.contains_key(&search.area)));
+        let searched: Vec<_> = searches.into_values().flat_map(|search| search.tests).collect();
         let areas: Vec<_> = areas.into_values().flatten().collect();
-        for part in [&sample, &end_to_end, &alone, &paired, &manual, &areas].into_iter().flatten() {
+        for part in [&sample, &end_to_end, &alone, &paired, &manual, &areas, &searched].into_iter().flatten()
+        {
             assert!(
                 tests.iter().any(|(_, test)| test.contains(part)),
                 "tests/suites.toml: no test matches {part}"
