@@ -1,7 +1,7 @@
 //! Measures the messages and bytes that a whole upgrade takes, over the real mesh and over a real etcd.
 //!
-//! The members run in this process, with simulated servers on which every step succeeds immediately. The largest size for each
-//! backend needs `--release`, because one machine can't keep up with that many unoptimized members.
+//! The members run in this process, with simulated servers on which every step succeeds immediately. `SEGUE_TIER=all` adds larger
+//! sizes and needs `--release`, because one machine can't keep up with that many unoptimized members.
 
 use std::{
     collections::BTreeSet,
@@ -24,6 +24,7 @@ use segue::{
     },
 };
 use segue_core::PeerName;
+use segue_lab::tier;
 use serde::{Deserialize, Deserializer, Serialize, de::IgnoredAny};
 use tokio::{
     runtime::Handle,
@@ -340,38 +341,20 @@ async fn a_sidecar_of_a_large_cluster_receives_entries_and_not_states() -> Resul
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "too long for every change"]
-async fn mesh_with_10_nodes() -> Result<()> {
-    measured(over_mesh(10, REST)).await
-}
-
-#[cfg(not(debug_assertions))]
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "too long for every change"]
-async fn mesh_with_64_nodes() -> Result<()> {
-    measured(over_mesh(64, REST)).await
+async fn many_nodes_complete_an_upgrade_over_the_mesh() -> Result<()> {
+    let sizes: &[usize] = if tier::is_all() { &[10, 64] } else { &[10] };
+    for &size in sizes {
+        measured(over_mesh(size, REST)).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "too long for every change"]
-async fn etcd_with_10_nodes() -> Result<()> {
-    measured(over_etcd(10, REST)).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "too long for every change"]
-async fn etcd_with_64_nodes() -> Result<()> {
-    measured(over_etcd(64, REST)).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "too long for every change"]
-async fn etcd_with_300_nodes() -> Result<()> {
-    measured(over_etcd(300, REST)).await
-}
-
-#[cfg(not(debug_assertions))]
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "too long for every change"]
-async fn etcd_with_1000_nodes() -> Result<()> {
-    measured(over_etcd(1000, REST)).await
+async fn many_nodes_complete_an_upgrade_over_etcd() -> Result<()> {
+    let sizes: &[usize] = if tier::is_all() { &[10, 64, 300, 1000] } else { &[64] };
+    for &size in sizes {
+        measured(over_etcd(size, REST)).await?;
+    }
+    Ok(())
 }
