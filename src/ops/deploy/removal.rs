@@ -1,6 +1,9 @@
 //! Removes a lost node from the other hosts' configs, or uninstalls Segue from all hosts.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use segue_agent::OPEN_UPGRADE_FILE;
+use segue_core::Release;
 use segue_hosts::packages::copies::COPIES;
 
 use super::{
@@ -8,7 +11,7 @@ use super::{
     discover::ask,
     inventory::{Cluster, Host, Inventory},
     members,
-    node::Request,
+    node::{Found, Inspection, Request, Search},
     rules,
     ssh::quote,
 };
@@ -103,9 +106,19 @@ pub fn remove(
         let cause = format!("{}; if it is gone, add --skip {}", failure.text, failure.node);
         return Err(Error::Aborted { cause, state: "nothing was removed" });
     }
-    check_stopped_sidecars(&mut fleet)?;
-    let mut refused = Vec::new();
+    let mut states = BTreeMap::new();
     for (id, shell) in &mut fleet.0 {
+        states.insert(id.clone(), SidecarState::of(shell)?);
+    }
+    let servers = remaining.hosts.iter().filter(|host| !host.is_witness());
+    let any_is = |state| servers.clone().any(|host| states.get(&host.id) == Some(&state));
+    // `segue leave` makes these checks, but runs only where a sidecar is active.
+    if any_is(SidecarState::Stopped) && !any_is(SidecarState::Active) {
+        check_no_upgrade(&mut fleet)?;
+        check_same_release(&mut fleet, &remaining, progress)?;
+    }
+    let mut refused = Vec::new();
+    for (id, shell) in fleet.0.iter_mut().filter(|(id, _)| states.get(id) == Some(&SidecarState::Active)) {
         if leave(shell, skipped, &remaining, accepts_full_sync)?.is_some() {
             refused.push((id, shell));
         }
@@ -132,20 +145,33 @@ pub fn remove(
     Ok(packaged.into_iter().flatten().collect())
 }
 
-/// Fails if all sidecars were stopped in the middle of an upgrade. If any sidecar is still running, `segue leave` checks for an
-/// unfinished upgrade instead.
-fn check_stopped_sidecars(fleet: &mut Fleet) -> Result<(), Error> {
-    for (_, shell) in &mut fleet.0 {
-        if is_running(shell)? {
-            return Ok(());
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SidecarState {
+    Active,
+    Stopped,
+    /// Its deployment hasn't completed, so it has never intercepted a link.
+    WithoutRules,
+}
+
+impl SidecarState {
+    fn of(shell: &mut Shell) -> Result<Self, Error> {
+        if rules::are_withheld(shell)? {
+            return Ok(Self::WithoutRules);
         }
+        let is_running =
+            shell.run(&format!("systemctl --quiet is-active {}", shell.instance.name()))?.code == 0;
+        Ok(if is_running { Self::Active } else { Self::Stopped })
     }
+}
+
+/// Fails if the sidecars were stopped in the middle of an upgrade.
+fn check_no_upgrade(fleet: &mut Fleet) -> Result<(), Error> {
     for (id, shell) in &mut fleet.0 {
         let file = format!("{}/{OPEN_UPGRADE_FILE}", shell.instance.state_dir());
         if shell.run(&format!("test -e {file}"))?.code == 0 {
             let cause = format!(
                 "the sidecars were stopped during an upgrade: start them, and finalize it or roll it back. To give up the rollback \
-                 instead, delete {file} on {id}, and the same file of every other node"
+                 instead, delete {file} on {id}, and the corresponding file on every other node"
             );
             return Err(Error::Aborted { cause, state: "nothing was removed" });
         }
@@ -153,8 +179,44 @@ fn check_stopped_sidecars(fleet: &mut Fleet) -> Result<(), Error> {
     Ok(())
 }
 
-fn is_running(shell: &mut Shell) -> Result<bool, Error> {
-    Ok(shell.run(&format!("systemctl --quiet is-active {}", shell.instance.name()))?.code == 0)
+/// Fails if the servers run different releases, and warns of those that can't be queried.
+fn check_same_release(fleet: &mut Fleet, cluster: &Cluster, progress: &Progress) -> Result<(), Error> {
+    let mut releases = BTreeMap::new();
+    for (id, shell) in &mut fleet.0 {
+        let Some(host) = cluster.hosts.iter().find(|host| host.id == *id && !host.is_witness()) else {
+            continue;
+        };
+        if let Some(release) = running_release(shell, host) {
+            releases.insert(&host.id, release.short().to_string());
+        } else {
+            progress(Event::Warning(format!(
+                "{id}: the server's release can't be determined; without Segue, it may be unable to sync from a newer one"
+            )));
+        }
+    }
+    if BTreeSet::from_iter(releases.values()).len() <= 1 {
+        return Ok(());
+    }
+    let listed: Vec<_> = releases.iter().map(|(id, release)| format!("{id} runs {release}")).collect();
+    let mut instances = BTreeMap::<_, Vec<_>>::new();
+    for host in &cluster.hosts {
+        instances.entry(&host.ssh.host).or_default().push(host.instance);
+    }
+    let commands: String =
+        instances.iter().map(|(host, own)| format!("\n  {host}: {}", manual_removal(own))).collect();
+    Err(Error::failed(format_args!(
+        "{}, so their links need Segue, and nothing was removed: start the sidecars, and run segue upgrade start --to RELEASE. To \
+         remove Segue anyway, run these commands as root, and then repeat segue remove:{commands}",
+        listed.join(", ")
+    )))
+}
+
+fn running_release(shell: &mut Shell, host: &Host) -> Option<Release> {
+    let search = Search { port: host.port, logins: vec![None], may_guess: true, ..Search::default() };
+    let inspection: Inspection = ask(shell, PROGRAM, &Request::Inspect(search)).ok()?;
+    let Found::Server(server) = inspection.found else { return None };
+    let version = server.description.version;
+    format!("{}-{}", version.store, version.version).parse().ok()
 }
 
 /// Runs `segue leave` on a host, and returns its error message if it fails.
@@ -164,11 +226,7 @@ fn leave(
     remaining: &Cluster,
     accepts_full_sync: bool,
 ) -> Result<Option<String>, Error> {
-    // Nothing depends on a sidecar that doesn't run, or that has no rules.
     let instance = shell.instance;
-    if !is_running(shell)? || rules::are_withheld(shell)? {
-        return Ok(None);
-    }
     let options = if accepts_full_sync { "--full-sync" } else { "" };
     let output = if skipped.is_empty() {
         shell.run(&format!("{PROGRAM} leave {options} --config {}", instance.config()))?

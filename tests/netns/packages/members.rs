@@ -116,10 +116,17 @@ fn a_dropped_host_brings_no_old_upgrade_into_a_new_deployment() -> Result<()> {
 
 #[test]
 #[ignore = "too long for every change: boots four Debian hosts"]
-fn stopped_sidecars_are_removed_only_once_their_upgrade_is_over() -> Result<()> {
+fn stopped_sidecars_are_removed_only_once_the_cluster_no_longer_needs_them() -> Result<()> {
     let site = Site::start()?;
     let on_all = |command| site.machines.iter().try_for_each(|machine| machine.run(command).map(drop));
     site.expect(DEPLOY, 0, &["ready:"])?;
+    on_all("systemctl stop segue")?;
+    site.machines[2].run("redis-cli config rewrite")?;
+    site.machines[2].install_by_hand()?;
+    site.expect("segue remove", 1, &["db2 runs redis-7.0, db3 runs redis-8.0", "nothing was removed"])?;
+
+    on_all("systemctl start segue && redis-cli client kill type master")?;
+    wait_for(SETTLE_TIME_MAX, || Ok(site.laptop.run("segue upgrade plan --to redis-8.0").ok()))?;
     site.expect("segue upgrade start --to redis-8.0 --wait --timeout 5m", 0, &[])?;
     on_all("systemctl stop segue")?;
     site.expect("segue remove", 1, &["stopped during an upgrade", "nothing was removed"])?;
