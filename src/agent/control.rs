@@ -183,10 +183,7 @@ impl UpgradeControl for Agent {
             .return_master
             .unwrap_or(config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master));
         let is_replica = |node: &PeerName| topology.members.contains_key(node) && !topology.is_master(node);
-        let reports =
-            self.idle_reports().into_iter().filter(|received| received.is_fresh && !topology.has_shards());
-        let follows: BTreeMap<_, _> =
-            reports.filter_map(|received| Some((received.node, received.report.follows?))).collect();
+        let follows = self.sources(topology).await;
         // A chain counts only if it leads to the master.
         let leads_up = |node| {
             std::iter::successors(Some(node), |current| follows.get(*current))
@@ -202,7 +199,7 @@ impl UpgradeControl for Agent {
             gates_follow_progress: !fixed.gate && rules.gate_time_max_ms.is_none(),
             return_to: topology.masters().into_values().flatten().filter(|_| returns).cloned().collect(),
             empty_masters: cluster.iter().flat_map(|cluster| cluster.empty_masters()).collect(),
-            sources: self.confirm_sources(chained).await,
+            sources: chained,
             absences_ms: self.absences_ms(topology).await,
             ..Options::default()
         })
@@ -284,16 +281,24 @@ impl UpgradeControl for Agent {
 }
 
 impl Agent {
-    /// Drops the chained replicas whose servers have moved to another source. Outside an upgrade, a report can be 10 s old, and the
-    /// upgrade would recreate a chain that no longer exists.
-    async fn confirm_sources(&self, reported: BTreeMap<PeerName, PeerName>) -> BTreeMap<PeerName, PeerName> {
-        let mut confirmed = BTreeMap::new();
-        for (node, source) in reported {
-            if self.observed_source(&node).await.is_none_or(|observed| observed == source) {
-                confirmed.insert(node, source);
+    /// Returns the node from which each replica replicates. Outside an upgrade, a report can be 10 s old, so the servers' own
+    /// answers override the reports. In a large cluster, only replicas that are reported as chained are queried.
+    async fn sources(&self, topology: &Topology) -> BTreeMap<PeerName, PeerName> {
+        if topology.has_shards() {
+            return BTreeMap::new();
+        }
+        let reports = self.idle_reports().into_iter().filter(|received| received.is_fresh);
+        let mut sources: BTreeMap<_, _> =
+            reports.filter_map(|received| Some((received.node, received.report.follows?))).collect();
+        let mut queries = Vec::new();
+        for (node, source) in &sources {
+            if !topology.is_large() || !topology.is_master(source) {
+                queries.push(async move { Some((node.clone(), self.observed_source(node).await?)) });
             }
         }
-        confirmed
+        let observed = join_all(queries).await;
+        sources.extend(observed.into_iter().flatten());
+        sources
     }
 
     /// Queries a node's server for its source. Returns `None` for a loopback address, which only that node's sidecar can interpret.
