@@ -114,7 +114,7 @@ async fn uses_channels(store: &mut Connection, user: &str) -> Result<bool, Store
 }
 
 /// Returns whether `error` reports an unknown command or subcommand.
-fn is_unknown(error: &RedisError) -> bool {
+pub(crate) fn is_unknown(error: &RedisError) -> bool {
     error.to_string().to_ascii_lowercase().contains("unknown ")
 }
 

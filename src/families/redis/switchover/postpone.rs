@@ -12,6 +12,7 @@ use tokio::process::Child;
 
 use super::{HOLD_MS, RedisSession, session, write_block::start_guard};
 use crate::{
+    acl,
     connection::{Connection, StoreError},
     info::Info,
     settings, survey,
@@ -102,8 +103,14 @@ pub async fn restore_read_only(old_master: &mut Connection, info: &Info) -> Resu
     }
     match old_master.ask(&read_only()).await {
         // Without the command, no attempt can have made the server writable.
-        Err(StoreError::Redis(error)) if matches!(error.code(), Some("NOPERM" | "ERR")) => Ok(()),
-        result => result,
+        Err(StoreError::Redis(error)) if error.code() == Some("NOPERM") || acl::is_unknown(&error) => Ok(()),
+        Err(error) => Err(error),
+        Ok(()) => {
+            tracing::warn!(
+                "{READ_ONLY} was off on the old master after an interrupted switchover, and has been turned on"
+            );
+            Ok(())
+        }
     }
 }
 
