@@ -47,7 +47,7 @@ pub const STEPS_MAX: usize = 1024;
 pub const CHANGES_MAX: usize = 256;
 
 /// The text that precedes the node's name in the journal line for [`AddedEntry::Forget`].
-const FORGET: &str = "forget ";
+pub const FORGET: &str = "forget ";
 
 /// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

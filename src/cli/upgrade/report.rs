@@ -8,7 +8,7 @@ use segue_api::{
     upgrade::UpgradeStatus,
 };
 use segue_ops::client::{self, Sidecar, typed};
-use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
+use segue_upgrade::{phase_kind::PhaseKind, state::FORGET, steps::Step};
 
 use super::{
     super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
@@ -105,7 +105,7 @@ impl Record {
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
         let dropped: Vec<_> =
-            report.commands.iter().filter_map(|given| given.command.strip_prefix("forget ")).collect();
+            report.commands.iter().filter_map(|given| given.command.strip_prefix(FORGET)).collect();
         if !dropped.is_empty() {
             rows.push(("Dropped nodes", dropped.join(", ")));
         }
@@ -176,7 +176,7 @@ impl Record {
         if stopped == nodes.len() {
             return checks;
         }
-        format!("{checks}\nThe record has a restart for {stopped} of {} nodes.\n", nodes.len())
+        format!("{checks}\nSegue has recorded restarting {stopped} of the {} nodes.\n", nodes.len())
     }
 
     /// Lists each node's latest rehearsal.
