@@ -24,6 +24,9 @@ use super::{
 
 /// Maximum delay before retrying a failed step, which gives a transient cause time to clear.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Delay before a waiting step checks its condition again. It doubles up to [`PERIOD`]. A server doesn't announce that it has
+/// started or connected, and usually does so within a fraction of a second.
+const FIRST_RECHECK: Duration = Duration::from_millis(125);
 /// Minimum interval between log entries that report what an action is waiting for. They are throttled because every sidecar
 /// stores them.
 pub(super) const WAITS_PERIOD: Duration = Duration::from_secs(5);
@@ -32,8 +35,15 @@ const STATE_LAG: Duration = Duration::from_millis(50);
 
 pub async fn run(agent: Arc<Agent>) {
     let mut states = agent.consensus.state();
+    let mut was_moving = false;
     loop {
         let state = states.borrow_and_update().clone();
+        let is_moving = state.running().is_some_and(Transaction::is_moving_master);
+        if was_moving && !is_moving {
+            // The old master is stopped only once the other replicas have been pointed at the new one, which a poll triggers.
+            agent.poll_now.notify_one();
+        }
+        was_moving = is_moving;
         if let Some(action) = agent.pending(&state) {
             select(pin!(agent.execute(action.clone())), pin!(agent.watch_progress(&action))).await;
             agent.clock.sleep(STATE_LAG).await;
@@ -77,6 +87,9 @@ impl Agent {
         let last_step = self.last_step.lock().take();
         let mut run = StepRun::new(&action, last_step.and_then(converge::after) == Some(action.step));
         let mut reported: Option<(String, Instant)> = None;
+        // Each try of these steps may pause the clients or start a trial server.
+        let is_costly = matches!(action.step, Step::MoveMaster | Step::Preflight);
+        let mut recheck = if is_costly { PERIOD } else { FIRST_RECHECK };
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
             if self.time_left(&action).is_none() {
@@ -109,7 +122,8 @@ impl Agent {
                         reported = Some((why.clone(), self.clock.now()));
                         self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
-                    self.clock.sleep(PERIOD).await;
+                    self.clock.sleep(recheck).await;
+                    recheck = PERIOD.min(recheck * 2);
                     if !self.is_pending(&action) {
                         tracing::info!(action = %action.id, step, "upgrade step cancelled");
                         return;
@@ -121,6 +135,10 @@ impl Agent {
                             tracing::error!(action = %action.id, step, why, "upgrade step failed");
                         }
                         _ => tracing::info!(action = %action.id, step, "upgrade step done"),
+                    }
+                    if action.step == Step::CatchUp {
+                        // The next node's gate waits for the report that this one is in sync.
+                        self.poll_now.notify_one();
                     }
                     *self.last_step.lock() = (outcome == Outcome::Done).then_some(action.step);
                     self.report_outcome(&action, outcome, code, output).await;

@@ -14,7 +14,7 @@ use segue_upgrade::{
     format,
     plan::Event,
     state::{Entry, State},
-    steps::Timestamp,
+    steps::{Step, Timestamp},
     topology::{NodeView, Role, Topology},
     transaction::Transaction,
 };
@@ -43,7 +43,7 @@ pub async fn run(agent: Arc<Agent>) {
     let mut running_since = None;
     let mut moved = None;
     loop {
-        agent.clock.sleep(PERIOD).await;
+        agent.await_round().await;
         let state = agent.state();
         let Some(running) = state.running().filter(|_| agent.leads()) else {
             (observer, running_since, moved) = Default::default();
@@ -80,6 +80,28 @@ pub async fn run(agent: Arc<Agent>) {
 impl Agent {
     pub(super) fn leads(&self) -> bool {
         self.consensus.status().borrow().leads
+    }
+
+    /// Waits for [`PERIOD`], or until another node reaches its first gate, which needs a current topology. A large cluster always
+    /// waits, because a round takes time for every node.
+    async fn await_round(&self) {
+        let gate = |state: &State| {
+            let running = state.running().filter(|running| !running.topology.is_large())?;
+            Some(running.unfinished().find(|action| action.step == Step::GateBefore)?.id)
+        };
+        if !self.leads() {
+            return self.clock.sleep(PERIOD).await;
+        }
+        let mut states = self.consensus.state();
+        let known = gate(&states.borrow());
+        let next_gate = async {
+            let has_stopped =
+                states.wait_for(|state| gate(state).is_some_and(|id| Some(id) != known)).await.is_err();
+            if has_stopped {
+                std::future::pending::<()>().await;
+            }
+        };
+        self.clock.timeout(PERIOD, next_gate).await;
     }
 
     /// Transfers mesh leadership to another node before this node is upgraded.

@@ -31,9 +31,9 @@ use super::{Agent, is_release};
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
-/// Number of consecutive failed polls, at least a second apart, after which the start hook is run again. The server may have
+/// Number of consecutive failed polls, which take about 15 s, after which the start hook is run again. The server may have
 /// crashed or never come up.
-const POLLS_BEFORE_RESTART: u32 = 15;
+const POLLS_BEFORE_RESTART: u32 = 18;
 
 /// How long to wait for managers (such as Sentinels) to come back after a hook has restarted them.
 const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);

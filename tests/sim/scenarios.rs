@@ -112,6 +112,9 @@ fn a_sidecar_that_has_missed_the_switchover_does_not_demote_the_new_master() {
     let setup = faults! {
         At(Open) => CutMesh Node(1), 20;
         At(Announce) => Nothing Actor, 0;
+        At(Propose) => Nothing Actor, 0;
+        // This keeps the old master running until the next fault.
+        At(Propose) => FreezeSidecar Actor, 1;
         After(500) => KillSidecar Node(0), 10;
         After(0) => KillServer Node(0), 1;
     };
@@ -136,6 +139,9 @@ fn the_writes_of_a_stray_master_do_not_win_an_election() {
 fn servers_with_snapshots_from_before_a_switchover_do_not_outvote_the_newest() {
     let setup = faults! {
         At(Announce) => Nothing Actor, 0;
+        At(Propose) => Nothing Actor, 0;
+        // This keeps the old master running until the next fault.
+        At(Propose) => FreezeSidecar Actor, 1;
         After(300) => KillServer Node(1), 1;
         After(0) => KillServer Node(2), 1;
     };
