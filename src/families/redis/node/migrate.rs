@@ -131,7 +131,7 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
         fs::set_permissions(&copy, fs::metadata(&file)?.permissions())?;
     }
     // An earlier move has masked it.
-    unit.control(&["unmask"])?;
+    unit.control(&["unmask", "--no-reload"])?;
     systemctl(&["daemon-reload"])?;
     let new = unit.account()?;
 
@@ -189,7 +189,7 @@ pub fn take_over(
     let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
     let old_state = old_unit.property("UnitFileState")?;
     if old_state != "masked" {
-        old_unit.control(&["disable"])?;
+        old_unit.control(&["disable", "--no-reload"])?;
         old_unit.control(&["mask"])?;
     }
     for dir in [Some(&*server.dir), server.log.as_deref().and_then(Path::parent)].into_iter().flatten() {
