@@ -1,7 +1,7 @@
 //! Inspects running processes through `/proc`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     os::unix::fs::MetadataExt,
@@ -184,7 +184,13 @@ fn status_field<'a>(status: &'a str, name: &str) -> Option<&'a str> {
 /// Returns whether any socket is listening on this TCP port.
 #[must_use]
 pub fn is_listened_on(port: u16) -> bool {
-    listeners().values().any(|own| own.port() == port)
+    listening_ports().contains(&port)
+}
+
+/// Returns the TCP ports that have a listener. Each call makes the kernel walk its whole table of connections.
+#[must_use]
+pub fn listening_ports() -> BTreeSet<u16> {
+    listeners().values().map(SocketAddr::port).collect()
 }
 
 /// Returns a connectable address for each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.

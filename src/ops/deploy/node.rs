@@ -14,7 +14,7 @@ use segue_config::{Secret, StoreAddress};
 use segue_hosts::{
     command::{run, tool},
     packages::Packages,
-    process::is_listened_on,
+    process::{is_listened_on, listening_ports},
     systemd::Unit,
 };
 use segue_store::driver::StoreDescription;
@@ -267,9 +267,10 @@ fn free_slots(installed: &[Installed]) -> Vec<u16> {
         .filter_map(|sidecar| sidecar.members.mesh.listen.as_ref())
         .map(StoreAddress::port)
         .collect();
+    let in_use = listening_ports();
     let is_free = |ports: &Ports| {
         let listeners = [ports.mesh, ports.admin, ports.metrics].into_iter().chain(ports.intercepting());
-        !taken.contains(&ports.mesh) && !listeners.into_iter().any(is_listened_on)
+        !taken.contains(&ports.mesh) && !listeners.into_iter().any(|port| in_use.contains(&port))
     };
     Ports::of_all_slots().filter(is_free).map(|ports| ports.slot).collect()
 }
