@@ -13,6 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 /// waits for lagging replicas.
 const TERMINATE_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// A process that was suspended with SIGSTOP. It resumes when this value is dropped.
 #[derive(Debug)]
@@ -134,15 +135,17 @@ impl Drop for ChildProcess {
 }
 
 /// Polls `done` until it returns a value. Returns `None` if `limit` elapses first.
+///
+/// The interval grows with the wait, because many probes start a process or fetch a whole status.
 pub fn wait_for<T>(limit: Duration, mut done: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
-    let deadline = Instant::now() + limit;
+    let began = Instant::now();
     loop {
         if let Some(value) = done()? {
             return Ok(Some(value));
         }
-        if Instant::now() >= deadline {
+        if began.elapsed() >= limit {
             return Ok(None);
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep((began.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX));
     }
 }

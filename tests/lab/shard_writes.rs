@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
 
 /// Interval between a client's writes.
-const WRITE_PERIOD: Duration = Duration::from_millis(2);
+const WRITE_PERIOD: Duration = Duration::from_millis(4);
 const RETRY_PERIOD: Duration = Duration::from_millis(10);
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
 const REPLY_TIME_MAX: Duration = Duration::from_secs(3);
@@ -151,7 +151,7 @@ fn write(tag: &'static str, stores: &[SocketAddr], shared: &Shared) -> Written {
             if !shared.needs_replica || connection.as_mut().is_some_and(is_confirmed) {
                 written.acknowledged.push(number);
             }
-            thread::sleep(WRITE_PERIOD);
+            thread::sleep(WRITE_PERIOD * crate::tier::slowdown());
             continue;
         }
         // Like any cluster client, follow a `MOVED`, or else try the next node.

@@ -47,6 +47,13 @@ pub fn releases(sample: &[&str]) -> Result<Vec<String>> {
     rows(&sample, &all)
 }
 
+/// Returns the factor by which clients write more slowly than in a search. Load makes races likelier, but at the full rate it
+/// takes most of the processor time of an upgrade.
+#[must_use]
+pub fn slowdown() -> u32 {
+    if is_all() || env::var_os(SEED_VARIABLE).is_some() { 1 } else { 5 }
+}
+
 /// Returns the value of `SEGUE_ONLY`, which restricts a table-driven test to certain servers.
 #[must_use]
 pub fn only() -> Option<String> {

@@ -32,7 +32,7 @@ async function run() {
     written += 1;
     const now = performance.now();
     [longest, last] = [Math.max(longest, now - last), now];
-    await sleep(5);
+    await sleep(20);
   }
   for (let number = 0; number < written; number += 1) {
     missing += (await client.get(`ioredis:${number}`)) !== String(number);

@@ -49,6 +49,6 @@ while not stopped:
     written += 1
     now = time.monotonic()
     longest, last = max(longest, now - last), now
-    time.sleep(0.005)
+    time.sleep(0.02)
 missing = sum(client.get(f"redis-py:{number}") != str(number).encode() for number in range(written))
 print(json.dumps({"written": written, "missing": missing, "longest_pause_ms": round(1000 * longest)}))

@@ -34,6 +34,7 @@ use crate::{
     sidecar::{self, Sidecar},
     tail,
     test_ca::TestCa,
+    tier,
 };
 pub use faults::{Clock, Disk, Disks};
 pub use group::{Group, GroupBuilder};
@@ -55,8 +56,10 @@ pub const MESH_PORT: u16 = 9902;
 /// Port of the client links to the master, used when each node has its own host.
 pub const CLIENT_PORT: u16 = 7402;
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
+/// A phase lasts long enough to be polled less often than a step.
+const PHASE_PERIOD: Duration = Duration::from_millis(300);
 const LOST_SHOWN_MAX: usize = 10;
-const WRITES_PER_S: u32 = 300;
+const WRITES_PER_S: u32 = 500;
 
 /// A running cluster. Fields are dropped in declaration order: first the sidecars, then the servers, then their hosts.
 pub struct Cluster {
@@ -186,10 +189,10 @@ impl Cluster {
     /// Returns the upgrade status from the Raft leader, because the other sidecars may lag behind.
     pub fn status(&self) -> Result<Value> {
         for node in &self.nodes {
-            let leader =
-                node.status().ok().and_then(|status| Some(status["mesh"]["leader"].as_str()?.to_owned()));
-            if let Some(leader) = leader
-                && let Ok(status) = self.named(&leader)?.status()
+            let Ok(own) = node.status() else { continue };
+            let Some(leader) = own["mesh"]["leader"].as_str().map(str::to_owned) else { continue };
+            let status = if leader == node.id { Ok(own) } else { self.named(&leader)?.status() };
+            if let Ok(status) = status
                 && status["mesh"]["leader"] == *leader
                 && self.is_newest(&status)
             {
@@ -250,14 +253,18 @@ impl Cluster {
 
     /// Waits until the transaction reaches `phase`.
     pub fn await_phase(&self, phase: &str) -> Result<Value> {
-        self.await_status(phase, |status| status["transaction"]["phase"] == phase)
+        self.poll_status(phase, PHASE_PERIOD, |status| status["transaction"]["phase"] == phase)
     }
 
     /// Waits until the status satisfies `wanted`. Fails if the transaction pauses or finishes first.
     pub fn await_status(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
+        self.poll_status(what, LOOK_PERIOD, wanted)
+    }
+
+    fn poll_status(&self, what: &str, period: Duration, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
         let met = wait_for(TRANSACTION_TIME_MAX, || {
-            std::thread::sleep(LOOK_PERIOD);
+            std::thread::sleep(period);
             last = self.status().unwrap_or_else(|_| last.take());
             let transaction = &last["transaction"];
             let is_stuck = transaction["over"] == true || !transaction["paused"].is_null();
@@ -352,7 +359,7 @@ pub fn write(sites: &[Arc<Site>], clients: &Host) -> Result<Writers> {
 
 /// Starts writing clients that use `finder` to discover the master.
 pub fn write_to(finder: Finder, clients: &Host) -> Result<Writers> {
-    clients.enter(|| Ok(Writers::start_with(finder, WRITES_PER_S)))
+    clients.enter(|| Ok(Writers::start_with(finder, WRITES_PER_S / tier::slowdown())))
 }
 
 /// Returns whether the transaction is already in the state that `command` would put it in.

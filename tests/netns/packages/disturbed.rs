@@ -59,7 +59,7 @@ impl Round {
         let master =
             site.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
         master.run("redis-cli flushall")?;
-        let writers = site.write_at(WRITES_PER_S / 4)?;
+        let writers = site.write()?;
         let start = format!("segue upgrade start --to {}", self.release);
         command(site, &start)?;
         if !self.is_in_rollback {

@@ -114,12 +114,8 @@ impl Site {
     }
 
     pub fn write(&self) -> Result<Writers> {
-        self.write_at(WRITES_PER_S)
-    }
-
-    pub fn write_at(&self, rate_per_s: u32) -> Result<Writers> {
         let addresses = self.machines.iter().map(|machine| machine.host.address(STORE_PORT)).collect();
-        self.clients.enter(|| Ok(Writers::start(addresses, rate_per_s)))
+        self.clients.enter(|| Ok(Writers::start(addresses, WRITES_PER_S)))
     }
 
     pub fn assert_nothing_lost(&self, writers: Writers) -> Result<()> {

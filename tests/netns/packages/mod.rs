@@ -37,7 +37,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for the whole run, from installing the package to removing it.
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 const SENTINEL_PORT: u16 = 26379;
-const WRITES_PER_S: u32 = 500;
+const WRITES_PER_S: u32 = 80;
 const CONFIG: &str = "/etc/segue/segue.toml";
 
 /// A host that runs systemd. It is shut down on drop.

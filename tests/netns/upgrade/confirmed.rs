@@ -12,10 +12,11 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::{Connection, cmd};
-use segue_lab::{cluster::Cluster, netns::Host, sentinel};
+use segue_lab::{cluster::Cluster, netns::Host, sentinel, tier};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 const WAIT_MS: u32 = 500;
+const WRITE_PERIOD: Duration = Duration::from_millis(4);
 const RETRY_PERIOD: Duration = Duration::from_millis(10);
 
 pub struct ConfirmedWriter {
@@ -79,6 +80,7 @@ fn write(sentinels: &[SocketAddr], stop: &AtomicBool, longest_pause_us: &AtomicU
         if stop.load(Relaxed) {
             break;
         }
+        thread::sleep(WRITE_PERIOD * tier::slowdown());
         if connection.is_none() {
             connection = sentinels.iter().find_map(|sentinel| master(*sentinel).ok());
         }

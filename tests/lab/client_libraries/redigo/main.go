@@ -82,7 +82,7 @@ func main() {
 			longest = pause
 		}
 		last = time.Now()
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond)
 	}
 	for number := 0; number < written; number++ {
 		if found, err := redis.Int(do("GET", fmt.Sprintf("redigo:%d", number))); err != nil || found != number {

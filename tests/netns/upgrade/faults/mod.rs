@@ -86,6 +86,9 @@ const TIME_MAX: Duration = Duration::from_secs(45);
 const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long clients may be unable to write before a failover is considered hung.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(70);
+/// Poll intervals while a fault is waiting for its step, and afterwards.
+const STEP_PERIOD: Duration = Duration::from_millis(15);
+const PHASE_PERIOD: Duration = Duration::from_millis(300);
 const RESUME_PERIOD: Duration = Duration::from_secs(1);
 const RESUMES_MAX: u32 = 20;
 /// Maximum number of faults that may miss their step by arriving too late.
@@ -327,6 +330,7 @@ impl<'a> FaultRun<'a> {
         let mut resumes = 0;
         loop {
             ensure!(started.elapsed() < TRANSACTION_TIME_MAX, "{}", self.stuck(phase));
+            sleep(if self.left.is_empty() { PHASE_PERIOD } else { STEP_PERIOD });
             let Ok(status) = self.lab.status() else { continue };
             let transaction = &status["transaction"];
             if transaction["id"] != self.transaction {
