@@ -37,6 +37,16 @@ echo 'deb [trusted=yes] file:/srv/packages ./' >/etc/apt/sources.list
 apt-get -qq update
 apt-get -qq clean
 systemctl disable --quiet redis-server redis-sentinel ssh
+# Every reload of systemd runs each generator and parses each wanted unit. These serve only hardware, consoles and housekeeping.
+cd /usr/lib/systemd
+find system-generators -type f ! -name systemd-sysv-generator -delete
+rm -r system/timers.target.wants /etc/systemd/system/timers.target.wants /etc/systemd/system/sysinit.target.wants
+find system/sysinit.target.wants system/sockets.target.wants system/multi-user.target.wants -type l \
+    ! -name 'dbus.*' ! -name 'systemd-journald*' ! -name systemd-journal-flush.service ! -name systemd-tmpfiles-setup.service \
+    ! -name systemd-sysctl.service ! -name systemd-logind.service ! -name systemd-user-sessions.service -delete
+for unit in modprobe@.service systemd-networkd.service systemd-networkd.socket rescue.service emergency.service; do
+    ln -s /dev/null "/etc/systemd/system/$unit"
+done
 END
 cp "$0" "$root.new/srv/root.sh"
 rm -rf "$root"
