@@ -17,6 +17,7 @@ use segue_lab::{
     cluster::HANG_TIME,
     command,
     kubernetes::{IMAGE, Kubernetes},
+    tier,
 };
 use serde_json::{Value, json};
 use set::{EXAMPLE, PASSWORD, Set, Shape};
@@ -49,9 +50,20 @@ fn both(one: impl FnOnce() -> Result<()> + Send, other: impl FnOnce() -> Result<
     })
 }
 
-fn there_and_back(shape: Shape) -> Result<()> {
+/// A change of the image, and the name of the namespace in which it is tested.
+#[derive(Clone, Copy)]
+struct Rollout {
+    name: &'static str,
+    from: &'static str,
+    to: &'static str,
+}
+
+const TO_NEWER: Rollout = Rollout { name: "newer", from: "redis:7.0", to: "redis:8.0" };
+const TO_VALKEY: Rollout = Rollout { name: "valkey", from: "redis:8.0", to: "valkey:8.1" };
+
+fn there_and_back(shape: Shape, sample: Rollout) -> Result<()> {
     let cluster = cluster()?;
-    let journey = |name: &str, from: &str, to: &str| {
+    let journey = |Rollout { name, from, to }| {
         let mut set = Set::install(&cluster, name, shape, from, true)?;
         let there = set.under_writes(|set| set.set_image(to).and_then(|()| set.await_rollout(to)))?;
         let back = set.under_writes(|set| {
@@ -64,7 +76,7 @@ fn there_and_back(shape: Shape) -> Result<()> {
         }
         Ok(())
     };
-    both(|| journey("newer", "redis:7.0", "redis:8.0"), || journey("valkey", "redis:8.0", "valkey:8.1"))
+    tier::rows(&[sample], &[TO_NEWER, TO_VALKEY])?.into_iter().try_for_each(journey)
 }
 
 /// The shortest rollback test, for CI.
@@ -90,32 +102,32 @@ fn a_rollback_keeps_every_write_and_only_the_sidecars_user_has_control() -> Resu
 
 #[test]
 fn with_sentinel_and_volumes() -> Result<()> {
-    there_and_back(Shape::Sentinel)
+    there_and_back(Shape::Sentinel, TO_VALKEY)
 }
 
 #[test]
 fn with_sentinel_and_no_volumes() -> Result<()> {
-    there_and_back(Shape::NoVolumes)
+    there_and_back(Shape::NoVolumes, TO_NEWER)
 }
 
 #[test]
 fn with_a_fixed_master() -> Result<()> {
-    there_and_back(Shape::FixedMaster)
+    there_and_back(Shape::FixedMaster, TO_VALKEY)
 }
 
 #[test]
 fn with_tls() -> Result<()> {
-    there_and_back(Shape::Tls)
+    there_and_back(Shape::Tls, TO_NEWER)
 }
 
 #[test]
 fn as_a_redis_cluster() -> Result<()> {
-    there_and_back(Shape::Cluster)
+    there_and_back(Shape::Cluster, TO_NEWER)
 }
 
 #[test]
 fn in_a_restricted_namespace() -> Result<()> {
-    there_and_back(Shape::Restricted)
+    there_and_back(Shape::Restricted, TO_VALKEY)
 }
 
 #[test]

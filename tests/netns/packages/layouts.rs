@@ -66,14 +66,8 @@ fn journey(site: &Site, release: &str, check: impl Fn(&str) -> Result<()>) -> Re
 
 #[test]
 #[ignore = "too long for every change: boots four Debian hosts"]
-fn six_cluster_nodes_on_three_hosts_go_to_a_newer_redis() -> Result<()> {
-    cluster_journey("redis-8.0")
-}
-
-#[test]
-#[ignore = "too long for every change: boots four Debian hosts"]
-fn six_cluster_nodes_on_three_hosts_go_to_valkey() -> Result<()> {
-    cluster_journey("valkey-8.1")
+fn six_cluster_nodes_on_three_hosts_are_upgraded() -> Result<()> {
+    target_releases()?.into_iter().try_for_each(cluster_journey)
 }
 
 fn cluster_journey(release: &str) -> Result<()> {

@@ -355,22 +355,27 @@ fn the_package_has_a_stripped_program_with_all_that_belongs_to_it() -> Result<()
     Ok(())
 }
 
-macro_rules! journeys {
-    ($($name:ident: $kind:literal to $release:literal,)*) => {$(
-        #[test]
-        #[ignore = "too long for every change: makes a Debian root, boots it, and installs packages many times"]
-        fn $name() -> Result<()> {
-            journey($kind, $release)
-        }
-    )*};
+/// Returns the releases to upgrade to. The sample is Valkey, because that move also replaces the unit, the user and the paths.
+fn target_releases() -> Result<Vec<&'static str>> {
+    segue_lab::tier::rows(&["valkey-8.1"], &["valkey-8.1", "redis-8.0"])
 }
 
-journeys! {
-    apt_hosts_go_to_a_newer_redis_and_survive_a_reboot: "apt" to "redis-8.0",
-    apt_hosts_go_to_valkey_and_survive_a_reboot: "apt" to "valkey-8.1",
-    dnf_hosts_go_to_a_newer_redis_and_survive_a_reboot: "dnf" to "redis-8.0",
-    dnf_hosts_go_to_valkey_and_survive_a_reboot: "dnf" to "valkey-8.1",
-    directories_under_systemd_go_to_valkey_and_survive_a_reboot: "directory" to "valkey-8.1",
+#[test]
+#[ignore = "too long for every change: boots three Debian hosts"]
+fn apt_hosts_are_upgraded_and_survive_a_reboot() -> Result<()> {
+    target_releases()?.into_iter().try_for_each(|release| journey("apt", release))
+}
+
+#[test]
+#[ignore = "too long for every change: boots three Debian hosts"]
+fn dnf_hosts_are_upgraded_and_survive_a_reboot() -> Result<()> {
+    target_releases()?.into_iter().try_for_each(|release| journey("dnf", release))
+}
+
+#[test]
+#[ignore = "too long for every change: boots three Debian hosts"]
+fn directories_under_systemd_are_upgraded_and_survive_a_reboot() -> Result<()> {
+    target_releases()?.into_iter().try_for_each(|release| journey("directory", release))
 }
 
 /// On three hosts of a kind defined in `hosts.sh`: upgrades, rolls back, upgrades again, finalizes, removes Segue and reboots.

@@ -45,10 +45,11 @@ pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
         arguments.end_to_end || arguments.all && arguments.names.is_empty() && arguments.includes(part)
     };
     let can_nest = || netns::prepare().and_then(|()| netns::cgroups()).map(drop);
-    let boots_hosts = runs(Part::Hosts) || arguments.names.iter().any(|name| name.starts_with("packages::"));
+    let selects = |module| arguments.names.iter().any(|name| name.starts_with(module));
+    let boots_hosts = runs(Part::Hosts) || selects("packages::");
+    let starts_pods = runs(Part::Kubernetes) || selects("kubernetes::");
     let hosts = can_nest().and_then(|()| if boots_hosts { debian_root::prepare().map(drop) } else { Ok(()) });
-    let pods =
-        can_nest().and_then(|()| if runs(Part::Kubernetes) { kubernetes::fetch().map(drop) } else { Ok(()) });
+    let pods = can_nest().and_then(|()| if starts_pods { kubernetes::fetch().map(drop) } else { Ok(()) });
     needs.extend([("packages::", hosts), ("kubernetes::", pods), ("compose::", can_nest())]);
     if arguments.all && (runs(Part::Upgrades) || runs(Part::Servers) || runs(Part::Hosts)) {
         for release in earlier::RELEASES {
