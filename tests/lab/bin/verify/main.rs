@@ -29,10 +29,12 @@ use segue_lab::tier;
 
 use needs::Skip;
 use runner::{Batch, Runner};
-use suites::{Pace, Part, Suites};
+use suites::{Part, Suites};
 
 /// Number of tests to list in the report of the slowest tests.
 const SLOWEST_SHOWN: usize = 10;
+/// The default tier mixes tests of all parts, so it uses the lowest of their rates.
+const SAMPLE_TESTS_PER_CORE: usize = 2;
 
 /// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
 #[derive(Parser)]
@@ -157,10 +159,10 @@ impl Run<'_> {
     fn default_tier(&mut self) -> Result<()> {
         self.quick_tests()?;
         let sample = self.slow_tests(&self.suites.sample)?;
-        self.run_slow(&sample, Pace::Together, false)?;
+        self.run_slow(&sample, SAMPLE_TESTS_PER_CORE, false)?;
         if self.arguments.end_to_end {
             let end_to_end = self.slow_tests(&self.suites.end_to_end)?;
-            self.run_slow(&end_to_end, Pace::Together, true)?;
+            self.run_slow(&end_to_end, SAMPLE_TESTS_PER_CORE, true)?;
         }
         Ok(())
     }
@@ -175,11 +177,8 @@ impl Run<'_> {
             if part == Part::Quick && arguments.targets.is_empty() {
                 self.quick_tests()?;
             }
-            for pace in [Pace::Together, Pace::Paired, Pace::Alone] {
-                let belongs = |test: &&String| suites.part_of(test) == part && suites.pace_of(test) == pace;
-                let tests: Vec<_> = slow.iter().filter(belongs).cloned().collect();
-                self.run_slow(&tests, pace, includes_ignored)?;
-            }
+            let tests: Vec<_> = slow.iter().filter(|test| suites.part_of(test) == part).cloned().collect();
+            self.run_slow(&tests, part.tests_per_core(), includes_ignored)?;
             let counts = self.runner.tally.counts.since(before);
             if arguments.all && counts.total() > 0 {
                 self.summaries.push(format!("part {part} took {} s: {counts}", began.elapsed().as_secs()));
@@ -197,7 +196,7 @@ impl Run<'_> {
         self.runner.test(&Batch {
             targets,
             filters: filters.clone(),
-            pace: Pace::Together,
+            tests_per_core: Part::Quick.tests_per_core(),
             includes_ignored,
         })?;
         self.runner.doc_tests(&filters)
@@ -210,7 +209,7 @@ impl Run<'_> {
         Ok(tests)
     }
 
-    fn run_slow(&mut self, tests: &[String], pace: Pace, includes_ignored: bool) -> Result<()> {
+    fn run_slow(&mut self, tests: &[String], tests_per_core: usize, includes_ignored: bool) -> Result<()> {
         if tests.is_empty() {
             return Ok(());
         }
@@ -218,7 +217,7 @@ impl Run<'_> {
         self.runner.test(&Batch {
             targets: runner::target_options(&self.targets),
             filters,
-            pace,
+            tests_per_core,
             includes_ignored,
         })
     }

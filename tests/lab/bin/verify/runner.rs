@@ -5,11 +5,7 @@ use std::{env, num::NonZero, process::Command, thread};
 use anyhow::{Result, ensure};
 use segue_lab::{cargo::cargo, netns};
 
-use crate::{Arguments, suites::Pace, tally::Tally};
-
-/// Number of concurrent tests per CPU core. Most tests spend their time waiting for servers, but any higher value starves the
-/// sidecars, which then keep losing their Raft leader.
-const TESTS_PER_CORE: usize = 2;
+use crate::{Arguments, tally::Tally};
 
 /// The tests to run in one cargo invocation.
 pub struct Batch {
@@ -17,7 +13,7 @@ pub struct Batch {
     pub targets: Vec<String>,
     /// Filter arguments to pass to the test binaries.
     pub filters: Vec<String>,
-    pub pace: Pace,
+    pub tests_per_core: usize,
     pub includes_ignored: bool,
 }
 
@@ -63,7 +59,7 @@ impl<'a> Runner<'a> {
         if batch.includes_ignored {
             command.arg("--include-ignored");
         }
-        let threads = threads(batch.pace);
+        let threads = threads(batch.tests_per_core);
         command.env("RUST_TEST_THREADS", &threads).env("NEXTEST_TEST_THREADS", &threads);
         self.tally.watch(command).map(drop)
     }
@@ -108,13 +104,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn threads(pace: Pace) -> String {
-    match pace {
-        Pace::Together => env::var("RUST_TEST_THREADS").unwrap_or_else(|_| {
-            let cores = thread::available_parallelism().map_or(1, NonZero::get);
-            (cores * TESTS_PER_CORE).to_string()
-        }),
-        Pace::Paired => "2".to_owned(),
-        Pace::Alone => "1".to_owned(),
-    }
+fn threads(tests_per_core: usize) -> String {
+    env::var("RUST_TEST_THREADS").unwrap_or_else(|_| {
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        (cores * tests_per_core).to_string()
+    })
 }

@@ -10,8 +10,6 @@ pub struct Suites {
     pub slow: Vec<String>,
     pub sample: Vec<String>,
     pub end_to_end: Vec<String>,
-    alone: Vec<String>,
-    paired: Vec<String>,
     pub manual: Vec<String>,
     pub areas: BTreeMap<String, Vec<String>>,
     pub searches: BTreeMap<String, Search>,
@@ -33,21 +31,19 @@ pub struct Search {
 /// A part of `--all`. Every test belongs to exactly one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
-    /// The tests that need no server, with all their cases
+    /// The tests that need no server
     Quick,
     /// Translation, links, interception and etcd
     Servers,
     /// Upgrades and switchovers
+    #[value(alias = "pauses")]
     Upgrades,
     /// Packages and deployments, on hosts with systemd
     Hosts,
-    /// Faults at every step of an upgrade
+    /// Faults during upgrades and switchovers
+    #[value(alias = "switchovers")]
     Faults,
-    /// Faults at every command of a switchover
-    Switchovers,
-    /// The tests that measure pauses
-    Pauses,
-    /// Rollouts on Kubernetes, one at a time, and Docker Compose
+    /// Rollouts on Kubernetes, and Docker Compose
     Kubernetes,
 }
 
@@ -57,12 +53,15 @@ impl fmt::Display for Part {
     }
 }
 
-/// How many other tests may run concurrently with a test.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pace {
-    Together,
-    Paired,
-    Alone,
+impl Part {
+    /// Returns how many of its tests run at a time on each core. Most tests spend their time waiting for servers, but more of
+    /// them starve the sidecars, which then keep losing their Raft leader.
+    pub const fn tests_per_core(self) -> usize {
+        match self {
+            Self::Quick | Self::Hosts | Self::Kubernetes => 2,
+            Self::Servers | Self::Upgrades | Self::Faults => 3,
+        }
+    }
 }
 
 fn matches(test: &str, names: &[String]) -> bool {
@@ -114,27 +113,13 @@ impl Suites {
         Ok(selected)
     }
 
-    pub fn pace_of(&self, test: &str) -> Pace {
-        if matches(test, &self.alone) {
-            Pace::Alone
-        } else if matches(test, &self.paired) {
-            Pace::Paired
-        } else {
-            Pace::Together
-        }
-    }
-
     pub fn part_of(&self, test: &str) -> Part {
         if test.starts_with("kubernetes::") || test.starts_with("compose::") {
             Part::Kubernetes
         } else if test.starts_with("packages::") {
             Part::Hosts
-        } else if test.contains("switchover::faults_at") {
-            Part::Switchovers
-        } else if self.pace_of(test) == Pace::Paired {
+        } else if test.starts_with("upgrade::faults::") || test.starts_with("upgrade::switchover::") {
             Part::Faults
-        } else if self.pace_of(test) == Pace::Alone {
-            Part::Pauses
         } else if matches(test, &self.areas["upgrade"]) {
             Part::Upgrades
         } else {
@@ -168,12 +153,11 @@ mod tests {
                 tests.extend(names.map(|name| (target, format!("{module}::{name}"))));
             }
         }
-        let Suites { sample, end_to_end, alone, paired, manual, areas, searches, .. } = Suites::read();
+        let Suites { sample, end_to_end, manual, areas, searches, .. } = Suites::read();
         assert!(searches.values().all(|search| areas.contains_key(&search.area)));
         let searched: Vec<_> = searches.into_values().flat_map(|search| search.tests).collect();
         let areas: Vec<_> = areas.into_values().flatten().collect();
-        for part in [&sample, &end_to_end, &alone, &paired, &manual, &areas, &searched].into_iter().flatten()
-        {
+        for part in [&sample, &end_to_end, &manual, &areas, &searched].into_iter().flatten() {
             assert!(
                 tests.iter().any(|(_, test)| test.contains(part)),
                 "tests/suites.toml: no test matches {part}"
