@@ -20,7 +20,8 @@ pub struct Release {
 pub const FORMAT_1: Release = Release { commit: "b21428e", format_level: 1 };
 pub const FORMAT_8: Release = Release { commit: "eda57d5", format_level: 8 };
 pub const FORMAT_9: Release = Release { commit: "4e9183c9", format_level: 9 };
-pub const RELEASES: [Release; 3] = [FORMAT_1, FORMAT_8, FORMAT_9];
+pub const FORMAT_10: Release = Release { commit: "595baa7e", format_level: 10 };
+pub const RELEASES: [Release; 4] = [FORMAT_1, FORMAT_8, FORMAT_9, FORMAT_10];
 
 impl Release {
     /// Returns the path of the release's binary, like [`segue`].
