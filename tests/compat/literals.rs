@@ -292,3 +292,12 @@ fn lines_of_the_tap() {
         r#"{"dropped":3}"#,
     ]);
 }
+
+#[test]
+fn the_entries_of_format_10_keep_their_form() {
+    pinned::<segue_upgrade::added::AddedEntry>(&[
+        r#"{"forget":{"who":"operator","node":"n3"}}"#,
+        r#"{"clock":{"time_of_day":1700000000000}}"#,
+        r#"{"repeat-gate":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
+    ]);
+}

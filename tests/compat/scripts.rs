@@ -155,8 +155,9 @@ fn answers_during_an_upgrade_keep_their_fields() {
     fn again<T: Serialize + DeserializeOwned>(then: &Value) -> Value {
         json!(serde_json::from_value::<T>(then.clone()).unwrap())
     }
-    let recorded: [BTreeMap<String, Value>; 4] =
-        ["format-1", "format-6", "format-8", "format-9"].map(|format| samples::json(format, "answers.json"));
+    let recorded: [BTreeMap<String, Value>; 5] =
+        ["format-1", "format-6", "format-8", "format-9", "format-10"]
+            .map(|format| samples::json(format, "answers.json"));
     let mut compared = 0;
     for (asked, then) in recorded.iter().flatten() {
         let now = match asked.split(['/', ' ']).next_back().unwrap() {
@@ -171,7 +172,7 @@ fn answers_during_an_upgrade_keep_their_fields() {
         assert!(missing.is_empty(), "the answer to {asked} lacks fields:\n{}", missing.join("\n"));
         compared += 1;
     }
-    assert_eq!(compared, 36, "{recorded:?}");
+    assert_eq!(compared, 45, "{recorded:?}");
 }
 
 #[test]
@@ -206,8 +207,8 @@ fn every_config_key_is_accepted() {
 #[test]
 fn samples_are_listed_and_printed_as_json() {
     let all = json_of(Command::new(SEGUE).args(["sample", "--json"]));
-    let released: Value = samples::json("format-9", "samples.json");
-    for name in released["samples"].as_array().unwrap() {
+    let released: [Value; 2] = ["format-9", "format-10"].map(|format| samples::json(format, "samples.json"));
+    for name in released.iter().flat_map(|listed| listed["samples"].as_array().unwrap()) {
         assert!(all["samples"].as_array().unwrap().contains(name), "the sample {name} is gone");
     }
     let one = json_of(Command::new(SEGUE).args(["sample", "segue.toml", "--json"]));

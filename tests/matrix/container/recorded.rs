@@ -41,10 +41,19 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 
 #[test]
 fn volumes_of_format_9_keep_their_data_and_their_originals() -> Result<()> {
+    assert_volumes_open("format-9")
+}
+
+#[test]
+fn volumes_of_format_10_keep_their_data_and_their_originals() -> Result<()> {
+    assert_volumes_open("format-10")
+}
+
+fn assert_volumes_open(format: &str) -> Result<()> {
     for (name, options) in VOLUMES {
         for next in ["redis-7.0", "redis-6.2", "redis-8.0"] {
             let volume = Volume::new()?;
-            copy(&samples("format-9").join(name), volume.0.path())?;
+            copy(&samples(format).join(name), volume.0.path())?;
             let mut originals = volume.files();
             originals.retain(|path, _| path.to_string_lossy().contains("segue-originals"));
 
@@ -61,7 +70,7 @@ fn volumes_of_format_9_keep_their_data_and_their_originals() -> Result<()> {
 }
 
 #[test]
-#[ignore = "writes tests/compat/$SEGUE_SAMPLES as root: see the README there"]
+#[ignore = "writes tests/compat/$SEGUE_SAMPLES, and needs strace: see the README there"]
 fn take_volumes() -> Result<()> {
     let samples = samples(&env::var("SEGUE_SAMPLES")?);
     fs::create_dir(&samples).context("recorded samples are never changed")?;
@@ -70,11 +79,12 @@ fn take_volumes() -> Result<()> {
         let volume = Volume::new()?;
         volume.add("redis-8.0", false, options)?;
         volume.add("redis-8.0", false, options)?;
-        // A mount point can't be renamed.
-        let obstacle = if name == INTERRUPTED { "mount --bind dump.rdb dump.rdb && " } else { "" };
-        let script = format!("{obstacle}exec \"$0\" prepare . --program \"$1\"");
-        let mut prepare = Command::new("unshare");
-        prepare.args(["--mount", "sh", "-c", &script, &segue]).arg(Store::want("redis-7.0")?.server);
+        let mut prepare = Command::new("strace");
+        prepare.args(["--follow-forks", "--output=/dev/null"]);
+        if name == INTERRUPTED {
+            prepare.arg("--inject=renameat2:signal=KILL");
+        }
+        prepare.args([&segue, "prepare", ".", "--program"]).arg(Store::want("redis-7.0")?.server);
         ensure!(prepare.current_dir(volume.0.path()).status()?.success() == (name != INTERRUPTED), "{name}");
         copy(volume.0.path(), &samples.join(name))?;
     }

@@ -160,12 +160,14 @@ mod tests {
 
     /// Segue may be updated between an upgrade and its rollback, so records written by older versions must stay readable.
     #[test]
-    fn the_record_of_format_9_is_read_completely() {
-        let file = segue_lab::workspace().join("tests/compat/format-9/deployed/host-6379.json");
-        let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
-        let releases =
-            [&record.old, &record.new].map(|side| side.build.release().unwrap().short().to_string());
-        assert_eq!(releases, ["redis-7.0", "valkey-8.1"]);
-        assert_eq!(json!(record), atomic_file::read_json::<Value>(&file).unwrap().unwrap());
+    fn the_records_of_earlier_releases_are_read_completely() {
+        for format in ["format-9", "format-10"] {
+            let file = segue_lab::workspace().join(format!("tests/compat/{format}/deployed/host-6379.json"));
+            let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
+            let releases =
+                [&record.old, &record.new].map(|side| side.build.release().unwrap().short().to_string());
+            assert_eq!(releases, ["redis-7.0", "valkey-8.1"]);
+            assert_eq!(json!(record), atomic_file::read_json::<Value>(&file).unwrap().unwrap());
+        }
     }
 }
