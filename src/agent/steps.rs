@@ -5,7 +5,7 @@
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use segue_api::code::Code;
@@ -31,9 +31,8 @@ use super::{Agent, is_release};
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
-/// Number of consecutive failed polls, which take about 15 s, after which the start hook is run again. The server may have
-/// crashed or never come up.
-const POLLS_BEFORE_RESTART: u32 = 18;
+/// How long a server may stay unreachable before the start hook is run again. The server may have crashed or never come up.
+const SILENCE_MAX: Duration = Duration::from_secs(14);
 
 /// How long to wait for managers (such as Sentinels) to come back after a hook has restarted them.
 const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -59,8 +58,8 @@ pub struct StepRun<'a> {
     stopped_run: Option<String>,
     /// Set once the restarted server's settings have been restored.
     has_settings: bool,
-    /// Number of consecutive polls that the server failed to answer.
-    failed_polls: u32,
+    /// When the server stopped answering, or when it was last restarted because of that.
+    silent_since: Option<Instant>,
     /// Number of cluster failover requests in this attempt that paused writes but didn't move the master role.
     pub failover_requests: u32,
 }
@@ -77,7 +76,7 @@ impl<'a> StepRun<'a> {
             stop_prepared: false,
             stopped_run: None,
             has_settings: false,
-            failed_polls: 0,
+            silent_since: None,
             failover_requests: 0,
         }
     }
@@ -371,17 +370,20 @@ impl Agent {
     ) -> Result<StoreStatus, StepError> {
         match context.driver.status().await {
             Ok(own) => {
-                run.failed_polls = 0;
+                run.silent_since = None;
                 Ok(own)
             }
             Err(error) => {
-                run.failed_polls += 1;
+                let was_silent = run.silent_since.is_some();
+                let silence = self.clock.since(*run.silent_since.get_or_insert(self.clock.now()));
                 let time_left = self.time_left(run.action).unwrap_or_default();
-                if is_restart_due(run.failed_polls, time_left) && self.claim(run.action).await {
+                if is_restart_due(silence, time_left) && self.claim(run.action).await {
                     run.output.push("the server does not answer, so it is started again".to_owned());
-                    self.run_hook(&context.upgrade.hooks.start, context, run).await?;
+                    let started = self.run_hook(&context.upgrade.hooks.start, context, run).await;
+                    run.silent_since = Some(self.clock.now());
+                    started?;
                 }
-                let tail = if run.failed_polls > 1 { self.log_tail(context) } else { String::new() };
+                let tail = if was_silent { self.log_tail(context) } else { String::new() };
                 Err(StepError::NotYet(Cause::StoreSilent(DriverError::NotYet(format!("{error}{tail}")))))
             }
         }
@@ -585,10 +587,10 @@ impl Agent {
     }
 }
 
-/// Returns whether to run the start hook again for a server that doesn't answer. Just before the step's deadline, the hook would
-/// be killed halfway, so the restart is left to the next attempt.
-fn is_restart_due(failed_polls: u32, time_left: Duration) -> bool {
-    failed_polls.is_multiple_of(POLLS_BEFORE_RESTART) && time_left >= REPORT_TIME
+/// Returns whether to run the start hook again for a server that doesn't answer. With a short time limit, that is due after half
+/// of it. Just before the step's deadline, the hook would be killed halfway, so the restart is left to the next attempt.
+fn is_restart_due(silence: Duration, time_left: Duration) -> bool {
+    silence >= SILENCE_MAX.min(time_left) && time_left >= REPORT_TIME
 }
 
 /// Returns the value of the hooks' `{data}` placeholder, which specifies whether the server's existing data files are kept or
@@ -623,9 +625,17 @@ mod tests {
 
     #[test]
     fn a_server_is_restarted_only_if_the_hook_has_time_to_finish() {
-        assert!(is_restart_due(POLLS_BEFORE_RESTART, REPORT_TIME));
-        assert!(!is_restart_due(POLLS_BEFORE_RESTART - 1, REPORT_TIME));
-        assert!(!is_restart_due(POLLS_BEFORE_RESTART, REPORT_TIME.saturating_sub(Duration::from_millis(1))));
+        assert!(is_restart_due(SILENCE_MAX, REPORT_TIME));
+        assert!(!is_restart_due(SILENCE_MAX, REPORT_TIME.saturating_sub(Duration::from_millis(1))));
+    }
+
+    #[test]
+    fn a_server_is_restarted_within_a_short_time_limit_too() {
+        let restarted_after = |limit_s: u64| {
+            (0..limit_s)
+                .find(|at| is_restart_due(Duration::from_secs(*at), Duration::from_secs(limit_s - at)))
+        };
+        assert_eq!([300, 20, 10].map(restarted_after), [SILENCE_MAX.as_secs(), 10, 5].map(Some));
     }
 
     #[test]
