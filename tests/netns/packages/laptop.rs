@@ -73,6 +73,10 @@ impl Site {
             _ => ("/usr/bin/segue", "true"),
         };
         copy(&artifact, &laptop.path(file)).and_then(|()| laptop.run(install))?;
+        if env::var_os("SEGUE_ARTIFACT").is_none() {
+            // Every deployment hashes and uploads the binary, a third of which is symbols.
+            package::run(Command::new("strip").arg(laptop.path(file)))?;
+        }
         Ok(Self { laptop, machines, clients: clients.clone(), folder, _network: network })
     }
 

@@ -18,7 +18,7 @@ use segue_lab::{cluster::Cluster, sentinel};
 use super::{masters::Watched, sentinels::Sentinels};
 use crate::lab::STORE_PORT;
 
-const LOOK_PERIOD: Duration = Duration::from_millis(50);
+const LOOK_PERIOD: Duration = Duration::from_millis(400);
 /// Interval at which a thread subscribed to a Sentinel checks whether it should stop.
 const LISTEN_TIME: Duration = Duration::from_millis(100);
 /// How long managers and servers may disagree. Without Segue's notification, Sentinels take half a minute to catch up.

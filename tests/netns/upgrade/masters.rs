@@ -12,11 +12,11 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
-use segue_lab::{cluster::Site, netns::Host};
+use segue_lab::{cluster::Site, netns::Host, tier};
 
 use crate::lab::STORE_PORT;
 
-const LOOK_PERIOD: Duration = Duration::from_millis(10);
+const LOOK_PERIOD: Duration = Duration::from_millis(5);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// A thread that polls all servers for their roles. It stops on drop.
@@ -38,7 +38,7 @@ impl Watch {
                 while !stop.load(Relaxed) {
                     found.extend(find_two_masters(&mut stores));
                     checks.fetch_add(1, Relaxed);
-                    thread::sleep(LOOK_PERIOD);
+                    thread::sleep(LOOK_PERIOD * tier::slowdown());
                 }
                 found
             }

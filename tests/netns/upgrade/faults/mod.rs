@@ -78,6 +78,9 @@ const ONE_BY_ONE: &str =
     "batch = 1\nstart_as_secondary = true\nsoak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
 /// Server options that let a killed master restart with every acknowledged write, as it would without Segue.
 const DURABLE: &str = "--appendonly yes --appendfsync always --repl-timeout 10";
+const TO_NEWER: [&str; 2] = ["redis-6.0", "redis-8.0"];
+const TO_VALKEY: [&str; 2] = ["redis-8.0", "valkey-9.1"];
+const PAIRS: [[&str; 2]; 2] = [TO_NEWER, TO_VALKEY];
 const FINALIZE: &str = "finalize";
 /// Default seed for the order of all faults.
 const SEED: u64 = 1;
@@ -87,7 +90,7 @@ const LEAD_TIME_MAX: Duration = Duration::from_secs(60);
 /// How long clients may be unable to write before a failover is considered hung.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(70);
 /// Poll intervals while a fault is waiting for its step, and afterwards.
-const STEP_PERIOD: Duration = Duration::from_millis(15);
+const STEP_PERIOD: Duration = Duration::from_millis(30);
 const PHASE_PERIOD: Duration = Duration::from_millis(300);
 const RESUME_PERIOD: Duration = Duration::from_secs(1);
 const RESUMES_MAX: u32 = 20;
@@ -177,7 +180,7 @@ fn kills(chosen: &[Case]) -> Result<Choice> {
 
 /// Kills processes, including Sentinels, in a cluster where Sentinels may replace a killed master. Checks that replica-confirmed
 /// writes survive.
-fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<()> {
+fn assert_kept_under_sentinels([from, to]: [&'static str; 2]) -> Result<()> {
     let choice = kills(&CHOSEN_WITH_SENTINELS)?;
     let mut plan = Plan { routing: Routing::Tproxy, ..Plan::on_hosts(from, to) };
     plan.upgrade = "soak = \"2s\"\ngate_time_max = \"20s\"\nstep_time_max = \"60s\"";
@@ -205,7 +208,7 @@ fn assert_kept_under_sentinels(from: &'static str, to: &'static str) -> Result<(
 
 /// Kills processes in a Redis Cluster, which replaces any master that stays down. Checks that replica-confirmed writes survive.
 /// `strategy` contains the `[upgrade]` settings.
-fn assert_kept_in_shards(from: &'static str, to: &'static str, strategy: &'static str) -> Result<()> {
+fn assert_kept_in_shards([from, to]: [&'static str; 2], strategy: &'static str) -> Result<()> {
     let mut choice = kills(&CHOSEN_IN_SHARDS)?;
     choice.cases.retain(|case| match case.fault {
         Fault::Sentinel => false,
@@ -233,28 +236,18 @@ fn assert_kept_in_shards(from: &'static str, to: &'static str, strategy: &'stati
 
 #[test]
 fn an_upgrade_under_sentinels_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
-    assert_kept_under_sentinels("redis-6.0", "redis-8.0")
-}
-
-#[test]
-fn an_upgrade_to_valkey_under_sentinels_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
-    assert_kept_under_sentinels("redis-8.0", "valkey-9.1")
+    tier::rows(&[TO_NEWER], &PAIRS)?.into_iter().try_for_each(assert_kept_under_sentinels)
 }
 
 #[test]
 fn an_upgrade_of_shards_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
-    assert_kept_in_shards("redis-6.0", "redis-8.0", TOGETHER)
+    tier::rows(&[TO_VALKEY], &PAIRS)?.into_iter().try_for_each(|pair| assert_kept_in_shards(pair, TOGETHER))
 }
 
 /// Every other shard always has a replica available to take over if its master dies.
 #[test]
 fn an_upgrade_of_shards_node_by_node_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
-    assert_kept_in_shards("redis-6.0", "redis-8.0", ONE_BY_ONE)
-}
-
-#[test]
-fn an_upgrade_of_shards_to_valkey_loses_no_confirmed_write_whatever_is_killed() -> Result<()> {
-    assert_kept_in_shards("redis-8.0", "valkey-9.1", TOGETHER)
+    assert_kept_in_shards(TO_NEWER, ONE_BY_ONE)
 }
 
 /// A pending step of a node. `action` is `None` in a phase in which all nodes wait.
@@ -296,8 +289,11 @@ impl<'a> FaultRun<'a> {
     }
 
     fn run(&mut self, last: Case, time_max: Duration) -> Result<()> {
+        let mut is_upgraded = false;
         while !self.left.is_empty() && self.begun.elapsed() < time_max {
-            if self.upgrade()? {
+            is_upgraded = self.upgrade()?;
+            if is_upgraded && !self.left.is_empty() {
+                is_upgraded = false;
                 self.lab.command(&["rollback"])?;
                 self.await_phase("rolled-back")?;
             }
@@ -306,8 +302,10 @@ impl<'a> FaultRun<'a> {
         if !not_tried.is_empty() {
             println!("faults for which there was no time: {}", list(&not_tried));
         }
-        let up = wait_for(TRANSACTION_TIME_MAX, || Ok(self.upgrade()?.then_some(())))?;
-        up.context("an upgrade without faults fails")?;
+        if !is_upgraded {
+            let up = wait_for(TRANSACTION_TIME_MAX, || Ok(self.upgrade()?.then_some(())))?;
+            up.context("an upgrade without faults fails")?;
+        }
         self.finalize(last)?;
         self.await_phase("done")?;
         // A server may have been restarted a moment ago.
