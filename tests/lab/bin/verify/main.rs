@@ -33,8 +33,8 @@ use suites::{Part, Suites};
 
 /// Number of tests to list in the report of the slowest tests.
 const SLOWEST_SHOWN: usize = 10;
-/// The default tier mixes tests of all parts, so it uses the lowest of their rates.
-const SAMPLE_TESTS_PER_CORE: usize = 2;
+/// The concurrency of the default tier, which mixes tests of all parts.
+const SAMPLE_TESTS_PER_TWO_CORES: usize = 4;
 
 /// Runs every quick test and a sample of the tests with real servers; as root, also in network namespaces
 #[derive(Parser)]
@@ -159,10 +159,10 @@ impl Run<'_> {
     fn default_tier(&mut self) -> Result<()> {
         self.quick_tests()?;
         let sample = self.slow_tests(&self.suites.sample)?;
-        self.run_slow(&sample, SAMPLE_TESTS_PER_CORE, false)?;
+        self.run_slow(&sample, SAMPLE_TESTS_PER_TWO_CORES, false)?;
         if self.arguments.end_to_end {
             let end_to_end = self.slow_tests(&self.suites.end_to_end)?;
-            self.run_slow(&end_to_end, SAMPLE_TESTS_PER_CORE, true)?;
+            self.run_slow(&end_to_end, SAMPLE_TESTS_PER_TWO_CORES, true)?;
         }
         Ok(())
     }
@@ -178,7 +178,7 @@ impl Run<'_> {
                 self.quick_tests()?;
             }
             let tests: Vec<_> = slow.iter().filter(|test| suites.part_of(test) == part).cloned().collect();
-            self.run_slow(&tests, part.tests_per_core(), includes_ignored)?;
+            self.run_slow(&tests, part.tests_per_two_cores(), includes_ignored)?;
             let counts = self.runner.tally.counts.since(before);
             if arguments.all && counts.total() > 0 {
                 self.summaries.push(format!("part {part} took {} s: {counts}", began.elapsed().as_secs()));
@@ -196,7 +196,7 @@ impl Run<'_> {
         self.runner.test(&Batch {
             targets,
             filters: filters.clone(),
-            tests_per_core: Part::Quick.tests_per_core(),
+            tests_per_two_cores: Part::Quick.tests_per_two_cores(),
             includes_ignored,
         })?;
         self.runner.doc_tests(&filters)
@@ -209,7 +209,12 @@ impl Run<'_> {
         Ok(tests)
     }
 
-    fn run_slow(&mut self, tests: &[String], tests_per_core: usize, includes_ignored: bool) -> Result<()> {
+    fn run_slow(
+        &mut self,
+        tests: &[String],
+        tests_per_two_cores: usize,
+        includes_ignored: bool,
+    ) -> Result<()> {
         if tests.is_empty() {
             return Ok(());
         }
@@ -217,7 +222,7 @@ impl Run<'_> {
         self.runner.test(&Batch {
             targets: runner::target_options(&self.targets),
             filters,
-            tests_per_core,
+            tests_per_two_cores,
             includes_ignored,
         })
     }

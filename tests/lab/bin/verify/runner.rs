@@ -13,7 +13,7 @@ pub struct Batch {
     pub targets: Vec<String>,
     /// Filter arguments to pass to the test binaries.
     pub filters: Vec<String>,
-    pub tests_per_core: usize,
+    pub tests_per_two_cores: usize,
     pub includes_ignored: bool,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Runner<'a> {
         if batch.includes_ignored {
             command.arg("--include-ignored");
         }
-        let threads = threads(batch.tests_per_core);
+        let threads = threads(batch.tests_per_two_cores);
         command.env("RUST_TEST_THREADS", &threads).env("NEXTEST_TEST_THREADS", &threads);
         self.tally.watch(command).map(drop)
     }
@@ -104,9 +104,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn threads(tests_per_core: usize) -> String {
+fn threads(tests_per_two_cores: usize) -> String {
     env::var("RUST_TEST_THREADS").unwrap_or_else(|_| {
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
-        (cores * tests_per_core).to_string()
+        (cores * tests_per_two_cores).div_ceil(2).to_string()
     })
 }

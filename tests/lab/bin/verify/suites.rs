@@ -54,12 +54,13 @@ impl fmt::Display for Part {
 }
 
 impl Part {
-    /// Returns how many of its tests run at a time on each core. Most tests spend their time waiting for servers, but more of
-    /// them starve the sidecars, which then keep losing their Raft leader.
-    pub const fn tests_per_core(self) -> usize {
+    /// Returns how many of its tests run at a time on two cores. Tests spend much of their time waiting, but a waiting cluster
+    /// uses the processor too, so more of them take longer in total and starve the sidecars.
+    pub const fn tests_per_two_cores(self) -> usize {
         match self {
-            Self::Quick | Self::Hosts | Self::Kubernetes => 2,
-            Self::Servers | Self::Upgrades | Self::Faults => 3,
+            Self::Hosts | Self::Kubernetes => 3,
+            Self::Quick | Self::Faults => 4,
+            Self::Servers | Self::Upgrades => 6,
         }
     }
 }
