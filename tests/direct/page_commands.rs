@@ -9,9 +9,9 @@ use segue_lab::{cargo::cargo, rust_files};
 use serde_json::Value;
 
 /// Cargo's built-in subcommands, plus `fuzz` from cargo-fuzz.
-const SUBCOMMANDS: [&str; 5] = ["build", "fmt", "fuzz", "install", "run"];
+const SUBCOMMANDS: [&str; 6] = ["build", "clean", "fmt", "fuzz", "install", "run"];
 /// Options that take a value, which must not be mistaken for a test name.
-const WITH_VALUE: [&str; 6] = ["-p", "--bin", "--test", "--part", "--soak", "--test-threads"];
+const WITH_VALUE: [&str; 7] = ["-p", "--bin", "--test", "--part", "--search", "--soak", "--test-threads"];
 
 #[test]
 fn the_cargo_commands_in_the_pages_name_what_exists() {
@@ -123,7 +123,7 @@ fn selected<'a>(words: &[&str], targets: &'a [Target]) -> Result<Vec<&'a Target>
         .collect())
 }
 
-/// Checks the test names in a command that runs tests. `cargo verify` also accepts an area name.
+/// Checks the test names in a command that runs tests. `cargo verify` also accepts the name of an area or a search.
 fn check_tests(words: &[&str], targets: &[Target], takes_area: bool) -> Result<(), String> {
     let selected = selected(words, targets)?;
     let mut before = "";
@@ -132,16 +132,16 @@ fn check_tests(words: &[&str], targets: &[Target], takes_area: bool) -> Result<(
         before = word;
         // Words in capitals stand for what people type there.
         let is_name = !is_value && !word.starts_with('-') && word.contains(char::is_lowercase);
-        if is_name && !(takes_area && is_area(word)) && !has_test(&selected, word) {
+        if is_name && !(takes_area && is_area_or_search(word)) && !has_test(&selected, word) {
             return Err(format!("no test has `{word}` in its name"));
         }
     }
     Ok(())
 }
 
-fn is_area(name: &str) -> bool {
+fn is_area_or_search(name: &str) -> bool {
     let suites: toml::Table = include_str!("../suites.toml").parse().unwrap();
-    suites["areas"].get(name).is_some()
+    suites["areas"].get(name).is_some() || suites["searches"].get(name).is_some()
 }
 
 /// Returns whether each segment of a path such as `upgrade::mixed` is a prefix of a module or function name.
