@@ -9,4 +9,7 @@ mod eda57d5_paths;
 #[path = "pinned/4e9183c9.rs"]
 #[rustfmt::skip]
 mod pinned_4e9183c9;
+#[path = "pinned/595baa7e.rs"]
+#[rustfmt::skip]
+mod pinned_595baa7e;
 mod restored;
