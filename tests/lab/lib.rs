@@ -19,6 +19,7 @@ pub mod blockd;
 pub mod browser;
 pub mod build;
 pub mod cargo;
+pub mod cgroup;
 pub mod child;
 pub mod client;
 pub mod client_libraries;

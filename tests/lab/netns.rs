@@ -88,7 +88,7 @@ pub fn cgroups() -> Result<PathBuf> {
         (kind == "cgroup2").then(|| PathBuf::from(folder))
     });
     let folder = mounted.context("no cgroup v2 is mounted")?;
-    let probe = folder.join(format!("segue-probe-{}", process::id()));
+    let probe = folder.join(format!("segue-probe-{:016x}", fastrand::u64(..)));
     fs::create_dir(&probe).with_context(|| format!("cannot make a cgroup in {}", folder.display()))?;
     fs::remove_dir(&probe)?;
     Ok(folder)

@@ -7,7 +7,7 @@ use std::{
     fs::{self, File},
     io::Write,
     os::unix::fs::chown,
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
     time::Duration,
 };
@@ -16,8 +16,9 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use crate::{
+    cgroup::Cgroup,
     child::{ChildProcess, wait_for},
-    netns, read_log, tail,
+    read_log, tail,
 };
 
 /// The host UID that the sandbox's root user maps to.
@@ -28,7 +29,7 @@ const START_TIME_MAX: Duration = Duration::from_secs(240);
 pub struct Sandbox {
     /// The parent of the sandbox's init process. It is in all of the sandbox's namespaces except the PID namespace.
     parent: ChildProcess,
-    cgroup: PathBuf,
+    _cgroup: Cgroup,
     dir: TempDir,
 }
 
@@ -37,11 +38,8 @@ impl Sandbox {
     /// creates the file `ready` on success, or lists the daemons that exited in the file `failed`.
     pub fn start(dir: TempDir, tools: &Path, variables: &[(&str, &str)]) -> Result<Self> {
         let at = dir.path();
-        let own = fs::read_to_string("/proc/self/cgroup")?;
-        let own = own.lines().find_map(|line| line.strip_prefix("0::/")).context("no cgroup v2")?;
-        let cgroup = netns::cgroups()?.join(own).join(at.file_name().unwrap_or_default());
-        fs::create_dir(&cgroup)?;
-        for owned in [at, &cgroup] {
+        let cgroup = Cgroup::create()?;
+        for owned in [at, cgroup.path()] {
             let entries = fs::read_dir(owned)?.flatten().map(|entry| entry.path());
             entries.chain([owned.to_owned()]).try_for_each(|path| chown(path, Some(ROOT), Some(ROOT)))?;
         }
@@ -54,7 +52,11 @@ impl Sandbox {
         let (reader, mut go) = std::io::pipe()?;
         let log = File::create(at.join("node.log"))?;
         let mut start = Command::new("unshare");
-        start.args(["--mount", "sh", "-c", script, "sh"]).args([tools, &cgroup]).current_dir(at).env_clear();
+        start
+            .args(["--mount", "sh", "-c", script, "sh"])
+            .args([tools, cgroup.path()])
+            .current_dir(at)
+            .env_clear();
         start.env(
             "PATH",
             format!(
@@ -64,7 +66,7 @@ impl Sandbox {
         );
         start.env("HOME", at).envs(variables.iter().copied());
         let parent = ChildProcess::spawn(start.stdin(reader).stdout(log.try_clone()?).stderr(log))?;
-        let sandbox = Self { parent, cgroup, dir };
+        let sandbox = Self { parent, _cgroup: cgroup, dir };
 
         let map =
             |name: &str| fs::write(format!("/proc/{}/{name}", sandbox.pid()), format!("0 {ROOT} 65536"));
@@ -90,17 +92,4 @@ impl Sandbox {
         let logs = files.filter(|file| file.extension().is_some_and(|extension| extension == "log"));
         logs.map(|log| format!("{}:\n{}\n", log.display(), tail(&read_log(&log)))).collect()
     }
-}
-
-impl Drop for Sandbox {
-    fn drop(&mut self) {
-        let _gone = self.parent.kill();
-        let _left = wait_for(Duration::from_secs(30), || Ok(remove_cgroup(&self.cgroup).ok()));
-    }
-}
-
-fn remove_cgroup(cgroup: &Path) -> std::io::Result<()> {
-    let children = fs::read_dir(cgroup)?.flatten().map(|entry| entry.path()).filter(|path| path.is_dir());
-    children.into_iter().try_for_each(|child| remove_cgroup(&child))?;
-    fs::remove_dir(cgroup)
 }

@@ -22,6 +22,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     acked_writes::Writers,
+    cgroup::Cgroup,
     child::{ChildProcess, wait_for},
     debian_root,
     netns::Host,
@@ -47,12 +48,16 @@ struct Machine {
     unshare: ChildProcess,
     /// PID of the machine's init process, as seen from outside the machine.
     init: u32,
+    /// In a shared cgroup, one machine would delete the cgroup of a unit that another is starting.
+    _cgroup: Cgroup,
 }
 
 impl Machine {
     fn boot(host: &Host, root: &Path, folder: PathBuf) -> Result<Self> {
         let script = workspace().join("tests/netns/packages/boot.sh");
-        let mut command = Command::new("unshare");
+        let cgroup = Cgroup::create()?;
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec unshare "$@""#]).arg(cgroup.path());
         command.args(["--mount", "--pid", "--fork", "--uts", "--ipc", "--cgroup", "--kill-child"]);
         command.arg("bash").arg(script).arg(root).arg(folder).stdin(Stdio::null());
         let unshare = host.enter(|| ChildProcess::spawn(&mut command))?;
@@ -60,7 +65,8 @@ impl Machine {
         let init = wait_for(BOOT_TIME_MAX, || {
             Ok(fs::read_to_string(&children)?.split_whitespace().next().map(str::parse).transpose()?)
         })?;
-        let machine = Self { host: host.clone(), unshare, init: init.context("there is no init")? };
+        let machine =
+            Self { host: host.clone(), unshare, init: init.context("there is no init")?, _cgroup: cgroup };
         let has_booted = || {
             // Some units of a real machine fail here.
             let state = machine.run("systemctl is-system-running || :").unwrap_or_default();
