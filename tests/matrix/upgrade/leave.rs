@@ -116,8 +116,10 @@ fn sentinels_still_replace_the_master_after_the_sidecars_have_left() -> Result<(
         advice = text;
     }
     lab.await_in_sync()?;
+    // After a split vote, Sentinels wait for twice the failover timeout, which would be six minutes by default.
+    let settings = "down-after-milliseconds 3000 failover-timeout 10000";
     for line in advice.lines().filter(|line| line.starts_with("  SENTINEL")) {
-        let line = line.replace("QUORUM", "2").replace("OPTION VALUE", "down-after-milliseconds 3000");
+        let line = line.replace("QUORUM", "2").replace("OPTION VALUE", settings);
         for sentinel in &sentinels {
             run_line(&line, sentinel.port())?;
         }
