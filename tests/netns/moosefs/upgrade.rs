@@ -37,6 +37,14 @@ struct Node<'a> {
     sidecar: Option<Sidecar>,
 }
 
+impl Drop for Node<'_> {
+    fn drop(&mut self) {
+        // The hooks start the server as a daemon, and the sidecar might start it again.
+        self.sidecar = None;
+        let _keeps_running = self.hook("stop", "any");
+    }
+}
+
 impl Node<'_> {
     fn id(&self) -> String {
         node_id(self.daemon.host)
