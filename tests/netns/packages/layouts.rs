@@ -34,6 +34,13 @@ impl Machine {
     }
 
     fn restart(&self, unit: &str, port: u16, release: &str) -> Result<()> {
+        // Redis ignores SIGTERM while it writes the append-only file that follows a full sync, and Debian's unit waits forever.
+        let busy = ["master_link_status:down", "aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1"];
+        let can_stop = || {
+            let info = self.run(&format!("redis-cli -p {port} info"))?;
+            Ok(busy.iter().all(|line| !info.contains(line)).then_some(()))
+        };
+        wait_for(SETTLE_TIME_MAX, can_stop)?.with_context(|| format!("{unit} doesn't finish its sync"))?;
         self.run(&format!("systemctl reset-failed {unit}; systemctl restart {unit}"))?;
         self.assert_serves(port, release)
     }
