@@ -3,7 +3,7 @@
 use std::{env, num::NonZero, process::Command, thread};
 
 use anyhow::{Result, ensure};
-use segue_lab::{cargo::cargo, netns};
+use segue_lab::{cargo::cargo, netns, tier};
 
 use crate::{Arguments, tally::Tally};
 
@@ -50,7 +50,13 @@ impl<'a> Runner<'a> {
 
     pub fn test(&mut self, batch: &Batch) -> Result<()> {
         let mut command = if self.uses_nextest {
-            let profile = if self.arguments.is_default_tier() { "default" } else { "long" };
+            let profile = if tier::is_all() {
+                "exhaustive"
+            } else if self.arguments.is_default_tier() {
+                "default"
+            } else {
+                "long"
+            };
             self.cargo(&["nextest", "run", "--no-tests=pass", "--profile", profile])
         } else {
             self.cargo(&["test", "--no-fail-fast"])
