@@ -57,7 +57,10 @@ impl Setup {
                 ..plan
             },
             Self::Link => Plan { routing: Routing::Inbound, ..plan },
-            Self::FixedAddress => Plan { upgrade: "return_master = true", ..plan },
+            // With a hook, Segue would leave it to that hook to redirect the clients.
+            Self::FixedAddress => {
+                Plan { upgrade: "return_master = true", master_moved: Some(Vec::new()), ..plan }
+            }
         }
     }
 

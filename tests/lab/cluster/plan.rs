@@ -61,6 +61,7 @@ pub struct Plan {
     /// Overrides one hook on one node, as `(node, hook, command)`.
     pub hook: Option<(&'static str, &'static str, &'static str)>,
     /// The command for the `master_moved` hook. On separate hosts, the default command records the move in the node's directory.
+    /// An empty command means no hook.
     pub master_moved: Option<Vec<String>>,
     /// A node that lacks the binary of the new release.
     pub without_program: Option<&'static str>,
@@ -186,7 +187,11 @@ impl Plan {
         let recorded = self
             .on_hosts
             .then(|| store_sh("master_moved", &format!("- {{store_port}} {RECONFIG_ARGUMENTS}")));
-        let moved = self.master_moved.as_ref().map(|words| format!("{words:?}")).or(recorded);
+        let moved = match &self.master_moved {
+            Some(words) if words.is_empty() => None,
+            Some(words) => Some(format!("{words:?}")),
+            None => recorded,
+        };
         config.lines(moved.map(|command| format!("master_moved = {command}")).unwrap_or_default())
     }
 }

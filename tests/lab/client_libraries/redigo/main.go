@@ -84,6 +84,10 @@ func main() {
 		last = time.Now()
 		time.Sleep(20 * time.Millisecond)
 	}
+	// The client may still be unable to write.
+	if pause := time.Since(last); pause > longest {
+		longest = pause
+	}
 	for number := 0; number < written; number++ {
 		if found, err := redis.Int(do("GET", fmt.Sprintf("redigo:%d", number))); err != nil || found != number {
 			missing++
