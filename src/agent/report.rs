@@ -44,13 +44,14 @@ pub async fn report_loop(agent: Arc<Agent>) {
             last_store = store.clone();
         }
         let report = Arc::new(report);
-        let is_current = |(before, at): &(Arc<NodeReport>, Instant)| {
-            agent.clock.since(*at) < IDLE_PERIOD && !report.differs_from(before, agent.lag_bytes_max())
-        };
+        let has_changed =
+            published.as_ref().is_none_or(|(before, _)| report.differs_from(before, agent.lag_bytes_max()));
+        let is_due = published.as_ref().is_none_or(|(_, at)| agent.clock.since(*at) >= IDLE_PERIOD);
         // Without a master, nobody can wait for the next idle report.
         let is_urgent = agent.state().running().is_some() || agent.role_report.lock().is_urgent;
-        if is_urgent || !published.as_ref().is_some_and(is_current) {
+        if is_urgent || has_changed || is_due {
             match serde_json::to_vec(&*report) {
+                Ok(body) if has_changed => agent.consensus.publish_changed_report(Bytes::from(body)),
                 Ok(body) => agent.consensus.publish_report(Bytes::from(body)),
                 Err(error) => {
                     tracing::error!(%error, "the status report of this node can't be written as JSON")

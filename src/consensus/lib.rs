@@ -35,6 +35,12 @@ pub trait Consensus<M: StateMachine>: Send + Sync + 'static {
     /// Sends this node's status report to the leader, replacing the previous one. Reports are not part of the replicated state.
     fn publish_report(&self, report: Bytes);
 
+    /// Publishes a report that differs from the previous one in more than its offsets, so that every member should see it promptly.
+    #[doc(hidden)]
+    fn publish_changed_report(&self, report: Bytes) {
+        self.publish_report(report);
+    }
+
     /// Returns the latest known report of each node, including this one. Only the leader is guaranteed to have reports from all
     /// reachable nodes.
     fn reports(&self) -> Vec<RawReport>;

@@ -15,7 +15,7 @@ use super::{
     types::Id,
 };
 
-/// Interval between status reports sent to a Raft follower. Followers need the reports to show them to operators, and wait for a
+/// Interval between unchanged status reports sent to a Raft follower. Followers need the reports to show them to operators, and wait for a
 /// report before stopping the server of a former master.
 const FOLLOWER_REPORT_PERIOD: Duration = Duration::from_secs(5);
 
@@ -48,12 +48,13 @@ impl Member {
 
 /// Periodically sends heartbeats and this node's status report to another member. If that member is the leader, it receives each
 /// new report immediately, and the latest one again with every heartbeat so that a newly elected leader has it. A follower
-/// receives a report every [`FOLLOWER_REPORT_PERIOD`].
+/// receives a changed report immediately, and any other every [`FOLLOWER_REPORT_PERIOD`].
 pub async fn run(member: Arc<Member>, other: Id) {
     let mut ticks = interval(member.timing.hello);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut own_report = member.liveness.own_report();
     let mut sent_at: Option<Instant> = None;
+    let mut sent_changes = 0;
     loop {
         let is_tick = {
             let tick = pin!(ticks.tick());
@@ -75,13 +76,19 @@ pub async fn run(member: Arc<Member>, other: Id) {
                 Err(error) => tracing::debug!(%error, "a member of the mesh did not answer the greeting"),
             }
         }
+        let changes = member.liveness.changes();
         let report = own_report.borrow_and_update().clone();
         // A mesh refuses reports of sidecars that it has not admitted yet.
         let is_admitted = member.client.mesh().load(Relaxed) != 0
             || member.liveness.hello(other).is_none_or(|hello| hello.mesh.is_none());
         let is_due = member.raft_metrics().current_leader == Some(other)
+            || changes > sent_changes
             || sent_at.is_none_or(|at| at.elapsed() >= FOLLOWER_REPORT_PERIOD);
-        if let Some(report) = report.filter(|_| is_due && is_admitted) {
+        if let Some(report) = report
+            && is_due
+            && is_admitted
+        {
+            sent_changes = changes;
             sent_at = Some(Instant::now());
             let age_ms = Instant::now().saturating_duration_since(report.at).as_millis();
             let path = format!("{REPORT}{age_ms}");

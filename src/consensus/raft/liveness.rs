@@ -1,6 +1,10 @@
 //! Liveness of the members: the newest heartbeat and status report of each.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering::SeqCst},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -21,6 +25,8 @@ pub struct Liveness {
     hellos: Mutex<BTreeMap<Id, LastHello>>,
     reports: Mutex<BTreeMap<Id, StampedReport>>,
     own_report: watch::Sender<Option<StampedReport>>,
+    /// How often this node's report has changed in more than its offsets.
+    changes: AtomicU64,
 }
 
 struct LastHello {
@@ -43,6 +49,7 @@ impl Liveness {
             hellos: Mutex::default(),
             reports: Mutex::default(),
             own_report: watch::Sender::new(None),
+            changes: AtomicU64::new(0),
         }
     }
 
@@ -70,6 +77,16 @@ impl Liveness {
             return;
         }
         self.own_report.send_replace(Some(StampedReport { body, at: Instant::now() }));
+    }
+
+    /// Marks this node's current report as one that followers should get without delay.
+    pub fn count_change(&self) {
+        self.changes.fetch_add(1, SeqCst);
+        self.own_report.send_modify(|_| ());
+    }
+
+    pub fn changes(&self) -> u64 {
+        self.changes.load(SeqCst)
     }
 
     pub fn own_report(&self) -> watch::Receiver<Option<StampedReport>> {

@@ -138,6 +138,11 @@ impl<M: StateMachine> Consensus<M> for RaftConsensus<M> {
         self.member.liveness.set_own_report(report);
     }
 
+    fn publish_changed_report(&self, report: Bytes) {
+        self.member.liveness.set_own_report(report);
+        self.member.liveness.count_change();
+    }
+
     fn reports(&self) -> Vec<RawReport> {
         self.member.liveness.reports()
     }

@@ -102,10 +102,9 @@ impl Site {
             self.laptop.run(&format!("export USER=operator; {{ {command}; }} 2>&1; echo \"exit $?\""))?;
         println!("$ {command}\n{output}");
         let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
-        ensure!(
-            words.ends_with(&format!("exit {code}")) && parts.iter().all(|part| words.contains(part)),
-            "expected {code}, {parts:?}"
-        );
+        ensure!(words.ends_with(&format!("exit {code}")), "expected exit code {code} from {command}");
+        let missing: Vec<_> = parts.iter().filter(|part| !words.contains(**part)).collect();
+        ensure!(missing.is_empty(), "the output of {command} lacks {missing:?}");
         Ok(output)
     }
 
