@@ -2,16 +2,16 @@
 //!
 //! Each setup runs in network namespaces, so this needs root. The exit status indicates whether every ratio is within its limit.
 
-use std::{process::ExitCode, sync::Arc, thread, time::Duration};
+use std::{process::ExitCode, thread, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
 use segue_lab::{
-    acked_writes::{Finder, Writers},
+    acked_writes::Writers,
     build,
     child::wait_for,
     client_libraries::{Access, Library, LibraryWriter},
-    cluster::{self, CLIENT_PORT, Cluster, Plan, Routing, SENTINEL_PORT, SYNC_TIME_MAX, Site},
+    cluster::{self, CLIENT_PORT, Cluster, MasterMoved, Plan, Routing, SENTINEL_PORT, SYNC_TIME_MAX},
     sentinel, shard_writes,
 };
 
@@ -19,6 +19,8 @@ use segue_lab::{
 const MARGIN: Duration = Duration::from_secs(5);
 /// How long a crashed master stays down if nothing replaces it. This is the default `RestartSec` of systemd.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
+/// Each of the four plain clients then writes every 4 ms, which is the resolution of its pause.
+const WRITES_PER_S: u32 = 1000;
 /// Some libraries back off for seconds once they are disconnected, so they only have to beat the failover.
 const LIBRARY_RATIO_MAX: f64 = 1.0;
 
@@ -49,17 +51,11 @@ impl Setup {
             Self::Sentinel => plan,
             Self::SentinelOld => Plan { from: "redis-6.0", ..plan },
             Self::SentinelCrash => Plan { upgrade: "hold_before_master = true", ..plan },
-            Self::Cluster => Plan {
-                nodes: 6,
-                cluster: true,
-                routing: Routing::Redirect,
-                upgrade: "batch = 3\nstart_as_secondary = true",
-                ..plan
-            },
+            Self::Cluster => Plan::with_shards(plan.from, plan.to),
             Self::Link => Plan { routing: Routing::Inbound, ..plan },
             // With a hook, Segue would leave it to that hook to redirect the clients.
             Self::FixedAddress => {
-                Plan { upgrade: "return_master = true", master_moved: Some(Vec::new()), ..plan }
+                Plan { upgrade: "return_master = true", master_moved: MasterMoved::None, ..plan }
             }
         }
     }
@@ -78,7 +74,8 @@ impl Setup {
             Self::Sentinel | Self::Cluster => 0.05,
             Self::SentinelOld => 0.1,
             Self::SentinelCrash => 1.3,
-            Self::Link | Self::FixedAddress => 2.0,
+            Self::Link => 1.0,
+            Self::FixedAddress => 2.0,
         }
     }
 }
@@ -100,11 +97,11 @@ impl Client {
         let on_port = |port| lab.sites().map(|site| site.host.address(port)).collect::<Vec<_>>();
         let servers = on_port(cluster::STORE_PORT);
         let write_to =
-            |addresses| cluster::write_to(Finder::Stores(addresses), &lab.clients).map(Self::Plain);
+            |addresses| lab.clients.enter(|| Ok(Self::Plain(Writers::start(addresses, WRITES_PER_S))));
         let mut clients = vec![match setup {
-            Setup::Cluster => {
-                lab.clients.enter(|| Ok(Self::Sharded(shard_writes::Writers::start(servers.clone()))))?
-            }
+            Setup::Cluster => lab
+                .clients
+                .enter(|| Ok(Self::Sharded(shard_writes::Writers::start_at_full_rate(servers.clone()))))?,
             Setup::Link => write_to(on_port(CLIENT_PORT))?,
             Setup::FixedAddress => write_to(vec![servers[0]])?,
             Setup::Sentinel | Setup::SentinelOld | Setup::SentinelCrash => write_to(servers.clone())?,
@@ -170,10 +167,7 @@ fn measure(setup: Setup, event: fn(&Cluster) -> Result<()>) -> Result<Vec<Pause>
     let clients = Client::start_all(setup, &lab)?;
     thread::sleep(MARGIN);
     event(&lab)?;
-    // A pause is recorded only when it ends, so a cluster that stays down would otherwise look perfect.
-    let before = count_keys(&lab)?;
     thread::sleep(MARGIN);
-    ensure!(count_keys(&lab)? > before, "{setup:?}: writes don't resume\n{}", lab.logs());
     clients.into_iter().map(Client::stop).collect()
 }
 
@@ -192,7 +186,7 @@ fn crash_in_upgrade(lab: &Cluster) -> Result<()> {
 
 fn crash_and_fail_over(lab: &Cluster) -> Result<()> {
     lab.stores[0].kill();
-    let is_replaced = || Ok((masters(lab).count() == lab.plan.masters()).then_some(()));
+    let is_replaced = || Ok((lab.masters().count() == lab.plan.masters()).then_some(()));
     wait_for(SYNC_TIME_MAX, is_replaced)?.context("no server replaces the master")
 }
 
@@ -202,12 +196,4 @@ fn crash_and_restart(lab: &Cluster) -> Result<()> {
     thread::sleep(RESTART_DELAY);
     master.run("start", lab.plan.from, None)?;
     master.await_connection().map(drop)
-}
-
-fn masters(lab: &Cluster) -> impl Iterator<Item = &Arc<Site>> {
-    lab.sites().filter(|site| site.info("replication").is_ok_and(|info| info.get("role") == Some("master")))
-}
-
-fn count_keys(lab: &Cluster) -> Result<u64> {
-    masters(lab).map(|master| Ok(redis::cmd("DBSIZE").query::<u64>(&mut master.connect()?)?)).sum()
 }

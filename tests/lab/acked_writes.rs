@@ -156,14 +156,15 @@ impl Shared {
             }
             // A write without an answer may or may not have been carried out, so its number is never used again.
             let done = connection.as_mut().is_some_and(|connection| write.command().exec(connection).is_ok());
+            // A failed attempt counts too, so that a pause that never ends is still reported.
+            let pause_us = u64::try_from(wanted.elapsed().as_micros()).unwrap_or(u64::MAX);
+            self.longest_pause_us.fetch_max(pause_us, Relaxed);
             if !done {
                 self.errors.fetch_add(1, Relaxed);
                 connection = None;
                 thread::sleep(SEARCH_INTERVAL);
                 continue;
             }
-            let pause_us = u64::try_from(wanted.elapsed().as_micros()).unwrap_or(u64::MAX);
-            self.longest_pause_us.fetch_max(pause_us, Relaxed);
             self.acknowledged.fetch_add(1, Relaxed);
             written.push(write);
             thread::sleep((wanted + self.interval).saturating_duration_since(Instant::now()));

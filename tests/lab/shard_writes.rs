@@ -13,6 +13,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use redis::Connection;
 
+use crate::tier;
+
 /// Interval between a client's writes.
 const WRITE_PERIOD: Duration = Duration::from_millis(4);
 const RETRY_PERIOD: Duration = Duration::from_millis(10);
@@ -35,6 +37,7 @@ pub struct Writers {
 struct Shared {
     /// Whether a write only counts as acknowledged once a replica has also confirmed it.
     needs_replica: bool,
+    period: Duration,
     stop: AtomicBool,
     acknowledged: AtomicU64,
     longest_pause_us: AtomicU64,
@@ -53,13 +56,22 @@ impl Writers {
     /// Starts the clients, which discover the masters among the given servers. They connect from the caller's network namespace.
     #[must_use]
     pub fn start(stores: Vec<SocketAddr>) -> Self {
-        Self::start_with(stores, Shared::default())
+        Self::start_with(stores, Shared { period: WRITE_PERIOD * tier::slowdown(), ..Shared::default() })
+    }
+
+    /// Like [`Self::start`], but in every tier fast enough to measure a pause.
+    #[must_use]
+    pub fn start_at_full_rate(stores: Vec<SocketAddr>) -> Self {
+        Self::start_with(stores, Shared { period: WRITE_PERIOD, ..Shared::default() })
     }
 
     /// Starts clients that only count a write once a replica has confirmed it. Such writes survive the failure of a master.
     #[must_use]
     pub fn start_confirmed(stores: Vec<SocketAddr>) -> Self {
-        Self::start_with(stores, Shared { needs_replica: true, ..Shared::default() })
+        Self::start_with(
+            stores,
+            Shared { needs_replica: true, period: WRITE_PERIOD * tier::slowdown(), ..Shared::default() },
+        )
     }
 
     fn start_with(stores: Vec<SocketAddr>, shared: Shared) -> Self {
@@ -142,16 +154,17 @@ fn write(tag: &'static str, stores: &[SocketAddr], shared: &Shared) -> Written {
         set.arg(key(tag, number)).arg(number);
         // A write without an answer may have been carried out or not, so its number is not used again.
         let reply = connection.as_mut().map(|connection| set.exec(connection));
+        // A failed attempt counts too, so that a pause that never ends is still reported.
+        written.longest_pause = written.longest_pause.max(last.elapsed());
+        let pause_us = u64::try_from(written.longest_pause.as_micros()).unwrap_or(u64::MAX);
+        shared.longest_pause_us.fetch_max(pause_us, Relaxed);
         if let Some(Ok(())) = reply {
-            written.longest_pause = written.longest_pause.max(last.elapsed());
-            let pause_us = u64::try_from(written.longest_pause.as_micros()).unwrap_or(u64::MAX);
-            shared.longest_pause_us.fetch_max(pause_us, Relaxed);
             shared.acknowledged.fetch_add(1, Relaxed);
             last = Instant::now();
             if !shared.needs_replica || connection.as_mut().is_some_and(is_confirmed) {
                 written.acknowledged.push(number);
             }
-            thread::sleep(WRITE_PERIOD * crate::tier::slowdown());
+            thread::sleep(shared.period);
             continue;
         }
         // Like any cluster client, follow a `MOVED`, or else try the next node.

@@ -34,6 +34,7 @@ async function run() {
     [longest, last] = [Math.max(longest, now - last), now];
     await sleep(20);
   }
+  longest = Math.max(longest, performance.now() - last);
   for (let number = 0; number < written; number += 1) {
     missing += (await client.get(`ioredis:${number}`)) !== String(number);
   }

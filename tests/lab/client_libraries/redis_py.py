@@ -50,5 +50,6 @@ while not stopped:
     now = time.monotonic()
     longest, last = max(longest, now - last), now
     time.sleep(0.02)
+longest = max(longest, time.monotonic() - last)
 missing = sum(client.get(f"redis-py:{number}") != str(number).encode() for number in range(written))
 print(json.dumps({"written": written, "missing": missing, "longest_pause_ms": round(1000 * longest)}))

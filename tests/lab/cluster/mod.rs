@@ -39,7 +39,7 @@ use crate::{
 pub use faults::{Clock, Disk, Disks};
 pub use group::{Group, GroupBuilder};
 use plan::Member;
-pub use plan::{Plan, Routing};
+pub use plan::{MasterMoved, Plan, Routing};
 pub use sentinels::SENTINEL_PORT;
 pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};
 
@@ -277,6 +277,12 @@ impl Cluster {
             Ok(wanted(&last).then(|| last.clone()))
         })?;
         met.with_context(|| format!("timed out waiting for: {what}\n{last:#}\n{}", self.logs()))
+    }
+
+    /// Returns the servers that currently report themselves as masters.
+    pub fn masters(&self) -> impl Iterator<Item = &Arc<Site>> {
+        self.sites()
+            .filter(|site| site.info("replication").is_ok_and(|info| info.get("role") == Some("master")))
     }
 
     /// Returns the only master, or an error if there is not exactly one.

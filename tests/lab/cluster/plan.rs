@@ -31,6 +31,16 @@ pub enum Routing {
     Tproxy,
 }
 
+/// The `master_moved` hook.
+#[derive(Clone, Default)]
+pub enum MasterMoved {
+    /// On separate hosts, a hook records the move in the node's directory. On loopback, there is none.
+    #[default]
+    Recorded,
+    Command(Vec<String>),
+    None,
+}
+
 /// The cluster settings that vary between tests.
 #[derive(Clone, Default)]
 pub struct Plan {
@@ -60,9 +70,7 @@ pub struct Plan {
     pub programs: [&'static str; 3],
     /// Overrides one hook on one node, as `(node, hook, command)`.
     pub hook: Option<(&'static str, &'static str, &'static str)>,
-    /// The command for the `master_moved` hook. On separate hosts, the default command records the move in the node's directory.
-    /// An empty command means no hook.
-    pub master_moved: Option<Vec<String>>,
+    pub master_moved: MasterMoved,
     /// A node that lacks the binary of the new release.
     pub without_program: Option<&'static str>,
     /// A `(node, peer)` pair. In that node's config, the peer's `dial` address points to a closed port.
@@ -95,6 +103,17 @@ impl Plan {
     /// Like [`Self::new`], but each node runs in its own network namespace.
     pub fn on_hosts(from: &'static str, to: &'static str) -> Self {
         Self { on_hosts: true, ..Self::new(from, to) }
+    }
+
+    /// Returns the settings for a Redis Cluster on hosts, whose three shards of two nodes are upgraded in parallel.
+    pub fn with_shards(from: &'static str, to: &'static str) -> Self {
+        Self {
+            nodes: 6,
+            routing: Routing::Redirect,
+            upgrade: "batch = 3\nstart_as_secondary = true",
+            cluster: true,
+            ..Self::on_hosts(from, to)
+        }
     }
 
     pub fn masters(&self) -> usize {
@@ -188,9 +207,9 @@ impl Plan {
             .on_hosts
             .then(|| store_sh("master_moved", &format!("- {{store_port}} {RECONFIG_ARGUMENTS}")));
         let moved = match &self.master_moved {
-            Some(words) if words.is_empty() => None,
-            Some(words) => Some(format!("{words:?}")),
-            None => recorded,
+            MasterMoved::Recorded => recorded,
+            MasterMoved::Command(words) => Some(format!("{words:?}")),
+            MasterMoved::None => None,
         };
         config.lines(moved.map(|command| format!("master_moved = {command}")).unwrap_or_default())
     }

@@ -14,7 +14,7 @@ use segue_lab::{
     acked_writes::Finder,
     child::write_script,
     child::{ChildProcess, wait_for},
-    cluster::{Cluster, HANG_TIME, Plan, Site, write_to},
+    cluster::{Cluster, HANG_TIME, MasterMoved, Plan, Site, write_to},
     dns,
     netns::Host,
     programs::Programs,
@@ -112,7 +112,10 @@ fn haproxy_leads_clients_to_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let api = format!("tcp:{RUNTIME_API}");
     let hook = script.call(&["haproxy", "redis", "{node}", &api]);
-    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan {
+        master_moved: MasterMoved::Command(hook),
+        ..Plan::on_hosts("redis-6.0", "redis-8.0")
+    })?;
     // The checks come too late to lead clients, so that only the hook does.
     let mut config = format!(
         "global\n stats socket ipv4@{RUNTIME_API} level admin\n\
@@ -144,7 +147,10 @@ fn haproxy_leads_clients_to_the_new_master() -> Result<()> {
 fn a_virtual_address_moves_to_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let hook = script.call(&["address", VIRTUAL_ADDRESS, "eth0"]);
-    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.2", "redis-8.0") })?;
+    let lab = Cluster::start(Plan {
+        master_moved: MasterMoved::Command(hook),
+        ..Plan::on_hosts("redis-6.2", "redis-8.0")
+    })?;
     let port = STORE_PORT.to_string();
     let guards = lab.sites().map(|site| {
         let mut guard = script.command(&["give-up", VIRTUAL_ADDRESS, "127.0.0.1", &port]);
@@ -200,7 +206,10 @@ fn lead(script: &Script, host: &Host, call: &[&str]) -> Result<()> {
 fn consul_names_the_new_master() -> Result<()> {
     let script = Script::new()?;
     let hook = script.call(&["consul", CONSUL_SERVICE, "{new_master_host}", "{new_master_port}"]);
-    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-7.0", "redis-8.0") })?;
+    let lab = Cluster::start(Plan {
+        master_moved: MasterMoved::Command(hook),
+        ..Plan::on_hosts("redis-7.0", "redis-8.0")
+    })?;
     let hosts = [&lab.clients].into_iter().chain(lab.sites().map(|site| &site.host));
     let _agents = hosts.map(|host| start_consul(&script, host)).collect::<Result<Vec<_>>>()?;
     for site in lab.sites() {
@@ -239,7 +248,10 @@ fn a_dns_server_names_the_new_master() -> Result<()> {
     );
     fs::write(file("named.conf"), config)?;
     let hook = script.call(&["dns", MASTER_NAME, "{new_master_host}", &key, NAME_SERVER]);
-    let lab = Cluster::start(Plan { master_moved: Some(hook), ..Plan::on_hosts("redis-6.0", "redis-7.0") })?;
+    let lab = Cluster::start(Plan {
+        master_moved: MasterMoved::Command(hook),
+        ..Plan::on_hosts("redis-6.0", "redis-7.0")
+    })?;
     let _server = lab.clients.enter(|| {
         let mut command = programs.command("named")?;
         command.args(["-f", "-c"]).arg(file("named.conf"));

@@ -21,17 +21,6 @@ use crate::lab::STORE_PORT;
 
 const SHARDS: usize = 3;
 
-/// Returns a plan for a cluster whose shards are upgraded in parallel.
-pub fn plan(from: &'static str, to: &'static str) -> Plan {
-    Plan {
-        nodes: 2 * SHARDS as u8,
-        routing: Routing::Redirect,
-        upgrade: "batch = 3\nstart_as_secondary = true",
-        cluster: true,
-        ..Plan::on_hosts(from, to)
-    }
-}
-
 /// Returns whether two nodes belong to the same shard.
 pub fn are_together(lab: &Cluster, one: &str, other: &str) -> bool {
     // A failover moves a role, but no node to another shard.
@@ -51,7 +40,7 @@ fn a_cluster_with_shards_goes_from_7_0_to_valkey_9_1_and_back_without_a_lost_wri
 
 /// Upgrades, rolls back, upgrades again, finalizes and removes Segue, while plain clients and client libraries write.
 fn assert_nothing_lost([from, to]: [&'static str; 2], [before, after]: [&str; 2]) -> Result<()> {
-    let lab = Cluster::start(plan(from, to))?;
+    let lab = Cluster::start(Plan::with_shards(from, to))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let access = Access::Cluster(lab.sites().map(|site| site.address()).collect());
     let libraries = Libraries::start(&lab, &Library::ALL, &access)?;
@@ -82,7 +71,7 @@ fn assert_nothing_lost([from, to]: [&'static str; 2], [before, after]: [&str; 2]
 /// A link opened while a sidecar is down may bypass it permanently. That sidecar then can't tell at which offset the replica has
 /// caught up.
 fn assert_rolls_back_with_a_link_past(passed: &str, hook: &str, translating: &str) -> Result<()> {
-    let lab = Cluster::start(plan("redis-6.0", "redis-8.0"))?;
+    let lab = Cluster::start(Plan::with_shards("redis-6.0", "redis-8.0"))?;
     let stores = lab.sites().map(|site| site.address()).collect();
     let writers = lab.clients.enter(|| Ok::<_, anyhow::Error>(Writers::start_confirmed(stores)))?;
     upgrade(&lab)?;

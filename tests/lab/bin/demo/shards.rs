@@ -25,7 +25,7 @@ pub fn run(binary: &Path, soak: Duration) -> Result<Outcome> {
     let operator = Operator::at(binary, &cluster.sidecars[0], cluster.sites.len());
     operator.wait_for_release(FROM)?;
 
-    let writers = Writers::start(cluster.sites.iter().map(|site| site.address()).collect());
+    let writers = Writers::start_at_full_rate(cluster.sites.iter().map(|site| site.address()).collect());
     let (batch, soak) = (SHARDS.to_string(), format!("{}s", soak.as_secs()));
     operator.run_and_show(&["plan", "--to", TO, "--batch", &batch])?;
     let start = ["start", "--to", TO, "--batch", &batch, "--soak", &soak];

@@ -71,7 +71,8 @@ impl<'a> Injection<'a> {
     /// Chooses the node to inject `fault` into. `pending` is the node with the pending step.
     pub fn new(fault: Fault, lab: &'a Cluster, pending: &str, leader: Option<&str>) -> Result<Self> {
         let kills_store = matches!(fault, Fault::Store | Fault::Master);
-        let masters = if kills_store { masters(lab) } else { BTreeSet::new() };
+        let masters =
+            if kills_store { lab.masters().map(|site| site.address()).collect() } else { BTreeSet::new() };
         let is_other_master = |node: &&Node| {
             // The node with the pending step may be down, and only it could replace the master of its shard.
             let lacks_spare = lab.plan.cluster && shards::are_together(lab, &node.id, pending);
@@ -229,12 +230,4 @@ impl<'a> Injection<'a> {
         ensure!(answer.is_err(), "{} is cut off, and accepts a command: {answer:?}", self.node.id);
         Ok(())
     }
-}
-
-fn masters(lab: &Cluster) -> BTreeSet<SocketAddr> {
-    let is_master = |info: segue_lab::client::Info| info.get("role") == Some("master");
-    lab.sites()
-        .filter(|site| site.info("replication").is_ok_and(is_master))
-        .map(|site| site.address())
-        .collect()
 }

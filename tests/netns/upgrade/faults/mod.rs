@@ -216,7 +216,7 @@ fn assert_kept_in_shards([from, to]: [&'static str; 2], strategy: &'static str) 
         Fault::Master => strategy == ONE_BY_ONE || case.state == "move-master",
         _ => true,
     });
-    let mut plan = shards::plan(from, to);
+    let mut plan = Plan::with_shards(from, to);
     (plan.upgrade, plan.options) = (strategy, DURABLE);
     let lab = Cluster::start(plan)?;
     let stores = lab.sites().map(|site| site.address()).collect();

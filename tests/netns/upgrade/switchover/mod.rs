@@ -74,7 +74,7 @@ struct Run<'a> {
 impl Setup {
     fn plan(self) -> Plan {
         // A shard must keep serving while another one fails over.
-        let shards = Plan { options: "--cluster-require-full-coverage no", ..shards::plan(FROM, TO) };
+        let shards = Plan { options: "--cluster-require-full-coverage no", ..Plan::with_shards(FROM, TO) };
         match self {
             Self::Plain => Plan::on_hosts(FROM, TO),
             Self::Sentinel => Plan { routing: Routing::Tproxy, ..Plan::on_hosts(FROM, TO) },
