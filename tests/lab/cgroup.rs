@@ -18,9 +18,7 @@ pub struct Cgroup(PathBuf);
 
 impl Cgroup {
     pub fn create() -> Result<Self> {
-        let own = fs::read_to_string("/proc/self/cgroup")?;
-        let own = own.lines().find_map(|line| line.strip_prefix("0::/")).context("no cgroup v2")?;
-        let path = netns::cgroups()?.join(own).join(format!("segue-{:016x}", fastrand::u64(..)));
+        let path = own()?.join(format!("segue-{}-{:08x}", std::process::id(), fastrand::u32(..)));
         fs::create_dir(&path)?;
         Ok(Self(path))
     }
@@ -35,6 +33,23 @@ impl Drop for Cgroup {
     fn drop(&mut self) {
         let _left = wait_for(REMOVE_TIME_MAX, || Ok(remove(&self.0).ok()));
     }
+}
+
+/// Deletes the cgroups of a test process that was killed, along with everything that it had started.
+pub fn delete_left_by(test: rustix::process::Pid) {
+    let Ok(own) = own() else { return };
+    let prefix = format!("segue-{}-", test.as_raw_nonzero());
+    for entry in fs::read_dir(own).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            let _stays = remove(&entry.path());
+        }
+    }
+}
+
+fn own() -> Result<PathBuf> {
+    let own = fs::read_to_string("/proc/self/cgroup")?;
+    let own = own.lines().find_map(|line| line.strip_prefix("0::/")).context("no cgroup v2")?;
+    Ok(netns::cgroups()?.join(own))
 }
 
 fn remove(cgroup: &Path) -> io::Result<()> {

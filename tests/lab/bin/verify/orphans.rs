@@ -1,12 +1,19 @@
 //! Cleans up after tests that are killed, and therefore can't stop their own servers.
 
-use std::fs;
+use std::{
+    fs, thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid};
-use segue_lab::netns;
+use segue_lab::{cgroup, netns};
 
-/// Kills all descendants of this process when it is dropped, including daemons, and deletes their network namespaces.
+/// How long killed processes get to exit. One that is stuck in the kernel is then left behind.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+
+/// Kills all descendants of this process when it is dropped, including daemons, and deletes their network namespaces and cgroups.
 pub struct Orphans(());
 
 impl Orphans {
@@ -26,19 +33,22 @@ impl Orphans {
 
 impl Drop for Orphans {
     fn drop(&mut self) {
+        let until = Instant::now() + EXIT_TIME_MAX;
+        let mut killed = Vec::new();
         // Killing one generation turns the next into children of this process.
-        loop {
-            let generation = children();
-            if generation.is_empty() {
-                return;
-            }
-            for child in generation {
+        while !children().is_empty() && Instant::now() < until {
+            for child in children() {
                 let _has_exited = kill_process(child, Signal::KILL);
                 // The init process of a PID namespace exits only after the others, so this must not block.
                 if let Ok(Some(_)) = waitpid(Some(child), WaitOptions::NOHANG) {
-                    netns::delete_left_by(child);
+                    killed.push(child);
                 }
             }
+            thread::sleep(POLL_PERIOD);
+        }
+        for process in killed {
+            netns::delete_left_by(process);
+            cgroup::delete_left_by(process);
         }
     }
 }

@@ -17,8 +17,9 @@ use segue_lab::{tail, tier, workspace};
 use crate::{needs::Skip, orphans::Orphans, runner::Runner, suites::Search, tally::Counts};
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
-/// A round that takes this many times as long as expected counts as hung.
-const HUNG_FACTOR: u32 = 20;
+/// A round that takes this many times as long as expected, plus the margin, counts as hung.
+const HUNG_FACTOR: u32 = 3;
+const HUNG_MARGIN: Duration = Duration::from_secs(60);
 
 /// A search, and its share of the budget so far.
 pub struct Share<'a> {
@@ -30,6 +31,7 @@ pub struct Share<'a> {
     passed: u64,
     /// The command that replays its failed round. A search stops at its first failure.
     replay: Option<String>,
+    hangs: bool,
     round: Option<Round>,
 }
 
@@ -49,7 +51,16 @@ impl<'a> Share<'a> {
     }
 
     const fn of_tests(name: &'a str, search: &'a Search, tests: Vec<String>) -> Self {
-        Self { name, search, tests, spent: Duration::ZERO, passed: 0, replay: None, round: None }
+        Self {
+            name,
+            search,
+            tests,
+            spent: Duration::ZERO,
+            passed: 0,
+            replay: None,
+            hangs: false,
+            round: None,
+        }
     }
 
     const fn round_time(&self) -> Duration {
@@ -82,7 +93,7 @@ impl<'a> Share<'a> {
         let Some(mut round) = self.round.take() else { return Ok(()) };
         let time = round.began.elapsed();
         let status = round.process.try_wait()?;
-        if status.is_none() && time < self.round_time() * HUNG_FACTOR {
+        if status.is_none() && time < self.round_time() * HUNG_FACTOR + HUNG_MARGIN {
             self.round = Some(round);
             return Ok(());
         }
@@ -101,6 +112,7 @@ impl<'a> Share<'a> {
             round.replay
         );
         self.replay = Some(round.replay);
+        self.hangs = status.is_none();
         Ok(())
     }
 
@@ -109,9 +121,10 @@ impl<'a> Share<'a> {
         match (&self.replay, &self.round) {
             (Some(replay), _) => format!("FAILED; to replay it, run\n  {replay}"),
             (None, Some(round)) => format!(
-                "{} passed in {seconds} s, and one was unfinished after {} s",
+                "{} passed in {seconds} s, and one was unfinished after {} s; to finish it, run\n  {}",
                 self.passed,
-                round.began.elapsed().as_secs()
+                round.began.elapsed().as_secs(),
+                round.replay
             ),
             _ if self.tests.is_empty() => "skipped".to_owned(),
             _ if self.passed == 0 => format!("no time for a round of {} s", self.search.round_s),
@@ -134,6 +147,10 @@ pub fn run(mut shares: Vec<Share<'_>>, budget: Duration, runner: &Runner<'_>) ->
     let began = Instant::now();
     while let Some(left) = budget.checked_sub(began.elapsed()) {
         shares.iter_mut().try_for_each(Share::collect_round)?;
+        // Its daemons can't be told from those of other rounds, so they can only be killed together.
+        if shares.iter().any(|share| share.hangs) {
+            break;
+        }
         let rounds = shares.iter().flat_map(|share| &share.round);
         let running: Vec<_> = rounds.map(|round| Pid::from_child(&round.process)).collect();
         orphans.reap(&running);
