@@ -48,6 +48,5 @@ for unit in modprobe@.service systemd-networkd.service systemd-networkd.socket r
     ln -s /dev/null "/etc/systemd/system/$unit"
 done
 END
-cp "$0" "$root.new/srv/root.sh"
 rm -rf "$root"
 mv "$root.new" "$root"
