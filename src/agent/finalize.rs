@@ -72,7 +72,7 @@ impl Agent {
         }
         if reconnecting.is_empty() {
             // There is no rollback from here, so a failure must not hold the others up. It is retried in the background.
-            run.output.extend(self.persist_role(&context.transaction, true).await.err());
+            run.output.extend(self.clean_up(&context.transaction).await.err());
             return Ok(());
         }
         let names: Vec<_> =

@@ -11,7 +11,8 @@
 //! | `start_check` | verifies that a release can start before the server is stopped |
 //! | `old_store` | records the old server's version, files, settings and users for comparison after the restart |
 //! | `progress` | reports the progress of saves, loads and syncs, which extends deadlines |
-//! | [`upkeep`] | sizes the replication backlog and persists the server's role to its config files |
+//! | [`upkeep`] | sizes the replication backlog, and cleans up after an upgrade |
+//! | `role_file` | saves each change of the server's role in its config files |
 //! | `switchover_record` | records the successor of an unfenced switchover |
 //! | `report` | polls the server, reports to the leader, and registers changes |
 //! | `node_report` | the status report types |
@@ -62,6 +63,7 @@ mod problems;
 mod progress;
 pub mod rehearsal;
 mod report;
+mod role_file;
 mod roles;
 mod shards;
 mod start_check;
@@ -142,6 +144,7 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
+    saved_role: Mutex<Option<role_file::SavedRole>>,
     /// Lock that serializes starting and stopping the interception of the server's client connections.
     fixed_address: Mutex<()>,
     shards: KnownShards,
@@ -185,6 +188,7 @@ impl Agent {
             losses,
             reconnecting: Mutex::default(),
             switchovers: SwitchoverRecord::open(&config.state.dir),
+            saved_role: Mutex::default(),
             fixed_address: Mutex::default(),
             shards: KnownShards::default(),
             metrics,
@@ -242,6 +246,7 @@ impl Agent {
             Box::pin(report::watch_store(self.clone())),
             Box::pin(report::register_loop(self.clone())),
             Box::pin(roles::run(self.clone())),
+            Box::pin(role_file::run(self.clone())),
             Box::pin(leader::run(self.clone())),
             Box::pin(master_moved::run(self.clone())),
             Box::pin(executor::run(self.clone())),

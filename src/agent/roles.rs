@@ -22,7 +22,7 @@ use segue_store::{
 use segue_upgrade::{
     authority::RoleChange,
     outage::Outage,
-    roles::{self, Action, Manager, Memory, Server, Situation, TIMERS, View},
+    roles::{self, Action, Manager, Memory, Restarts, Server, Situation, TIMERS, View},
     state::{Entry, EntryResponse, State},
     transaction::Transaction,
 };
@@ -82,6 +82,7 @@ impl RoleLoop<'_> {
         let may_survey = !view.transaction.topology.is_large() || view.is_involved() || agent.leads();
         if situation == Situation::Unclear && may_survey {
             view = agent.observe(self.driver, None).await?;
+            self.memory.set_restarts(self.restarts(&view).await);
             (situation, action) = roles::decide(&view, &mut self.memory, agent.clock.uptime());
         }
         let has_leader = agent.consensus.status().borrow().leader.is_some();
@@ -99,6 +100,34 @@ impl RoleLoop<'_> {
         }
         agent.poll_now.notify_one();
         Ok(())
+    }
+
+    /// Finds out how the servers have restarted, if the agreed master's server is a replica although no switchover has parked it.
+    async fn restarts(&self, view: &View) -> Restarts {
+        let &Self { agent, driver, .. } = self;
+        let mut restarts = Restarts::default();
+        let agreed = view.transaction.topology.master().and_then(|master| view.server(master));
+        if view.transaction.phase.is_over()
+            || agreed.is_none_or(|server| server.is_master || server.is_parked)
+        {
+            return restarts;
+        }
+        let query = async |node: &PeerName| {
+            let store = agent.store_of(node);
+            Some((node.clone(), agent.clock.timeout(TIMERS.probe, driver.origin(store.as_ref())).await?))
+        };
+        let answering: Vec<_> = view.servers.keys().filter(|node| view.server(node).is_some()).collect();
+        let origins = join_all(answering.into_iter().map(&query)).await;
+        let state = agent.state();
+        for (node, origin) in origins.into_iter().flatten() {
+            if origin.has_configured_role && state.deposed_master() == Some(&node) {
+                restarts.deposed = Some(node.clone());
+            }
+            if origin.has_data_from_log {
+                restarts.from_log.insert(node);
+            }
+        }
+        restarts
     }
 
     async fn follow(&self, before: &View, master: &PeerName) -> Result {

@@ -575,7 +575,7 @@ impl Agent {
     }
 
     /// Returns whether at least half of the action's time limit remains.
-    fn is_early(&self, action: &Action, context: &StepContext) -> bool {
+    pub(super) fn is_early(&self, action: &Action, context: &StepContext) -> bool {
         let half = context.transaction.strategy.step_time_max / 2;
         self.time_left(action).is_some_and(|left| left >= half)
     }

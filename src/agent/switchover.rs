@@ -10,15 +10,17 @@ use segue_store::{
     carried::ClientImpact,
     cause::{Cause, StepError},
     driver::{Moved, StoreStatus, Switchover, SwitchoverControl},
-    switchover::{Agreement, parking_address},
+    switchover::{Agreement, Party, parking_address},
 };
 use segue_upgrade::{
     authority::RoleChange, format, roles, state::Entry, steps::Action, transaction::Transaction,
 };
+use tokio::sync::MutexGuard;
 
 use super::{
     Agent,
     fixed_address::ClientRoute,
+    role_file::SavedRole,
     shards,
     steps::{StepContext, StepRun},
 };
@@ -45,9 +47,19 @@ impl Agent {
             own => own?,
         };
         let route = if own.is_master { self.prepare_clients(transaction).await? } else { None };
-        let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
+        let saved_role = Mutex::new(self.saved_role.lock().await);
+        let mover =
+            Mover { agent: self, context, action, target, own, attempt: Mutex::default(), saved_role };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
-        let Attempt { mut pauses, impact, .. } = mover.attempt.into_inner();
+        drop(mover.saved_role);
+        let Attempt { mut pauses, impact, demotion, .. } = mover.attempt.into_inner();
+        if let Demotion::Unsaved(why) = demotion
+            && moved.is_ok()
+        {
+            run.output.push(format!(
+                "the server would restart as a second master, because its new role can't be saved: {why}"
+            ));
+        }
         if let Some(impact) = impact {
             let of_server = pauses.pop().unwrap_or_default();
             pauses.push(of_server.max(impact.longest_wait));
@@ -106,6 +118,8 @@ struct Mover<'a> {
     target: &'a PeerName,
     own: StoreStatus,
     attempt: Mutex<Attempt>,
+    /// Held throughout the attempt, so that the role in the config files isn't reverted while the server is still master.
+    saved_role: Mutex<MutexGuard<'a, Option<SavedRole>>>,
 }
 
 #[derive(Default)]
@@ -119,6 +133,18 @@ struct Attempt {
     pauses: Vec<Duration>,
     /// The impact of the most recent write pause on clients.
     impact: Option<ClientImpact>,
+    demotion: Demotion,
+}
+
+/// Whether the old master's config files start it as a replica.
+#[derive(Default, PartialEq, Eq)]
+enum Demotion {
+    #[default]
+    NotTried,
+    Saved,
+    /// The sidecar can't edit the files, so the server rewrites them once it is demoted.
+    LeftToServer,
+    Unsaved(String),
 }
 
 impl Mover<'_> {
@@ -137,6 +163,10 @@ impl Mover<'_> {
             return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
         }
         if own.is_master {
+            // Until a restarted server has rewritten its log, it would come back from a crash with outdated data.
+            if agent.is_early(self.action, self.context) && driver.status_of(to).await?.is_saving {
+                return Err(StepError::not_yet(format!("{target} is still writing its data files")));
+            }
             agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
             // Not earlier, because an election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
@@ -234,6 +264,21 @@ impl SwitchoverControl for Mover<'_> {
 
     fn agreement(&self) -> Option<&dyn Agreement> {
         self.agent.is_fenced(&self.context.transaction).then_some(self)
+    }
+
+    async fn save_demotion(&self) {
+        let Self { agent, context: StepContext { driver, transaction, .. }, target, own, .. } = self;
+        **self.saved_role.lock() = Some(SavedRole::new(transaction, Some(target), None));
+        let demotion = match agent.write_role(&**driver, agent.dial(target).as_ref()).await {
+            Ok(()) => Demotion::Saved,
+            Err(_) if agent.may_rewrite_config(own, transaction) => Demotion::LeftToServer,
+            Err(why) => Demotion::Unsaved(why),
+        };
+        self.attempt.lock().demotion = demotion;
+    }
+
+    fn needs_rewrite(&self, party: Party) -> bool {
+        party == Party::OldMaster && self.attempt.lock().demotion == Demotion::LeftToServer
     }
 
     fn writes_paused(&self, time: Duration) {

@@ -1,10 +1,6 @@
-//! Enlarges the server's replication backlog while other nodes restart, and persists its role to its config files once the roles
-//! are stable.
+//! Enlarges the server's replication backlog while other nodes restart, and cleans up after the upgrade.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use segue_config::Config;
 use segue_core::PeerName;
@@ -16,10 +12,8 @@ use super::{
     Agent, PERIOD,
     node_report::{NodeReport, StoreReport},
     old_store::OldStore,
+    role_file::RETRY_PERIOD,
 };
-
-/// Delay before retrying after the server's config files could not be written.
-const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
 /// Estimates the recent peak growth rate of the replication stream.
 #[derive(Default)]
@@ -53,46 +47,11 @@ impl WriteRate {
     }
 }
 
-/// Selects which servers persist their replication role to their config files in a given upgrade phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RoleSaving {
-    None,
-    /// Only servers with a write log (such as an AOF) persist their role. They may have writes that their replicas lack, so a
-    /// promoted one must restart as master, as it would without Segue. A promoted server that restarts from a snapshot should
-    /// come back as a replica, because its replicas have newer data.
-    WithWriteLog,
-    All,
-}
-
-impl RoleSaving {
-    /// Returns which servers persist their role during `phase`. Without `[upgrade.host]`, none do until the upgrade is over,
-    /// because the operator's hooks manage the config files.
-    fn during(phase: &Phase, has_host: bool) -> Self {
-        match phase {
-            Phase::Done | Phase::RolledBack { .. } => Self::All,
-            _ if !has_host => Self::None,
-            Phase::Rolling { .. } | Phase::Resting { .. } => Self::WithWriteLog,
-            Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::RollingBack { .. } => Self::All,
-            _ => Self::None,
-        }
-    }
-}
-
-/// The replication role last written to the server's config files. The role is written again when any of these fields changes.
-#[derive(PartialEq, Eq)]
-struct SavedRole {
-    transaction: u64,
-    phase: &'static str,
-    /// The node that the server replicates from, or `None` for a master.
-    source: Option<PeerName>,
-}
-
-/// State of the background task that sizes the replication backlog, persists the server's role and cleans up after an upgrade.
+/// State of the background task that sizes the replication backlog and cleans up after an upgrade.
 struct Keeper<'a> {
     agent: &'a Agent,
     upkeep: &'a dyn Upkeep,
     rate: WriteRate,
-    saved: Option<SavedRole>,
     /// The time of the last failed attempt to write the server's role to its config files.
     failed_at: Option<Instant>,
     /// The ID of the last upgrade whose cleanup is complete.
@@ -102,14 +61,8 @@ struct Keeper<'a> {
 pub async fn run(agent: Arc<Agent>) {
     let Some(upkeep) = agent.upkeep() else { return };
     let mut states = agent.consensus.state();
-    let mut keeper = Keeper {
-        agent: &agent,
-        upkeep,
-        rate: WriteRate::default(),
-        saved: None,
-        failed_at: None,
-        completed: None,
-    };
+    let mut keeper =
+        Keeper { agent: &agent, upkeep, rate: WriteRate::default(), failed_at: None, completed: None };
     while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
         keeper.poll().await;
     }
@@ -139,32 +92,18 @@ impl Keeper<'_> {
         if matches!(transaction.phase, Phase::Failed { .. }) {
             OldStore::remove(&agent.config().state.dir, transaction.id);
             self.completed = Some(transaction.id);
-        } else if is_role_stable(transaction, &agent.node, store) {
-            self.save_role(transaction, report.follows.clone()).await;
+        } else if transaction.phase.is_over() && is_role_stable(transaction, &agent.node, store) {
+            self.complete(transaction).await;
         }
     }
 
-    /// Writes the server's role to its config files if the current upgrade phase requires that and the role isn't saved yet.
-    async fn save_role(&mut self, transaction: &Transaction, source: Option<PeerName>) {
+    async fn complete(&mut self, transaction: &Transaction) {
         let agent = self.agent;
-        let role = SavedRole { transaction: transaction.id, phase: transaction.phase.label(), source };
-        let has_just_failed = self.failed_at.is_some_and(|at| agent.clock.since(at) < RETRY_PERIOD);
-        if self.saved.as_ref() == Some(&role) || has_just_failed {
+        if self.failed_at.is_some_and(|at| agent.clock.since(at) < RETRY_PERIOD) {
             return;
         }
-        let saving = RoleSaving::during(&transaction.phase, has_host(&agent.config()));
-        let is_due = match saving {
-            RoleSaving::None => false,
-            RoleSaving::WithWriteLog => self.upkeep.has_write_log().await,
-            RoleSaving::All => true,
-        };
-        if !is_due {
-            return;
-        }
-        let is_final = transaction.phase.is_over();
-        match agent.persist_role(transaction, is_final).await {
-            Ok(()) if is_final => self.completed = Some(transaction.id),
-            Ok(()) => self.saved = Some(role),
+        match agent.clean_up(transaction).await {
+            Ok(()) => self.completed = Some(transaction.id),
             Err(error) => {
                 tracing::warn!(error, "the server may come back in another role when it restarts");
                 self.failed_at = Some(agent.clock.now());
@@ -177,12 +116,7 @@ impl Keeper<'_> {
 fn is_role_stable(transaction: &Transaction, node: &PeerName, store: &StoreReport) -> bool {
     let is_switching = transaction.is_moving_master() || transaction.is_held(node);
     let is_working = store.is_master || store.link_up;
-    let is_agreed = transaction.phase.is_over() || store.is_master == transaction.topology.is_master(node);
-    !is_switching && is_working && is_agreed
-}
-
-fn has_host(config: &Config) -> bool {
-    config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some())
+    !is_switching && is_working
 }
 
 /// Cleans up after an upgrade: persists the server's role to its config files, and deletes the data that was kept for a rollback.
@@ -239,19 +173,15 @@ impl Agent {
         Ok(())
     }
 
-    /// Persists the server's role to its config files. Does nothing if the final cleanup for this transaction has already run.
-    pub(super) async fn persist_role(&self, transaction: &Transaction, is_final: bool) -> Result<(), String> {
+    /// Runs [`finish`], unless it has already run for this transaction.
+    pub(super) async fn clean_up(&self, transaction: &Transaction) -> Result<(), String> {
         let config = self.config();
         let is_open =
             OldStore::read(&config.state.dir, transaction.id).is_some_and(|old| old.version.is_some());
-        let Some(upkeep) = self.upkeep().filter(|_| is_open) else { return Ok(()) };
-        match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
-            Some(host) if !is_final => {
-                Request::outside_upgrade(Task::PersistRole, None).send(host, drop).await
-            }
-            _ => finish(&config, upkeep, transaction.id)
-                .await
-                .map(|()| OldStore::remove(&config.state.dir, transaction.id)),
+        if is_open && let Some(upkeep) = self.upkeep() {
+            finish(&config, upkeep, transaction.id).await?;
+            OldStore::remove(&config.state.dir, transaction.id);
         }
+        Ok(())
     }
 }

@@ -64,7 +64,9 @@ pub enum Task {
     SetAside,
     Install,
     Start,
-    /// Persists the server's role to its config files.
+    /// Writes the role in [`Request::master`] to the running server's config files.
+    WriteRole,
+    /// Persists the server's current role to its config files. Only sidecars before 0.5 request this.
     PersistRole,
     /// Persists the server's role, and deletes the files that were kept for a rollback.
     Finish,

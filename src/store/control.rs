@@ -12,6 +12,7 @@ use crate::{
         ClusterDriver, Demoted, Manager, Moved, RoleListener, StoreStatus, Survey, Switchover,
         SwitchoverControl,
     },
+    origin::Origin,
     position::{Position, Progress},
     switchover::Fencing,
     upkeep::Upkeep,
@@ -29,6 +30,24 @@ pub trait Store: Send + Sync {
     /// master. A `store` of `None` selects the local server.
     async fn branch_offset(&self, _store: Option<&StoreAddress>) -> Option<u64> {
         None
+    }
+
+    /// Queries a server for what it has retained from its start. A `store` of `None` selects the local server.
+    #[doc(hidden)]
+    async fn origin(&self, _store: Option<&StoreAddress>) -> Origin {
+        Origin::default()
+    }
+
+    /// Edits the server's config files so that it will start as a replica of `master`, or as a master if that is `None`.
+    #[doc(hidden)]
+    async fn write_role(&self, _master: Option<&StoreAddress>) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    /// Has the server write its current role and settings to its config file.
+    #[doc(hidden)]
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        Ok(())
     }
 
     /// Returns the reason why the server, a master, is rejecting writes, or `None` if it isn't known to be.

@@ -26,6 +26,7 @@ use super::{
     carried::CarriedClients,
     dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe},
+    origin::Origin,
 };
 use hosts::Hosts;
 
@@ -489,6 +490,15 @@ impl NodeDirectory {
     #[doc(hidden)]
     pub async fn dataset(&self, name: &PeerName) -> Option<Dataset> {
         self.probe.as_ref()?.dataset(&self.connect_options(&self.named_store(name)?).await).await
+    }
+
+    /// Queries a node's server for what it has retained from its start.
+    #[doc(hidden)]
+    pub async fn origin(&self, name: &PeerName) -> Origin {
+        let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else {
+            return Origin::default();
+        };
+        probe.origin(&self.connect_options(&store).await).await
     }
 
     /// Queries whether a node's server still holds the given content.

@@ -15,7 +15,8 @@ use crate::{
     cause::StepError,
     dataset::Dataset,
     directory::NodeDirectory,
-    switchover::Agreement,
+    origin::Origin,
+    switchover::{Agreement, Party},
 };
 
 #[doc(hidden)]
@@ -123,6 +124,12 @@ pub trait Probe: Send + Sync + 'static {
     /// The server is unreachable, or its family doesn't support this query.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Err(DriverError::Failed(format!("{} can't be queried for its role", options.address)))
+    }
+
+    /// Queries a server for what it has retained from its start.
+    #[doc(hidden)]
+    async fn origin(&self, _options: &ConnectOptions) -> Origin {
+        Origin::default()
     }
 
     /// Returns the family's source of switchover notifications, or `None` if it doesn't announce switchovers.
@@ -405,6 +412,16 @@ pub trait SwitchoverControl: Send + Sync {
     /// Returns the handle for recording the switchover in the agreed state, or `None` if other sidecars can't take it over.
     fn agreement(&self) -> Option<&dyn Agreement> {
         None
+    }
+
+    /// Called before writes are paused, to make the old master's config files start it as a replica of the successor.
+    #[doc(hidden)]
+    async fn save_demotion(&self) {}
+
+    /// Returns whether a server has to rewrite its own config file, because no sidecar saves its role.
+    #[doc(hidden)]
+    fn needs_rewrite(&self, _party: Party) -> bool {
+        false
     }
 
     /// Called with the duration of each write pause, even if the role did not move.

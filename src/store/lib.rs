@@ -15,6 +15,7 @@ pub mod family;
 pub mod legacy;
 pub mod master_finder;
 pub mod no_driver;
+pub mod origin;
 pub mod position;
 pub mod switchover;
 pub mod upkeep;

@@ -3,6 +3,9 @@
 //! `docs/switchover.md` explains why this order is safe. Two rules apply throughout: a connection is never reopened, because
 //! another sidecar fences this one by closing its connections, and no role is changed without checking
 //! [`SwitchoverControl::may_act`].
+//!
+//! The old master's config file stops making it a master before the successor can accept a write. Restarts can therefore leave no
+//! master, but never an outdated one.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -79,6 +82,14 @@ pub enum Stage {
     Moved,
 }
 
+/// One of the two servers of a switchover.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Party {
+    OldMaster,
+    Successor,
+}
+
 /// A pair of sessions, on the old master and on its successor, that carries out the steps of a switchover.
 #[async_trait]
 pub trait Pair: Send {
@@ -90,6 +101,16 @@ pub trait Pair: Send {
 
     /// Performs all the preparation that is possible before writes are paused. Returns the successor's [`StoreStatus::run_id`].
     async fn prepare(&mut self) -> Result<Option<String>, StepError>;
+
+    /// Waits for the moment at which the write pause will be shortest.
+    #[doc(hidden)]
+    async fn await_moment(&mut self) -> Result<(), StepError> {
+        Ok(())
+    }
+
+    /// Has a server write its current role to its own config file. If it can't, the switchover continues and reports that.
+    #[doc(hidden)]
+    async fn rewrite_config(&mut self, _party: Party) {}
 
     /// Pauses writes on the old master for a limited time, and waits until the successor has caught up.
     async fn pause(&mut self) -> Result<(), StepError>;
@@ -154,14 +175,20 @@ pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, Ste
     // An operator's own pause is left alone.
     if stage != Stage::Serving || pair.paused_for().is_some() {
         pair.resume().await;
+        save_outcome(pair, control, moved.is_ok()).await;
     }
     moved?;
+    if stage == Stage::Moved {
+        save_role(pair, control, Party::Successor).await;
+    }
     permit(control).await?;
     Ok(Moved { had_moved: stage != Stage::Serving, ..pair.confirm().await? })
 }
 
 async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
     let successor_run = pair.prepare().await?;
+    control.save_demotion().await;
+    pair.await_moment().await?;
     let agreement = control.agreement();
     let has_begun = match agreement {
         Some(agreement) => agreement.begin(successor_run).await,
@@ -214,6 +241,7 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
 /// Blocks writes on the future master, promotes it, and returns true. If the server can't block writes, returns false and leaves
 /// it a replica until the switchover is committed.
 async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool, StepError> {
+    save_role(pair, control, Party::OldMaster).await;
     permit(control).await?;
     let is_held = pair.hold().await?;
     if is_held {
@@ -224,14 +252,34 @@ async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool,
 }
 
 async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
+    save_role(pair, control, Party::OldMaster).await;
     permit(control).await?;
     match pair.successor().promote().await {
-        Ok(()) => report_pause(pair, control).await?,
+        Ok(()) => {
+            save_role(pair, control, Party::Successor).await;
+            report_pause(pair, control).await?;
+        }
         Err(refusal @ DriverError::Failed(_)) => return Err(undo(pair, control, &refusal.into(), true).await),
         // It may be master now. The next call finds out.
         Err(error) => return Err(error.into()),
     }
     tell(pair, control).await
+}
+
+/// Has a server save its own role, unless a sidecar does that.
+async fn save_role(pair: &mut dyn Pair, control: Control<'_>, party: Party) {
+    if control.needs_rewrite(party) && control.may_act().await {
+        pair.rewrite_config(party).await;
+    }
+}
+
+/// Saves the old master's role again once the attempt has succeeded or was undone, because its file shows an intermediate state.
+async fn save_outcome(pair: &mut dyn Pair, control: Control<'_>, has_moved: bool) {
+    if control.needs_rewrite(Party::OldMaster)
+        && (has_moved || pair.old_master().status().await.is_ok_and(|status| status.is_master))
+    {
+        pair.rewrite_config(Party::OldMaster).await;
+    }
 }
 
 async fn tell(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {

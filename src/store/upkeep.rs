@@ -61,12 +61,6 @@ pub trait Upkeep: Send + Sync {
         Ok(0)
     }
 
-    /// Returns whether the server would restart from a log of its writes, such as Redis's append-only file, instead of a snapshot.
-    #[doc(hidden)]
-    async fn has_write_log(&self) -> bool {
-        false
-    }
-
     /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;
 }

@@ -6,7 +6,8 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    steps::{Action, ActionId},
+    state::State,
+    steps::{Action, ActionId, Step},
     transaction::Transaction,
 };
 
@@ -41,6 +42,20 @@ pub enum RoleChange {
     Appoint(PeerName),
     /// Records that a node's server is no longer blocked from accepting writes. This also aborts any uncommitted switchover.
     Release(PeerName),
+}
+
+impl State {
+    /// Returns the old master of the running upgrade's last switchover, unless it has since become the agreed master again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deposed_master(&self) -> Option<&PeerName> {
+        let running = self.running().filter(|running| !running.topology.has_shards())?;
+        let is_deposed = |node: &&PeerName| !running.topology.is_master(node);
+        let mut steps = self.steps.iter().filter(|step| step.transaction == running.id);
+        let finished = steps.rfind(|step| step.label == Step::MoveMaster.label()).map(|step| &step.node);
+        let pending = running.move_action().map(|action| &action.node);
+        pending.filter(is_deposed).or(finished.filter(is_deposed))
+    }
 }
 
 impl Transaction {

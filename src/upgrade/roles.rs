@@ -3,7 +3,10 @@
 //! Every sidecar calls [`decide`] after each poll of its server. That function classifies the situation and returns at most one
 //! action. `docs/switchover.md` lists the situations. None of this applies to a sharded cluster, which elects its own masters.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use segue_core::PeerName;
 
@@ -146,6 +149,16 @@ enum Origin {
     Started,
 }
 
+/// Evidence about restarted servers, which is gathered only while the agreed master's server is a replica.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Restarts {
+    /// The old master of the last switchover, if its config has made it a master again.
+    pub deposed: Option<PeerName>,
+    /// The servers that have loaded a log of their writes, and therefore report no offset.
+    pub from_log: BTreeSet<PeerName>,
+}
+
 /// State that [`decide`] keeps between calls.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
@@ -158,6 +171,7 @@ pub struct Memory {
     seen_at: Option<Timestamp>,
     /// When a transaction last made progress, or a replication cycle was last seen.
     active_at: Option<Duration>,
+    restarts: Restarts,
 }
 
 /// Classifies the situation and returns the role change, if any, that this sidecar should make. `now` is the host's uptime.
@@ -299,6 +313,13 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
         view.server(node).zip(master).is_some_and(|(it, of)| of.is_linked && it.history == of.history)
     };
     let source = view.serving().find(is_source);
+    if source.is_none()
+        && let Some(deposed) = &memory.restarts.deposed
+        && view.is_master(deposed)
+    {
+        let demote = (*deposed == view.node).then(|| (Action::Follow(agreed.clone()), TIMERS.takeover));
+        return (Situation::Misdirected, demote);
+    }
     let mut serving = view.serving().filter(|node| source.is_none_or(|source| source == *node));
     // A silent master may serve behind a partition. Only the other server's own sidecar knows that it was promoted.
     let is_promoted =
@@ -325,7 +346,7 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
                 // An unfenced switchover passes through this state.
                 let is_moving = !view.is_fenced && view.successor().is_some();
                 let wait = if is_moving { TIMERS.adoption } else { TIMERS.grace };
-                elect(view, agreed, Situation::NoMaster, wait)
+                elect(view, memory, agreed, Situation::NoMaster, wait)
             }
         }
     }
@@ -349,7 +370,7 @@ fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Findin
         (Some(only), None) if is_recent && view.named().is_none_or(|named| named == only) => {
             (Situation::Misdirected, follow(only))
         }
-        (None, _) if view.leads_to_ring() => elect(view, last_master, Situation::Ring, TIMERS.grace),
+        (None, _) if view.leads_to_ring() => elect(view, memory, last_master, Situation::Ring, TIMERS.grace),
         _ => (Situation::Steady, None),
     }
 }
@@ -359,7 +380,13 @@ fn follow(master: &PeerName) -> Option<(Action, Duration)> {
 }
 
 /// Chooses a new master when no server accepts writes, because each is either a replica or still blocked by a switchover.
-fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation, wait: Duration) -> Finding {
+fn elect(
+    view: &View,
+    memory: &Memory,
+    agreed: &PeerName,
+    kind: fn(Option<PeerName>) -> Situation,
+    wait: Duration,
+) -> Finding {
     let transaction = &view.transaction;
     let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
     // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
@@ -378,7 +405,11 @@ fn elect(view: &View, agreed: &PeerName, kind: fn(Option<PeerName>) -> Situation
         .filter(|_| !transaction.phase.is_over())
         .and_then(|server| server.follows.as_ref());
     let moved_to = view.possible_successor.as_ref().filter(|successor| source == Some(successor));
-    let action = newest(&candidates, view.decided().or(moved_to).unwrap_or(agreed)).and_then(|newest| {
+    let last_master = view.decided().or(moved_to).unwrap_or(agreed);
+    // Its log has writes that no replica may have received, and it would have restarted as the master without an upgrade.
+    let has_log = memory.restarts.from_log.contains(last_master) && loaded(last_master).is_some();
+    let elected = if has_log { Some(last_master) } else { newest(&candidates, last_master) };
+    let action = elected.and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
         if view.is_fenced || view.node == *view.named().unwrap_or(newest) {
             view.may_promote(newest).then(|| Action::Promote(newest.clone()))
@@ -506,6 +537,12 @@ impl View {
 }
 
 impl Memory {
+    /// Sets the evidence that accompanies the next view.
+    #[doc(hidden)]
+    pub fn set_restarts(&mut self, restarts: Restarts) {
+        self.restarts = restarts;
+    }
+
     /// Returns how long the current situation has lasted.
     #[must_use]
     pub fn lasted(&self, now: Duration) -> Duration {

@@ -20,6 +20,7 @@ use segue_store::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
         Survey, Switchover, SwitchoverControl,
     },
+    origin::Origin,
     position::{Position, Progress},
     switchover::{Fencing, Session, Verdict},
     upkeep::Upkeep,
@@ -33,7 +34,7 @@ use super::{
     connection::{Connection, connect, not_yet, status},
     foreign_orders::ForeignOrders,
     info::Info,
-    pool, role_notice,
+    origin, pool, role_file, role_notice,
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
@@ -99,6 +100,14 @@ impl RedisDriver {
     fn shared(&self) -> Shared<'_> {
         let Self { directory, backoff, call_offs, sentinels, foreign_orders, tools, .. } = self;
         Shared { directory, backoff, call_offs, sentinels, foreign_orders, tools }
+    }
+
+    /// Returns the options for connecting to `store`, or to this node's server if that is `None`.
+    async fn options_of(&self, store: Option<&StoreAddress>) -> Option<ConnectOptions> {
+        match store {
+            Some(store) => Some(self.directory.connect_options(store).await),
+            None => self.directory.own_options().await.ok(),
+        }
     }
 
     /// Restores server settings that a previous sidecar process left modified after an interrupted switchover.
@@ -203,11 +212,22 @@ impl Store for RedisDriver {
     }
 
     async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
-        let options = match store {
-            Some(store) => self.directory.connect_options(store).await,
-            None => self.directory.own_options().await.ok()?,
-        };
+        let options = self.options_of(store).await?;
         read_info(&options).await.ok()?.number("second_repl_offset").checked_sub(1)
+    }
+
+    async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
+        let Some(options) = self.options_of(store).await else { return Origin::default() };
+        origin::query(&options).await
+    }
+
+    async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
+        self.edit_role(master).await
+    }
+
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        let options = self.directory.own_options().await?;
+        connect(&options).await?.ask(&role_file::rewrite()).await.map_err(not_yet(&options))
     }
 
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {

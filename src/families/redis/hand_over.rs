@@ -19,7 +19,7 @@ use segue_store::{
     control::Store,
     directory::DriverOptions,
     driver::{ConnectOptions, Switchover, SwitchoverControl},
-    switchover::{Fencing, parking_address},
+    switchover::{Fencing, Party, parking_address},
 };
 use tokio::time::Instant;
 
@@ -27,6 +27,7 @@ use crate::{
     RedisDriver, cluster,
     connection::{Connection, StoreError, same_address},
     info::Info,
+    role_file,
 };
 
 /// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
@@ -172,7 +173,23 @@ impl HandOver<'_> {
             tokio::join!(moving, self.redirect_replicas(replicas, &to, &is_over))
         };
         moved?.notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
+        self.save_replicas(replicas, &to).await;
         Ok(to)
+    }
+
+    /// Has the other replicas save their new master in their config files.
+    async fn save_replicas(&self, replicas: &[(StoreAddress, Info)], master: &StoreAddress) {
+        for (address, _) in replicas {
+            if same_address(address, master).await {
+                continue;
+            }
+            let rewritten = async {
+                Connection::open(&self.options_of(address)).await?.ask::<()>(&role_file::rewrite()).await
+            };
+            if let Err(error) = rewritten.await {
+                (self.progress)(Event::Warning(role_file::describe_unsaved(address, None, &error)));
+            }
+        }
     }
 
     /// Points the other replicas at the successor as soon as it becomes master. Sentinel would take minutes to do this, and
@@ -291,6 +308,11 @@ impl SwitchoverControl for HandOver<'_> {
         };
         self.state.lock().observed_at = is_undisputed.then_some(now);
         is_undisputed && is_fresh(now)
+    }
+
+    /// Without a mesh, no sidecar would correct a file that was edited for an attempt that then failed.
+    fn needs_rewrite(&self, _: Party) -> bool {
+        true
     }
 
     fn writes_paused(&self, time: Duration) {

@@ -21,11 +21,13 @@ pub mod leave;
 #[doc(hidden)]
 pub mod legacy;
 pub mod node;
+mod origin;
 mod pool;
 mod probe;
 pub mod rehearse;
 mod replicas;
 pub mod rights;
+mod role_file;
 mod role_notice;
 mod sentinels;
 mod served;

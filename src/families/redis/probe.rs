@@ -18,6 +18,7 @@ use segue_store::{
     carried::SwitchoverNotices,
     dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription},
+    origin::Origin,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -28,7 +29,7 @@ use super::{
     connection::{Connection, StoreError, client_field, not_yet, prepare_stream, within},
     describe::describe,
     info::Info,
-    pool,
+    origin, pool,
     switchover::links,
     write_refusal,
 };
@@ -178,6 +179,10 @@ impl Probe for RedisProbe {
 
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(replication(options).await?.is_master())
+    }
+
+    async fn origin(&self, options: &ConnectOptions) -> Origin {
+        origin::query(options).await
     }
 
     fn switchover_notices(&self) -> Option<&dyn SwitchoverNotices> {

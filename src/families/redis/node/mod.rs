@@ -42,7 +42,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
-use segue_config::{Config, Credentials, Upgrade, hook::Hook, host::Host};
+use segue_config::{Config, Credentials, StoreAddress, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
 use segue_hosts::{
     helper::{ROOT_STATE_DIR, Reporter, Request, Task},
@@ -107,6 +107,7 @@ pub async fn run(
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
         Task::Start => node.start().await,
+        Task::WriteRole => node.observe().await?.write_role(node.master()?.as_ref()),
         Task::PersistRole => node.observe().await?.persist_role(),
         Task::Finish => node.finish().await,
     }
@@ -148,6 +149,11 @@ impl Node<'_> {
         let running = Running::observe(&self.options).await?;
         running.server.service.adopt_limits();
         Ok(running)
+    }
+
+    /// Returns the address from which the server should replicate after its next start.
+    fn master(&self) -> Result<Option<StoreAddress>> {
+        self.request.master.as_deref().map(str::parse).transpose().map_err(|why| anyhow!("{why}"))
     }
 
     fn stored_record(&self) -> Result<Option<Record>> {

@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
-use segue_config::StoreAddress;
 use segue_hosts::{
     account::Account,
     helper::Reporter,
@@ -290,8 +289,7 @@ impl Node<'_> {
         let mut launch = None;
         if !is_listened_on(server.service.port) {
             if !record.is_of_cluster {
-                let master = self.request.master.as_deref().map(str::parse::<StoreAddress>).transpose();
-                server.set_role(master.map_err(|why| anyhow!("{why}"))?.as_ref())?;
+                server.set_role(self.master()?.as_ref())?;
             }
             let mut more = Vec::new();
             if let Some(daemonize) = server.daemonize.as_deref().filter(|_| server.service.unit.is_none()) {

@@ -13,7 +13,7 @@ use segue_hosts::{
     command::tail, packages::copies::Copied, process::Process, service::Service, supervisor::Supervisor,
 };
 use segue_redis::releases::settings::portable_name;
-use segue_store::{driver::ConnectOptions, switchover::parking_address};
+use segue_store::{driver::ConnectOptions, switchover::parking_address, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
 use super::builds::{Build, renamed};
@@ -22,6 +22,7 @@ use crate::{
     effective::{Effective, PLACES, normalized},
     files::{ConfigFiles, DataFiles, Word, path_of},
     info::Info,
+    role_file,
     upkeep::align_role,
 };
 
@@ -356,10 +357,23 @@ impl Running {
 
     pub fn persist_role(&self) -> Result<()> {
         let mut files = self.files.clone();
+        align_role(&mut files.config, &self.info, &self.settings_for_files(), true);
+        self.server.write(&files)
+    }
+
+    /// Makes the config files start the server as a replica of `master`, or as a master if that is `None`.
+    pub fn write_role(&self, master: Option<&StoreAddress>) -> Result<()> {
+        let mut files = self.files.clone();
+        files.config.set_role(master);
+        role_file::align_login(&mut files.config, &self.settings_for_files());
+        self.server.write(&files)
+    }
+
+    /// Returns the current settings, except for those on the command line.
+    fn settings_for_files(&self) -> Settings {
         let mut settings = self.effective.settings.clone();
         settings.retain(|name, _| self.given.iter().all(|(given, _)| given != name));
-        align_role(&mut files.config, &self.info, &settings, true);
-        self.server.write(&files)
+        settings
     }
 }
 

@@ -22,14 +22,14 @@ use segue_store::{
     carried::ClientImpact,
     cause::{Cause, StepError},
     driver::{ConnectOptions, Manager, Moved, Switchover, SwitchoverControl},
-    switchover::{self, Pair, Session, Stage, parking_address},
+    switchover::{self, Pair, Party, Session, Stage, parking_address},
 };
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     connection::{StoreError, not_yet, same_address},
     info::Info,
-    role_notice, sentinels, served, survey,
+    role_file, role_notice, sentinels, served, survey,
     write_refusal::{self, Refusal},
 };
 pub use clients::disconnect_from;
@@ -83,6 +83,8 @@ struct StorePair<'a> {
     /// Whether the clients' wait time has already been reported.
     is_wait_reported: bool,
     notes: Vec<String>,
+    /// The servers whose latest attempt to save their role has failed, each with a note for the operator.
+    unsaved: Vec<(Party, String)>,
     disconnect_error: Option<StoreError>,
     /// The offset in the old master's stream that the successor is known to have reached. It is needed when translation makes the
     /// two servers' offsets incomparable.
@@ -124,6 +126,7 @@ pub async fn switch_over(
         links_resumed_at: None,
         is_wait_reported: false,
         notes: Vec::new(),
+        unsaved: Vec::new(),
         disconnect_error: None,
         synced_until: None,
     };
@@ -202,8 +205,28 @@ impl Pair for StorePair<'_> {
                 .is_ok_and(|missing| missing.is_empty());
         let run = info.get("run_id");
         self.prepare_clients(run.unwrap_or_default()).await?;
-        self.await_acknowledgement().await?;
         Ok(run.map(str::to_owned))
+    }
+
+    async fn await_moment(&mut self) -> Result<(), StepError> {
+        Ok(self.await_acknowledgement().await?)
+    }
+
+    async fn rewrite_config(&mut self, party: Party) {
+        let server = match party {
+            Party::OldMaster => &mut self.own,
+            Party::Successor => &mut self.secondary,
+        };
+        let rewritten = if party == Party::OldMaster && self.postponement.is_some() {
+            Postponement::rewrite_config(&mut server.connection).await
+        } else {
+            server.connection.ask(&role_file::rewrite()).await
+        };
+        let note = rewritten
+            .err()
+            .map(|error| role_file::describe_unsaved(&server.options.address, Some(party), &error));
+        self.unsaved.retain(|(earlier, _)| *earlier != party);
+        self.unsaved.extend(note.map(|note| (party, note)));
     }
 
     async fn pause(&mut self) -> Result<(), StepError> {
@@ -332,6 +355,7 @@ impl Pair for StorePair<'_> {
         self.shared.call_offs.reset();
         let mut notes = std::mem::take(&mut self.notes);
         notes.append(&mut self.links.notes);
+        notes.extend(self.unsaved.drain(..).map(|(_, note)| note));
         notes.extend(self.disconnect_late().await?);
         let Self { shared, own, secondary, known_as, .. } = self;
         let confirmed =

@@ -15,7 +15,7 @@ use crate::{
     acl,
     connection::{Connection, StoreError},
     info::Info,
-    settings, survey,
+    role_file, settings, survey,
 };
 
 const READ_ONLY: &str = "replica-read-only";
@@ -66,6 +66,15 @@ impl Postponement {
     pub fn begin(commands: &mut Pipeline) {
         commands.cmd("CLIENT").arg("PAUSE").arg(HOLD_MS).arg("WRITE").ignore();
         commands.add_command(settings::set(READ_ONLY, "no")).ignore();
+    }
+
+    /// Has the demoted master rewrite its config file, without saving that it is writable. It executes the whole pipeline before
+    /// it serves another client.
+    pub async fn rewrite_config(server: &mut Connection) -> Result<(), StoreError> {
+        let mut commands = redis::pipe();
+        commands.add_command(read_only()).add_command(role_file::rewrite());
+        Self::begin(&mut commands);
+        server.ask_all(&commands).await
     }
 
     /// Appends the commands that make the server read-only again and lift the pause.

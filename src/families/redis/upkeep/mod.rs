@@ -13,7 +13,7 @@ use std::{
 use async_trait::async_trait;
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
-use segue_hosts::{account::Account, process::available_bytes};
+use segue_hosts::process::available_bytes;
 use segue_store::{
     driver::{ConnectOptions, DriverError},
     switchover::parking_address,
@@ -28,6 +28,7 @@ use crate::{
     files::{ConfigFiles, path_of, written_bytes},
     info::Info,
     node::log_tail,
+    role_file,
     switchover::disconnect_from,
 };
 pub use outside_replicas::FullSyncs;
@@ -71,6 +72,19 @@ impl RedisDriver {
         change(&mut unsaved);
         let written = atomic_file::write_json(self.tools.settings.dir(), &self.unsaved_file(), &unsaved);
         written.map_err(|error| DriverError::NotYet(format!("cannot write {FILE}: {error}")))
+    }
+
+    /// See [`Store::write_role`](segue_store::control::Store::write_role).
+    pub(crate) async fn edit_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
+        let info = self.on_own(async |mut own: Connection| own.info().await).await?;
+        let settings = self.settings().await?;
+        let edited = role_file::edit(&info, &settings, |files| {
+            files.set_role(master);
+            if self.unsaved().has_login {
+                role_file::align_login(files, &settings);
+            }
+        });
+        edited.map_err(|error| DriverError::Failed(format!("{error:#}")))
     }
 
     /// Opens a connection to this node's server and runs `queries` on it.
@@ -211,38 +225,20 @@ impl Upkeep for RedisDriver {
         disconnect_from(&mut connect(&options).await?, is_selected).await.map_err(not_yet(&options))
     }
 
-    async fn has_write_log(&self) -> bool {
-        let info = self.on_own(async |mut own: Connection| own.info().await).await;
-        info.is_ok_and(|info| info.is_set("aof_enabled") && !info.is_saving())
-    }
-
     async fn persist_role(&self) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         let info = own.info().await.map_err(not_yet(&options))?;
         let settings = self.settings().await?;
         let Some(main) = info.get("config_file").filter(|file| !file.is_empty()) else { return Ok(()) };
-        let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
-        // A file of that name on this host may belong to another server.
-        let is_local = info
-            .get("process_id")
-            .and_then(|pid| pid.parse().ok())
-            .and_then(segue_hosts::process::Process::of)
-            .is_some();
-        let edit = || {
-            anyhow::ensure!(is_local);
-            let (mut files, _) = ConfigFiles::locate(Path::new(main), dir)?;
-            align_role(&mut files, &info, &settings, self.unsaved().has_login);
-            let mut changed = files.contents().filter(|(.., is_changed)| *is_changed);
-            changed.try_for_each(|(file, content, _)| Account::own().replace(file, &content, false))
-        };
-        if edit().is_err() && !info.is_of_cluster() {
+        let align = |files: &mut ConfigFiles| align_role(files, &info, &settings, self.unsaved().has_login);
+        if role_file::edit(&info, &settings, align).is_err() && !info.is_of_cluster() {
             let failed = |error| {
                 DriverError::Failed(format!(
                     "{main} may not have the server's role, because CONFIG REWRITE failed ({error}): check its replicaof"
                 ))
             };
-            own.ask::<()>(redis::cmd("CONFIG").arg("REWRITE")).await.map_err(failed)?;
+            own.ask::<()>(&role_file::rewrite()).await.map_err(failed)?;
         }
         Ok(())
     }
@@ -255,17 +251,13 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
     if !info.is_of_cluster() && master != Some(parking_address()) {
         files.set_role(master.as_ref());
     }
-    for (name, value) in settings {
-        let differs = match &**name {
-            BACKLOG => files.value(name).is_some_and(|own| bytes_of(&own) != bytes_of(value)),
-            "masterauth" | "masteruser" => {
-                has_login && !value.is_empty() && files.value(name).as_ref() != Some(value)
-            }
-            _ => false,
-        };
-        if differs {
-            files.set_value(name, value);
-        }
+    if let Some(size) = settings.get(BACKLOG)
+        && files.value(BACKLOG).is_some_and(|saved| bytes_of(&saved) != bytes_of(size))
+    {
+        files.set_value(BACKLOG, size);
+    }
+    if has_login {
+        role_file::align_login(files, settings);
     }
 }
 
