@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     admission::{Admission, Limit},
-    empty_master::EmptyMasters,
     fixed_address::FixedAddress,
     link::{Link, LinkTable},
     listeners::ListenerSet,
@@ -37,6 +36,7 @@ use super::{
     stream_state::StreamStates,
     tap::Taps,
     translation::Translation,
+    unfit_master::UnfitMasters,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +65,7 @@ pub struct RelayContext {
     pub(super) metrics: Metrics,
     log_throttle: LogThrottle,
     pub(super) started: Instant,
-    pub(super) empty_masters: EmptyMasters,
+    pub(super) unfit_masters: UnfitMasters,
     /// True if clients stay connected when the relay stops.
     pub(super) keeps_clients: AtomicBool,
     pub(super) step_aside: StepAside,
@@ -125,7 +125,7 @@ impl RelayContext {
             metrics,
             log_throttle: LogThrottle::default(),
             started: Instant::now(),
-            empty_masters: EmptyMasters::default(),
+            unfit_masters: UnfitMasters::default(),
             keeps_clients: AtomicBool::new(false),
             step_aside: StepAside::default(),
             stop: CancellationToken::new(),

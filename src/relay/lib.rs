@@ -21,7 +21,7 @@
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `fixed_address` | does the same for the server's own address while another node is master |
 //! | `pairing` | pairs the two links of a dual-channel sync |
-//! | `empty_master` | refuses a full sync that would wipe a replica during an upgrade |
+//! | `unfit_master` | refuses a full sync that would wipe a replica during an upgrade |
 //! | `refusals` | recent refusals, and their backoff |
 //! | `translation` | mode, loss policy and pin, and who changed them |
 //! | `settings`, `setting` | the operator's settings, permanent or temporary |
@@ -44,7 +44,6 @@ mod context;
 mod copy;
 mod copy_tls;
 mod drain;
-mod empty_master;
 mod fixed_address;
 mod handover;
 mod legacy;
@@ -71,6 +70,7 @@ mod tap;
 mod temporary_file;
 mod toggle;
 mod translation;
+mod unfit_master;
 mod upgrade_pin;
 mod workers;
 
@@ -489,7 +489,7 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
-        .chain([empty_master::REASON])
+        .chain([unfit_master::REASON])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

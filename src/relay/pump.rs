@@ -333,7 +333,7 @@ impl<'a, 's> SessionPump<'a, 's> {
                     // Boxed, because an answer takes far more memory than a wait for bytes.
                     let is_replica = matches!(question, Question::Ends { listening_port: Some(_), .. });
                     let answer = Box::pin(self.host.answer(self.link, question)).await;
-                    if is_replica && Box::pin(self.host.refuses_empty_master(self.link)).await {
+                    if is_replica && Box::pin(self.host.refuses_unfit_master(self.link)).await {
                         // Without its answer, the session takes no more bytes.
                         self.closes = true;
                         break;

@@ -20,7 +20,6 @@ use segue_store::directory::ResolvedRelease;
 use super::{
     admission::Limit,
     context::{RelayContext, unix_now_s},
-    empty_master,
     handover::Followed,
     link::Link,
     notices::{count_for_rollback, count_shadowed, log_loss, log_reader, warn_of_releases},
@@ -29,6 +28,7 @@ use super::{
     route::has_peer_at,
     settings::{Settings, TranslationSettings},
     stream_state::Journal,
+    unfit_master,
     upgrade_pin::check_pin,
 };
 
@@ -139,10 +139,10 @@ impl SessionHost {
 
     /// Checks whether a sync would wipe the link's replica because its master is empty. If so, records a refusal and returns
     /// true.
-    pub async fn refuses_empty_master(&self, link: &Link) -> bool {
-        let Some(detail) = empty_master::refusal(&self.context, link).await else { return false };
+    pub async fn refuses_unfit_master(&self, link: &Link) -> bool {
+        let Some(detail) = unfit_master::refusal(&self.context, link).await else { return false };
         let peer = link.peer(self.context.directory.own_name());
-        self.context.refuse(link.id, &self.configured, peer, empty_master::REASON, detail);
+        self.context.refuse(link.id, &self.configured, peer, unfit_master::REASON, detail);
         true
     }
 

@@ -17,13 +17,13 @@ pub const REASON: &str = "empty-master";
 /// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused even
 /// after clients have written to it, until it restarts or syncs from another server.
 #[derive(Debug, Default)]
-pub struct EmptyMasters(Mutex<HashMap<PeerName, Dataset>>);
+pub struct UnfitMasters(Mutex<HashMap<PeerName, Dataset>>);
 
 /// Returns the reason to refuse a replica's sync request if its master is empty, so that a full sync would wipe the replica's
 /// data.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
     let directory = &context.directory;
-    let known = &context.empty_masters.0;
+    let known = &context.unfit_masters.0;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         known.lock().clear();
