@@ -85,6 +85,9 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["empty-master"], "During an upgrade, the master has restarted empty. The replica keeps its data.",
         "stop the empty master, and let Sentinel or the Redis Cluster fail over; if nothing does, promote the replica with the \
          newest data (REPLICAOF NO ONE, or in a Redis Cluster CLUSTER FAILOVER FORCE); or accept the loss with the command in the message"),
+    advice(&["deposed-master"], "During an upgrade, the old master has restarted as a master. The replica keeps its data.",
+        "start the old master's sidecar, which demotes it, and correct the replicaof options of both servers; or, to keep the old \
+         master's data instead, run REPLICAOF NO ONE on it"),
     advice(&["undescribed"], "A protocol description has no replacement for a value or field.",
         "complete the description of the protocol where the message indicates, copy it to all nodes, and restart their sidecars"),
     advice(&["missing-capability"], "The replica lacks a capability that a rewritten snapshot needs. Backups need `redis-cli` 6.0 or later.",

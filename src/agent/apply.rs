@@ -13,6 +13,7 @@ pub async fn run(agent: &Agent, relay: &Arc<RelayContext>) {
     let mut translation = AgreedTranslation::default();
     loop {
         let state = states.borrow_and_update().clone();
+        relay.set_deposed_master(state.deposed_master().cloned());
         apply_pin(agent, relay, &state).await;
         relay.accept_losses(state.running().is_some_and(Transaction::accepts_losses));
         translation.follow(agent, relay, &state).await;

@@ -489,7 +489,7 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
-        .chain([unfit_master::REASON])
+        .chain([unfit_master::EMPTY, unfit_master::DEPOSED])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

@@ -137,12 +137,12 @@ impl SessionHost {
         answer
     }
 
-    /// Checks whether a sync would wipe the link's replica because its master is empty. If so, records a refusal and returns
+    /// Checks whether a sync would wipe the link's replica because its master is empty or deposed. If so, records a refusal and returns
     /// true.
     pub async fn refuses_unfit_master(&self, link: &Link) -> bool {
-        let Some(detail) = unfit_master::refusal(&self.context, link).await else { return false };
+        let Some((reason, detail)) = unfit_master::refusal(&self.context, link).await else { return false };
         let peer = link.peer(self.context.directory.own_name());
-        self.context.refuse(link.id, &self.configured, peer, unfit_master::REASON, detail);
+        self.context.refuse(link.id, &self.configured, peer, reason, detail);
         true
     }
 

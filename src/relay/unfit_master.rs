@@ -1,7 +1,7 @@
 //! During an upgrade, refuses a full sync that would wipe a replica.
 //!
 //! An upgrade moves data files and changes systemd units, so a server that starts at the wrong moment may come up as an empty
-//! master. Its replicas then hold the only copies of the data.
+//! master. An old master whose role couldn't be saved comes up as an outdated one. The replicas then hold the only copies of the data.
 
 use std::collections::HashMap;
 
@@ -11,22 +11,33 @@ use segue_store::dataset::Dataset;
 
 use super::{context::RelayContext, link::Link};
 
-/// The `reason` label for links refused because the master is empty.
-pub const REASON: &str = "empty-master";
+/// The `reason` labels of the refused links.
+pub const EMPTY: &str = "empty-master";
+pub const DEPOSED: &str = "deposed-master";
 
-/// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused even
-/// after clients have written to it, until it restarts or syncs from another server.
 #[derive(Debug, Default)]
-pub struct UnfitMasters(Mutex<HashMap<PeerName, Dataset>>);
+pub struct UnfitMasters {
+    /// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused
+    /// even after clients have written to it, until it restarts or syncs from another server.
+    empty: Mutex<HashMap<PeerName, Dataset>>,
+    deposed: Mutex<Option<PeerName>>,
+}
 
-/// Returns the reason to refuse a replica's sync request if its master is empty, so that a full sync would wipe the replica's
-/// data.
-pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
+impl RelayContext {
+    /// Sets the node that has lost the master role in the last switchover.
+    #[doc(hidden)]
+    pub fn set_deposed_master(&self, node: Option<PeerName>) {
+        *self.unfit_masters.deposed.lock() = node;
+    }
+}
+
+/// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
+pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let known = &context.unfit_masters.0;
+    let UnfitMasters { empty, deposed } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
-        known.lock().clear();
+        empty.lock().clear();
         return None;
     };
     let [Some(replica), Some(master)] = link.names() else { return None };
@@ -34,15 +45,28 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<String> {
     else {
         return None;
     };
-    let was_empty = known.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
+
+    // It may share an earlier history with the replica, but has none of the writes since its last snapshot.
+    let is_deposed =
+        deposed.lock().as_ref() == Some(&master) && own.keys > 0 && own.history != offered.history;
+    if is_deposed && directory.is_master(&master).await && directory.origin(&master).await.has_configured_role
+    {
+        let detail = format!(
+            "{master} has restarted as a master after handing that role over, and a sync would replace the newer data of {replica}"
+        );
+        return Some((DEPOSED, detail));
+    }
+
+    let was_empty = empty.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
     if !(own.is_wiped_by(&offered) || was_empty && own.would_be_replaced_by(&offered)) {
         return None;
     }
     if directory.store_of(&master).is_some() {
-        known.lock().insert(master.clone(), offered);
+        empty.lock().insert(master.clone(), offered);
     }
-    Some(format!(
+    let detail = format!(
         "{master} has come up without the data of {replica}, which a full sync would delete; to accept that, run segue translate \
          {release} --loss refuse --all --for 1m"
-    ))
+    );
+    Some((EMPTY, detail))
 }
