@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use segue_core::Release;
+use segue_core::{PeerName, Release};
 use segue_relay::RelayContext;
 use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
@@ -13,6 +13,7 @@ pub async fn run(agent: &Agent, relay: &Arc<RelayContext>) {
     let mut translation = AgreedTranslation::default();
     loop {
         let state = states.borrow_and_update().clone();
+        relay.set_agreed_master(agreed_master(agent, &state));
         relay.set_deposed_master(state.deposed_master().cloned());
         apply_pin(agent, relay, &state).await;
         relay.accept_losses(state.running().is_some_and(Transaction::accepts_losses));
@@ -22,6 +23,13 @@ pub async fn run(agent: &Agent, relay: &Arc<RelayContext>) {
             return;
         }
     }
+}
+
+/// Returns the master of the running upgrade, unless this sidecar may have missed a newer decision.
+fn agreed_master(agent: &Agent, state: &State) -> Option<PeerName> {
+    let topology = &state.running()?.topology;
+    let is_informed = agent.is_current() && agent.consensus.status().borrow().leader.is_some();
+    if is_informed && !topology.has_shards() { topology.master().cloned() } else { None }
 }
 
 async fn apply_pin(agent: &Agent, relay: &Arc<RelayContext>, state: &State) {

@@ -453,6 +453,12 @@ impl RelayContext {
         upgrade_pin::reconnect_replica(self, replica);
     }
 
+    /// Sets the master on which the mesh has agreed, which links to the master prefer to any other claimant.
+    #[doc(hidden)]
+    pub fn set_agreed_master(&self, master: Option<PeerName>) {
+        self.master.set_agreed(master);
+    }
+
     /// Marks the config as inferred rather than written by an operator, so it may be wrong. If a server can't be queried or TLS
     /// fails, replication then passes through unchanged, as it would without Segue. The local server is expected to start after
     /// the sidecar.

@@ -26,6 +26,7 @@ use super::{
     carried::CarriedClients,
     dataset::Dataset,
     driver::{ConnectOptions, DriverError, Probe},
+    master_choice::{Role, Ruling},
     origin::Origin,
 };
 use hosts::Hosts;
@@ -404,6 +405,12 @@ impl NodeDirectory {
         self.nodes.load().peers.iter().map(|peer| peer.name.clone()).collect()
     }
 
+    /// Returns the names of all nodes that have a server, starting with this one.
+    #[doc(hidden)]
+    pub fn all_names(&self) -> Vec<PeerName> {
+        self.nodes.load().all().map(|node| node.name.clone()).collect()
+    }
+
     async fn resolve_release(&self, node: &Node) -> Option<ResolvedRelease> {
         let asked = self.ask_release(&node.store, node.credentials.as_ref(), node.tls).await;
         let ReleaseSetting::Fixed(configured) = &node.release else { return asked.known(&*self.protocol) };
@@ -462,6 +469,17 @@ impl NodeDirectory {
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
         probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
+    }
+
+    pub(crate) async fn role(&self, name: &PeerName) -> Role {
+        let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Role::Unknown };
+        probe.role(&self.connect_options(&store).await).await
+    }
+
+    /// See [`Probe::watch_managers`].
+    pub(crate) async fn watch_managers(&self, record: &(dyn Fn(Option<Ruling>) + Sync)) {
+        let Some(probe) = &self.probe else { return std::future::pending().await };
+        probe.watch_managers(self, record).await;
     }
 
     /// See [`Probe::follow_switchover`].

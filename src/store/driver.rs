@@ -15,6 +15,7 @@ use crate::{
     cause::StepError,
     dataset::Dataset,
     directory::NodeDirectory,
+    master_choice::{Claim, Role, Ruling},
     origin::Origin,
     switchover::{Agreement, Party},
 };
@@ -124,6 +125,22 @@ pub trait Probe: Send + Sync + 'static {
     /// The server is unreachable, or its family doesn't support this query.
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Err(DriverError::Failed(format!("{} can't be queried for its role", options.address)))
+    }
+
+    #[doc(hidden)]
+    async fn role(&self, options: &ConnectOptions) -> Role {
+        match self.is_master(options).await {
+            Ok(true) => Role::Master(Claim::default()),
+            Ok(false) => Role::Replica,
+            Err(_) => Role::Unknown,
+        }
+    }
+
+    /// Calls `record` whenever failover managers such as Sentinel announce their master, with `None` if that isn't a known node.
+    /// Never returns.
+    #[doc(hidden)]
+    async fn watch_managers(&self, _directory: &NodeDirectory, _record: &(dyn Fn(Option<Ruling>) + Sync)) {
+        std::future::pending().await
     }
 
     /// Queries a server for what it has retained from its start.

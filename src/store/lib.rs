@@ -13,6 +13,7 @@ pub mod exec;
 pub mod family;
 #[doc(hidden)]
 pub mod legacy;
+pub mod master_choice;
 pub mod master_finder;
 pub mod no_driver;
 pub mod origin;

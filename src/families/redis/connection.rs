@@ -190,6 +190,18 @@ pub async fn subscribe_uncounted(options: &ConnectOptions, channel: &str) -> Res
     Ok(Messages(subscription.into_on_message(), message))
 }
 
+/// Like [`subscribe_uncounted`], but shows up in `PUBSUB NUMSUB` as a subscriber of `counted`, if the user may subscribe to that.
+pub(crate) async fn subscribe_counted_as(
+    options: &ConnectOptions,
+    channel: &str,
+    counted: &str,
+) -> Result<Messages, StoreError> {
+    let (mut subscription, message) = open_subscription(options).await?;
+    within(options.limit, subscription.psubscribe(channel)).await?;
+    let _stays_uncounted = within(options.limit, subscription.subscribe(counted)).await;
+    Ok(Messages(subscription.into_on_message(), message))
+}
+
 async fn open_subscription(options: &ConnectOptions) -> Result<(PubSub, AnswerLimit), StoreError> {
     let (stream, message) = open_stream(options).await?;
     let login = login(options.credentials.as_ref());

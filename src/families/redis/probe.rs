@@ -17,7 +17,9 @@ use segue_core::{Capabilities, Capability, Content, Fact, Held, Reply, Untold};
 use segue_store::{
     carried::SwitchoverNotices,
     dataset::Dataset,
+    directory::NodeDirectory,
     driver::{ConnectOptions, DriverError, Probe, ServerVersion, StoreDescription},
+    master_choice::{Claim, Role, Ruling},
     origin::Origin,
 };
 use tokio::{
@@ -29,7 +31,7 @@ use super::{
     connection::{Connection, StoreError, client_field, not_yet, prepare_stream, within},
     describe::describe,
     info::Info,
-    origin, pool,
+    origin, pool, sentinels,
     switchover::links,
     write_refusal,
 };
@@ -179,6 +181,21 @@ impl Probe for RedisProbe {
 
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(replication(options).await?.is_master())
+    }
+
+    async fn role(&self, options: &ConnectOptions) -> Role {
+        match replication(options).await {
+            Ok(info) if info.is_master() => Role::Master(Claim {
+                history: info.replication_id().unwrap_or_default().to_owned(),
+                replicas: info.replicas().len(),
+            }),
+            Ok(_) => Role::Replica,
+            Err(_) => Role::Unknown,
+        }
+    }
+
+    async fn watch_managers(&self, directory: &NodeDirectory, record: &(dyn Fn(Option<Ruling>) + Sync)) {
+        sentinels::rulings::watch(directory, record).await;
     }
 
     async fn origin(&self, options: &ConnectOptions) -> Origin {

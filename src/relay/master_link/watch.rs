@@ -2,9 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use segue_config::LinkTarget;
 use segue_core::PeerName;
-use segue_store::driver::DriverError;
-use tokio::time::{Instant, sleep, sleep_until};
+use segue_store::{carried::CarriedClients, driver::DriverError, master_finder::Finding};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{close, node_of};
 use crate::{context::RelayContext, link::Link};
@@ -15,6 +16,7 @@ const CHECK_PERIOD: Duration = Duration::from_millis(100);
 const IDLE_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// Delay before retrying after a reachable master has rejected this sidecar's subscription to switchover notifications.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+const RELOAD_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// How often new scripts are saved to disk.
 const SAVE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -30,15 +32,34 @@ pub async fn watch(context: Arc<RelayContext>) {
             watch_master(&context).await;
         }
     };
-    context.stop.run_until_cancelled(async { tokio::join!(save_scripts, watch_masters) }).await;
+    context
+        .stop
+        .run_until_cancelled(async { tokio::join!(save_scripts, watch_masters, follow_managers(&context)) })
+        .await;
+}
+
+/// Listens to the failover managers whenever the config has a link to the master.
+async fn follow_managers(context: &RelayContext) {
+    loop {
+        let config = context.config();
+        let is_needed = config.links.iter().any(|link| link.to == LinkTarget::Master);
+        let reloaded = async {
+            while Arc::ptr_eq(&config, &context.config()) {
+                sleep(RELOAD_CHECK_PERIOD).await;
+            }
+        };
+        tokio::select! {
+            () = context.master.follow_managers(&context.directory), if is_needed => {}
+            () = reloaded => {}
+        }
+    }
 }
 
 /// Finds the current master and monitors it, returning once it may have changed.
 async fn watch_master(context: &RelayContext) {
     let has_links = !links(context).is_empty();
     let searched_at = Instant::now();
-    let master =
-        if has_links || carries(context) { context.master.find_now(&context.directory).await } else { None };
+    let master = if has_links || carries(context) { find_master(context).await } else { None };
     let Some(master) = master else {
         context.carried.gather().await;
         return sleep(if has_links { CHECK_PERIOD } else { IDLE_CHECK_PERIOD }).await;
@@ -53,6 +74,27 @@ async fn watch_master(context: &RelayContext) {
         () = check_links => {}
     }
     context.carried.roster.release();
+}
+
+/// Finds the master. While that is disputed, the clients' commands are held, because their server may have been deposed.
+async fn find_master(context: &RelayContext) -> Option<PeerName> {
+    let mut finding = context.master.examine(&context.directory).await;
+    if finding == Finding::Disputed {
+        let _some_are_busy = context.carried.hold(CHECK_PERIOD).await;
+        while finding == Finding::Disputed {
+            let _is_new = timeout(CHECK_PERIOD, context.master.await_new_ruling()).await;
+            let searched_at = Instant::now();
+            finding = context.master.examine(&context.directory).await;
+            if let Finding::Master(master) = &finding {
+                disconnect_strays(context, master, searched_at);
+            }
+        }
+        context.carried.roster.release();
+    }
+    match finding {
+        Finding::Master(master) => Some(master),
+        Finding::Disputed | Finding::NoMaster => None,
+    }
 }
 
 fn carries(context: &RelayContext) -> bool {
@@ -79,21 +121,27 @@ async fn follow(context: &RelayContext, master: &PeerName) {
     }
 }
 
-/// Waits until `master` loses its role. Polling is suspended while this sidecar is moving its clients in a planned switchover.
+/// Waits until `master` has a rival. Polling is suspended while this sidecar is moving its clients in a planned switchover.
 async fn await_change(context: &RelayContext, master: &PeerName) {
     let mut bytes = 0;
     let mut checked = Instant::now();
     loop {
-        sleep(CHECK_PERIOD).await;
+        let has_new_ruling = timeout(CHECK_PERIOD, context.master.await_new_ruling()).await.is_ok();
         let links = links(context);
         let before = std::mem::replace(&mut bytes, links.iter().map(|link| link.bytes()).sum());
-        let is_due = bytes != before || checked.elapsed() >= IDLE_CHECK_PERIOD;
+        let is_due = has_new_ruling || bytes != before || checked.elapsed() >= IDLE_CHECK_PERIOD;
         if !is_due || context.carried.is_moving() {
             continue;
         }
         checked = Instant::now();
-        let is_changed = !context.directory.is_master(master).await
-            || links.iter().any(|link| node_of(context, link) != *master);
+        let is_changed = match context.master.examine(&context.directory).await {
+            Finding::Master(found) => {
+                found != *master || links.iter().any(|link| node_of(context, link) != *master)
+            }
+            Finding::Disputed => true,
+            // It may only be busy, and a switchover may follow at once, so the subscription to its notices has to stay.
+            Finding::NoMaster => false,
+        };
         if is_changed && !context.carried.is_moving() {
             return;
         }

@@ -8,6 +8,7 @@ mod hello;
 mod inform;
 mod priority;
 mod processes;
+pub mod rulings;
 mod verdict;
 mod view;
 

@@ -10,6 +10,7 @@ use crate::{
     connection::{Connection, StoreError, client_field},
     info::Info,
     role_notice,
+    sentinels::rulings,
 };
 
 /// Maximum number of clients for which `CLIENT LIST` is used to count them. That command blocks the server for about 2 µs per
@@ -57,7 +58,12 @@ fn blocked_ids(clients: &str, only_reads: bool) -> impl Iterator<Item = &str> {
 pub async fn count_applications(server: &mut Connection) -> Result<usize, StoreError> {
     let mut queries = redis::pipe();
     queries.cmd("INFO").arg("clients");
-    queries.cmd("PUBSUB").arg("NUMSUB").arg(&links::CHANNELS).arg(role_notice::CHANNEL);
+    queries
+        .cmd("PUBSUB")
+        .arg("NUMSUB")
+        .arg(&links::CHANNELS)
+        .arg(role_notice::CHANNEL)
+        .arg(rulings::LISTENERS);
     let (info, listeners): (String, Vec<(String, usize)>) = server.ask_all(&queries).await?;
     // This process listens for Sentinels.
     let own_listeners = listeners.iter().map(|(_, count)| count).sum::<usize>() + 1;
