@@ -412,3 +412,21 @@ tests:
               summary: "the sidecars of this cluster run different versions"
               description: "Update the sidecars that run the older version."
               runbook: "docs/troubleshooting.md#segueversionsdiffer"
+
+  # A server that rejects the password may well be a working master.
+  - interval: 1m
+    input_series:
+      - { series: 'segue_login_rejected{instance="n1"}', values: 1x5 }
+      - { series: 'segue_store_state{instance="n1", state="master"}', values: 0x5 }
+      - { series: 'segue_store_state{instance="n1", state="secondary"}', values: 0x5 }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: SegueNoWritableMaster
+      - eval_time: 3m
+        alertname: SegueLoginRejected
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: n1 }
+            exp_annotations:
+              summary: "n1: the server rejects the sidecar's password"
+              description: "No upgrade can proceed. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
+              runbook: "docs/troubleshooting.md#segueloginrejected"

@@ -16,6 +16,15 @@ groups:
           description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs."
           runbook: "docs/troubleshooting.md#seguedown"
 
+      - alert: SegueLoginRejected
+        expr: segue_login_rejected == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: the server rejects the sidecar's password"
+          description: "No upgrade can proceed. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
+          runbook: "docs/troubleshooting.md#segueloginrejected"
+
       - alert: SegueNoWritableMaster
         # A master whose sidecar is down may serve all the same. Then its replicas are linked to it.
         expr: >
@@ -24,6 +33,7 @@ groups:
             sum by (cluster, shard) (segue_store_state{state="read-only"}) > 0
             or sum by (cluster, shard) (segue_store_state{state="secondary"}) == 0
           )
+          unless on (cluster) segue_login_rejected == 1
         for: 30s
         labels: { severity: critical }
         annotations:

@@ -14,6 +14,11 @@ pub async fn run(agent: &Agent, relay: &Arc<RelayContext>) {
     loop {
         let state = states.borrow_and_update().clone();
         relay.set_agreed_master(agreed_master(agent, &state));
+        let releases = state
+            .nodes
+            .values()
+            .filter_map(|node| Some((node.node.clone(), node.release.as_ref()?.parse().ok()?)));
+        relay.directory().set_reported_releases(releases.collect());
         relay.set_deposed_master(state.deposed_master().cloned());
         apply_pin(agent, relay, &state).await;
         relay.accept_losses(state.running().is_some_and(Transaction::accepts_losses));

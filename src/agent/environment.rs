@@ -47,6 +47,12 @@ pub trait Environment: Send + Sync {
         None
     }
 
+    /// Returns whether a node's server was running but rejected the sidecar's login when the relay last queried it.
+    #[doc(hidden)]
+    fn rejects_login(&self, _node: &PeerName) -> bool {
+        false
+    }
+
     #[doc(hidden)]
     fn serves_fixed_address(&self) -> bool {
         false
@@ -146,6 +152,10 @@ impl Environment for Sidecar {
 
     fn carried_and_closed(&self) -> Option<[u64; 2]> {
         Some(self.0.carried_and_closed())
+    }
+
+    fn rejects_login(&self, node: &PeerName) -> bool {
+        self.0.directory().rejects_login(node)
     }
 
     fn serves_fixed_address(&self) -> bool {

@@ -115,8 +115,14 @@ impl Agent {
             detail: format!("[[peer]] {} has no dial", peer.id),
         });
         let no_master = self.role_report.lock().problem.clone();
-        no_master
+        let login_rejected = self.environment.rejects_login(&self.node).then(|| NodeProblem {
+            reason: NodeProblem::LOGIN_REJECTED.to_owned(),
+            peer: None,
+            detail: "the server rejects the sidecar's password".to_owned(),
+        });
+        login_rejected
             .into_iter()
+            .chain(no_master)
             .chain(misled)
             .chain(foreign_orders)
             .chain(refused)

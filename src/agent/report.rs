@@ -254,10 +254,15 @@ impl Agent {
 
     fn record(&self, report: &NodeReport) -> NodeRecord {
         let store = report.store.as_ref();
+        let mut release = store.and_then(|store| store.release.clone());
+        if release.is_none() && self.environment.rejects_login(&self.node) {
+            // Links rely on the last known release until the login works again.
+            release = self.state().nodes.get(&self.node).and_then(|agreed| agreed.release.clone());
+        }
         NodeRecord {
             node: self.node.clone(),
             store: store.map(|store| store.address.clone()),
-            release: store.and_then(|store| store.release.clone()),
+            release,
             master: store.filter(|store| store.error.is_none()).map(|store| store.is_master),
             in_sync: store.is_some_and(|store| store.is_in_sync(self.lag_bytes_max())),
             number: store.and_then(|store| store.number),

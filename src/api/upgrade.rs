@@ -146,6 +146,9 @@ impl NodeProblem {
     pub const NO_MASTER: &str = "no-master";
     /// The node's server has become master, but the `master_moved` hook has not succeeded yet.
     pub const CLIENTS_MISLED: &str = "clients-misled";
+    /// The node's server is running, but rejects its sidecar's login.
+    #[doc(hidden)]
+    pub const LOGIN_REJECTED: &str = "login-rejected";
     /// The release of the node's server was changed outside Segue during the upgrade.
     #[doc(hidden)]
     pub const CHANGED_OUTSIDE: &str = "changed-outside";

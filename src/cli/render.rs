@@ -81,7 +81,9 @@ pub(super) fn config_problems(status: &Status) -> String {
         text.push('\n');
     }
     for warning in &status.config.warnings {
-        text.push_str(&format!("the config has a problem in line {}\n\n", escape_control(warning)));
+        let has_line = warning.starts_with(|first: char| first.is_ascii_digit());
+        let introduction = if has_line { "the config has a problem in line " } else { "" };
+        text.push_str(&format!("{introduction}{}\n\n", escape_control(warning)));
     }
     text
 }

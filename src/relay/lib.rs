@@ -21,6 +21,7 @@
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `fixed_address` | does the same for the server's own address while another node is master |
 //! | `pairing` | pairs the two links of a dual-channel sync |
+//! | `without_login` | other evidence of the releases, if a server rejects the sidecar's login |
 //! | `unfit_master` | refuses a full sync that would wipe a replica during an upgrade |
 //! | `refusals` | recent refusals, and their backoff |
 //! | `translation` | mode, loss policy and pin, and who changed them |
@@ -72,6 +73,7 @@ mod toggle;
 mod translation;
 mod unfit_master;
 mod upgrade_pin;
+mod without_login;
 mod workers;
 
 use std::{

@@ -32,7 +32,7 @@ use super::{
     copy_tls,
     link::{EndReason, FLUSH_TIME_MAX, Link},
     role_order::RECEIVE_TIME_MAX,
-    session_host::SessionHost,
+    session_host::{Handshake, SessionHost},
 };
 
 /// Maximum number of bytes per read.
@@ -331,15 +331,10 @@ impl<'a, 's> SessionPump<'a, 's> {
                 Effect::Forget(key) => self.host.forget(key).await,
                 Effect::Ask(question) => {
                     // Boxed, because an answer takes far more memory than a wait for bytes.
-                    let is_replica = matches!(question, Question::Ends { listening_port: Some(_), .. });
-                    let answer = Box::pin(self.host.answer(self.link, question)).await;
-                    if is_replica && Box::pin(self.host.refuses_unfit_master(self.link)).await {
+                    if !Box::pin(self.answer(question)).await? {
                         // Without its answer, the session takes no more bytes.
                         self.closes = true;
                         break;
-                    }
-                    if let Some(session) = &mut self.session {
-                        session.answer(answer, &mut self.effects)?;
                     }
                 }
                 Effect::OfferPairing(key, content) => {
@@ -354,6 +349,23 @@ impl<'a, 's> SessionPump<'a, 's> {
             }
         }
         Ok(had_effects)
+    }
+
+    /// Answers the session's question. Returns false if the link is refused instead.
+    async fn answer(&mut self, question: Question) -> Result<bool, Fault> {
+        let is_replica = matches!(question, Question::Ends { listening_port: Some(_), .. });
+        let mut handshake = self.session.as_deref().map(Handshake::of).unwrap_or_default();
+        let answer = self.host.answer(self.link, question, &mut handshake).await;
+        if is_replica && self.host.refuses_unfit_master(self.link).await {
+            return Ok(false);
+        }
+        if let Some(session) = &mut self.session {
+            if handshake.is_presumed {
+                session.doubt_releases();
+            }
+            session.answer(answer, &mut self.effects)?;
+        }
+        Ok(true)
     }
 
     /// Writes a cluster bus message in which a server announces its role. The write is kept in order with the announcements that

@@ -30,6 +30,7 @@ use super::{
     stream_state::Journal,
     unfit_master,
     upgrade_pin::check_pin,
+    without_login,
 };
 
 /// How long to wait for the same replica's previous link to save its state and close.
@@ -41,7 +42,27 @@ const STREAM_DELAY_MAX: Duration = Duration::from_millis(50);
 const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(1);
 
 /// A server's name, and its release if that is known.
-type NamedStore = (PeerName, Option<ResolvedRelease>);
+pub type NamedStore = (PeerName, Option<ResolvedRelease>);
+
+/// What the session and the relay know about a link's login, beyond a question and its answer.
+#[derive(Default)]
+pub struct Handshake {
+    /// The login with which the master has accepted the dialer.
+    login: Option<config::Credentials>,
+    /// Set if a release in the answer is only presumed.
+    pub is_presumed: bool,
+}
+
+impl Handshake {
+    pub fn of(session: &dyn segue_core::Session) -> Self {
+        let login = session.dialer_login().map(|(user, password)| config::Credentials {
+            username: user.map(str::to_owned),
+            password_file: std::path::PathBuf::new(),
+            password: config::Secret::new(password.to_owned()),
+        });
+        Self { login, is_presumed: false }
+    }
+}
 
 pub struct SessionHost {
     pub context: Arc<RelayContext>,
@@ -78,12 +99,12 @@ impl SessionHost {
         }
     }
 
-    pub async fn answer(&self, link: &Link, question: Question) -> Answer {
+    pub async fn answer(&self, link: &Link, question: Question, handshake: &mut Handshake) -> Answer {
         match question {
             Question::Ends { listening_port, address, is_accepted, joins } => {
                 match joins.and_then(|key| self.context.sessions.pairing.join(link, &key)) {
                     Some((main_link, offer)) => self.join(link, main_link, offer),
-                    None => self.resolve_ends(link, listening_port, address, is_accepted).await,
+                    None => self.resolve_ends(link, listening_port, address, is_accepted, handshake).await,
                 }
             }
             Question::AwaitPaired => self.await_paired(link).await,
@@ -109,8 +130,14 @@ impl SessionHost {
         listening_port: Option<u16>,
         address: Option<String>,
         is_accepted: bool,
+        handshake: &mut Handshake,
     ) -> Answer {
-        let [mut dialer, listener] = self.stores(link, listening_port, address, is_accepted).await;
+        let mut ends = self.stores(link, listening_port, address, is_accepted).await;
+        if is_accepted {
+            handshake.is_presumed =
+                without_login::complete(&self.context, &mut ends, handshake.login.as_ref()).await;
+        }
+        let [mut dialer, listener] = ends;
         if listening_port.is_some() {
             self.context.links.supersede(link, &dialer.0, &listener.0, SUPERSEDE_TIME_MAX).await;
         } else {

@@ -62,7 +62,13 @@ pub fn status(context: &RelayContext) -> Status {
     Status {
         node,
         config: ConfigStatus {
-            warnings: context.config().warnings.iter().map(ToString::to_string).collect(),
+            warnings: context
+                .config()
+                .warnings
+                .iter()
+                .map(ToString::to_string)
+                .chain(context.directory.login_problem())
+                .collect(),
             ..context.config_status().clone()
         },
         translation: translation(context),

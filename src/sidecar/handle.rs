@@ -191,6 +191,8 @@ impl admin::AdminBackend for SidecarHandle {
     fn gather_metrics(&self) -> Vec<MetricFamily> {
         let mut metrics = self.relay.gather_metrics();
         self.process_metrics.translation_off.set((self.relay.translation().mode == "off").into());
+        let directory = self.relay.directory();
+        self.process_metrics.login_rejected.set(directory.rejects_login(directory.own_name()).into());
         metrics.extend(self.process_metrics.gather());
         metrics.extend(self.mesh_metrics.iter().flat_map(raft::Metrics::gather));
         metrics.extend(self.agent_metrics.iter().flat_map(agent::Metrics::gather));

@@ -14,6 +14,7 @@ pub struct ProcessMetrics {
     registry: Registry,
     pub intercept_repairs: IntCounter,
     pub(crate) translation_off: IntGauge,
+    pub(crate) login_rejected: IntGauge,
     cpu_seconds: Counter,
     memory_bytes: IntGauge,
     started: IntGauge,
@@ -34,6 +35,10 @@ impl ProcessMetrics {
             translation_off: IntGauge::new(
                 "segue_translation_off",
                 "1 while links pass unchanged because the mode is off, as in a pod whose server refuses the sidecar's login",
+            )?,
+            login_rejected: IntGauge::new(
+                "segue_login_rejected",
+                "1 while this node's server rejects the sidecar's login",
             )?,
             cpu_seconds: Counter::new(
                 "process_cpu_seconds_total",
@@ -56,6 +61,7 @@ impl ProcessMetrics {
         vec![
             Box::new(self.intercept_repairs.clone()),
             Box::new(self.translation_off.clone()),
+            Box::new(self.login_rejected.clone()),
             Box::new(self.cpu_seconds.clone()),
             Box::new(self.memory_bytes.clone()),
             Box::new(self.started.clone()),

@@ -30,8 +30,10 @@ use super::{
     origin::Origin,
 };
 use hosts::Hosts;
+use rejected::RejectedLogins;
 
 mod hosts;
+mod rejected;
 
 /// Maximum size of a reply from a server that isn't in the config. The largest reply that the sidecar requests is a 1 MiB value.
 const UNNAMED_BYTES_MAX: u64 = 4 << 20;
@@ -119,6 +121,7 @@ pub struct NodeDirectory {
     /// The local server's run ID at the time its release was last detected.
     own_run: Mutex<Option<String>>,
     hosts: Hosts,
+    rejected: RejectedLogins,
     /// Servers outside the config that need this node's credentials, most recent first.
     shared_logins: Mutex<VecDeque<StoreAddress>>,
 }
@@ -177,6 +180,7 @@ impl NodeDirectory {
             trust: Mutex::default(),
             own_run: Mutex::default(),
             hosts: Hosts::default(),
+            rejected: RejectedLogins::default(),
             shared_logins: Mutex::default(),
         }
     }
@@ -194,6 +198,7 @@ impl NodeDirectory {
         };
         self.last_releases.write().retain(|name, _| is_same(name));
         self.unreachable.write().clear();
+        self.rejected.clear();
         self.trust.lock().clear();
         *self.own_run.lock() = None;
     }
@@ -353,7 +358,7 @@ impl NodeDirectory {
             }
             Some(ReleaseSetting::Auto) => {
                 let run = async { self.probe.as_ref()?.run_id(&self.own_options().await.ok()?).await }.await;
-                if run.is_none() || *self.own_run.lock() != run {
+                if run.is_none() || *self.own_run.lock() != run || self.rejects_login(&self.own_name) {
                     let is_known = self.own_release().await.is_some();
                     *self.own_run.lock() = run.filter(|_| is_known);
                 }
@@ -434,7 +439,9 @@ impl NodeDirectory {
         tls: bool,
     ) -> Asked {
         let Some(probe) = &self.probe else { return Asked::default() };
-        match probe.identify(&self.options(address, credentials, tls).await).await {
+        let identified = probe.identify(&self.options(address, credentials, tls).await).await;
+        self.rejected.record(address, matches!(identified, Err(DriverError::NoLogin(_))));
+        match identified {
             Ok((server, capabilities)) => {
                 let release = self.protocol.recognize(&server.store, &server.version);
                 if release.is_none() && !self.is_release_configured(address) {
@@ -468,12 +475,12 @@ impl NodeDirectory {
     /// Queries whether a node's server is a master. Returns false if the query fails.
     pub async fn is_master(&self, name: &PeerName) -> bool {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return false };
-        probe.is_master(&self.connect_options(&store).await).await.unwrap_or(false)
+        probe.is_master(&self.query_options(&store).await).await.unwrap_or(false)
     }
 
     pub(crate) async fn role(&self, name: &PeerName) -> Role {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Role::Unknown };
-        probe.role(&self.connect_options(&store).await).await
+        probe.role(&self.query_options(&store).await).await
     }
 
     /// See [`Probe::watch_managers`].
@@ -498,7 +505,7 @@ impl NodeDirectory {
         let id = async |name: &PeerName| {
             let store = self.named_store(name)?;
             let probe = self.probe.as_ref()?;
-            probe.replication_id(&self.connect_options(&store).await).await.ok()
+            probe.replication_id(&self.query_options(&store).await).await.ok()
         };
         let (one, other) = tokio::join!(id(one), id(other));
         one.is_some() && one == other
@@ -507,7 +514,7 @@ impl NodeDirectory {
     /// Queries a node for the size and lineage of its dataset.
     #[doc(hidden)]
     pub async fn dataset(&self, name: &PeerName) -> Option<Dataset> {
-        self.probe.as_ref()?.dataset(&self.connect_options(&self.named_store(name)?).await).await
+        self.probe.as_ref()?.dataset(&self.query_options(&self.named_store(name)?).await).await
     }
 
     /// Queries a node's server for what it has retained from its start.
@@ -516,13 +523,13 @@ impl NodeDirectory {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else {
             return Origin::default();
         };
-        probe.origin(&self.connect_options(&store).await).await
+        probe.origin(&self.query_options(&store).await).await
     }
 
     /// Queries whether a node's server still holds the given content.
     pub async fn content(&self, name: &PeerName, content: &Content) -> Held {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Held::Unknown };
-        let asked = probe.content(&self.connect_options(&store).await, content).await;
+        let asked = probe.content(&self.query_options(&store).await, content).await;
         asked.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check whether a server still has the refused content");
             Held::Unknown
@@ -538,7 +545,7 @@ impl NodeDirectory {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let asked = probe.command_names(&self.connect_options(&store).await, names).await;
+        let asked = probe.command_names(&self.query_options(&store).await, names).await;
         asked.map_err(|error| error.to_string())
     }
 
@@ -547,7 +554,7 @@ impl NodeDirectory {
     pub async fn script_refusal(&self, name: &PeerName) -> Option<String> {
         let store = self.named_store(name)?;
         let probe = self.probe.as_ref()?;
-        let asked = probe.script_refusal(&self.connect_options(&store).await).await;
+        let asked = probe.script_refusal(&self.query_options(&store).await).await;
         asked.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check whether a replica executes scripts");
             None

@@ -17,6 +17,10 @@ use super::{
 /// Returns a single cause if the cluster has no working master, either because a sidecar reports so or because no master is
 /// reachable.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
+    // Such a server may be the master, and advice to promote another would split the cluster.
+    if status.nodes.iter().any(|node| !node.reachable && rejects_login(node)) {
+        return None;
+    }
     if let [single] = &*status.nodes
         && !single.reachable
     {
@@ -61,6 +65,11 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
         }
     };
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
+}
+
+/// Returns whether a node's server is running, but rejects its sidecar's login.
+pub(in crate::cli) fn rejects_login(node: &UpgradeNode) -> bool {
+    node.problems.iter().any(|problem| problem.reason == NodeProblem::LOGIN_REJECTED)
 }
 
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
@@ -201,6 +210,12 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
                 "add dial = \"HOST:PORT\" to [[peer]] {peer} there: the address of the [[link]] at which {peer}'s sidecar \
                  accepts replicas; then reload the config"
             ),
+        );
+    }
+    if reason == NodeProblem::LOGIN_REJECTED {
+        return (
+            format!("The server of {node} is running, but rejects the sidecar's password"),
+            "run segue deploy again; or update the password_file of that server on every node, and reload the sidecars".to_owned(),
         );
     }
     if reason == NodeProblem::FOREIGN_ORDERS {

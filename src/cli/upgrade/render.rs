@@ -178,7 +178,7 @@ pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
 /// Formats a node's role, such as `master, shard 2`, adding `away` if its server is unreachable.
 fn role_in_shard(node: &UpgradeNode) -> String {
     let shard = node.shard.map(|shard| format!(", shard {shard}")).unwrap_or_default();
-    let away = if node.reachable { "" } else { ", away" };
+    let away = if node.reachable || problems::rejects_login(node) { "" } else { ", away" };
     format!("{}{shard}{away}", role(node.role))
 }
 
@@ -343,7 +343,8 @@ fn blocked_nodes(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec
         let id = escape_control(&node.id);
         let reason = escape_control(blocked);
         let code = causes::of_node(transaction, &node.id, blocked).unwrap_or(Code::StepFailed).label();
-        let down = if node.reachable { "" } else { ", and its server is down" };
+        let down =
+            if node.reachable || problems::rejects_login(node) { "" } else { ", and its server is down" };
         if progress.heading.as_deref() == Some("old") {
             let from = escape_control(&transaction.from);
             found.push(Cause::new(
@@ -608,7 +609,11 @@ pub(super) fn obstacles(status: &UpgradeStatus) -> Vec<Cause> {
         found.extend(abandoned_nodes(status, transaction));
         found.extend(problems::missing_successors(status));
     }
-    for node in status.nodes.iter().filter(|node| !node.reachable && node.role != NodeRole::Witness) {
+    for node in status
+        .nodes
+        .iter()
+        .filter(|node| !node.reachable && node.role != NodeRole::Witness && !problems::rejects_login(node))
+    {
         // A node that is being upgraded has no running store for a while, or is listed as blocked.
         if running.is_none() || node.part.as_ref().is_none_or(|progress| progress.heading.is_none()) {
             let id = escape_control(&node.id);

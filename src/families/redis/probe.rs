@@ -100,7 +100,7 @@ impl Probe for RedisProbe {
             Ok::<_, StoreError>((version, capabilities))
         };
         within(*limit, identified).await.map_err(|error| {
-            let kind = if error.is_no_login() { DriverError::NoLogin } else { DriverError::NotYet };
+            let kind = if error.is_refused_login() { DriverError::NoLogin } else { DriverError::NotYet };
             kind(format!("{address} did not answer INFO: {error}"))
         })
     }

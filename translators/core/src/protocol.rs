@@ -135,6 +135,16 @@ pub trait Session: Send {
     fn position(&self) -> Option<StreamPosition> {
         None
     }
+
+    /// Returns the user, if any, and the password with which the dialer has logged in to the listener.
+    #[doc(hidden)]
+    fn dialer_login(&self) -> Option<(Option<&str>, &str)> {
+        None
+    }
+
+    /// Notifies the session that a release in the next answer is only presumed, so that it verifies what it can on the wire.
+    #[doc(hidden)]
+    fn doubt_releases(&mut self) {}
 }
 
 /// A position in a rewritten stream, as both the master's and the replica's offset.

@@ -236,6 +236,10 @@ impl ServerCommand {
 
         let user = user.or_else(|| environment("SEGUE_USER"));
         passwords.extend(self.acl_passwords(user.as_deref().unwrap_or("default")));
+        // A start script that doesn't quote its variable drops the newline at the end of a Secret.
+        let padded = passwords.iter().map(Secret::reveal).filter(|password| password.trim() != *password);
+        let trimmed: Vec<_> = padded.map(|password| Secret::new(password.trim().to_owned())).collect();
+        passwords.extend(trimmed);
         let mut logins: Vec<_> =
             passwords.into_iter().map(|password| Login { user: user.clone(), password }).collect();
         // The servers of a set have the same users, so the login for the master usually works here too.

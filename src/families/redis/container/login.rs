@@ -17,7 +17,7 @@ pub enum Found {
     NoAnswer,
     /// The server accepted these credentials, or needs none if this is `None`.
     Accepted(Option<Login>),
-    /// None of the credentials allow querying both the server and its master. Holds the reason.
+    /// None of the credentials allow querying the server. Holds the reason.
     Refused(String),
 }
 
@@ -32,13 +32,7 @@ pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
         });
         let options = ConnectOptions { credentials, ..own.clone() };
         match read(&options).await {
-            Ok(info) => {
-                let Some(master) = info.follows() else { return Found::Accepted(login.cloned()) };
-                if !refuses(&ConnectOptions { address: master.clone(), ..options }).await {
-                    return Found::Accepted(login.cloned());
-                }
-                first_error.get_or_insert(format!("the master {master} refuses the server's login"));
-            }
+            Ok(_) => return Found::Accepted(login.cloned()),
             Err(StoreError::Dial(_)) => return Found::NoServer,
             Err(error) if is_lasting(&error) => {
                 first_error.get_or_insert(format!("the server can't be queried: {error}"));
@@ -52,12 +46,4 @@ pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
 /// Returns whether an error is permanent: the server rejected the credentials, or has no `INFO` command.
 fn is_lasting(error: &StoreError) -> bool {
     error.is_refused_login() || error.to_string().contains("unknown command")
-}
-
-/// Returns whether the server `peer` is reachable but rejects both the credentials in its options and unauthenticated access. The
-/// sidecar would try both.
-async fn refuses(peer: &ConnectOptions) -> bool {
-    let is_refused =
-        async |options: &ConnectOptions| read(options).await.is_err_and(|error| error.is_refused_login());
-    is_refused(peer).await && is_refused(&ConnectOptions { credentials: None, ..peer.clone() }).await
 }

@@ -64,7 +64,7 @@ mod strings;
 pub mod summary;
 mod target;
 mod templates;
-mod versions;
+pub(crate) mod versions;
 mod walk;
 mod ziplist;
 

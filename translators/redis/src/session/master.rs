@@ -66,6 +66,12 @@ impl RedisSession {
                         self.full_sync_reply(line, outdated, out);
                     }
                 }
+                Phase::CheckingHeader { reader } => {
+                    let reader = reader.clone();
+                    if !self.check_header(&reader, input, out)? {
+                        return self.bounded(input);
+                    }
+                }
                 Phase::Announced { .. } => {
                     let Some(line) = self.line(input, out)? else { return self.bounded(input) };
                     self.open_snapshot(&line, out)?;

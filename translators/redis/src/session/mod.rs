@@ -29,6 +29,7 @@
 //! | `psync` | `PSYNC`, and deciding how to handle the link |
 //! | `retry` | reconnects of previously refused replicas |
 //! | `master` | traffic from the master |
+//! | `header_check` | untranslated links whose releases are only presumed |
 //! | `dual_channel` | snapshots sent on a separate connection |
 //! | `sync` | tools that fetch snapshots, such as backup jobs |
 //! | `migrate` | `MIGRATE` connections from other servers |
@@ -36,6 +37,7 @@
 //! | `watched_client` | clients that may still request a snapshot |
 
 mod dual_channel;
+mod header_check;
 mod master;
 mod migrate;
 mod psync;
@@ -78,6 +80,9 @@ pub struct RedisSession {
     /// Whether the master's most recent conclusive reply shows the dialer to be authenticated. `None` before the first such
     /// reply.
     accepted: Option<bool>,
+    /// The dialer's latest `AUTH` command.
+    auth: Option<Command>,
+    doubts_releases: bool,
     /// The first few bytes of the master's current reply.
     reply_begin: Vec<u8>,
     /// The replica and the master, once they are known.
@@ -129,6 +134,10 @@ enum Phase {
     /// resume states listed in `outdated` are deleted.
     AskedFullSync {
         outdated: Vec<StreamKey>,
+    },
+    /// The link isn't translated, but a snapshot passes only if its header shows that `reader` can load it.
+    CheckingHeader {
+        reader: Release,
     },
     /// Waiting for the snapshot header.
     Announced {
@@ -189,6 +198,8 @@ impl RedisSession {
             limits,
             announced: Announced::default(),
             accepted: None,
+            auth: None,
+            doubts_releases: false,
             reply_begin: Vec::new(),
             ends: None,
             saved: None,
@@ -297,6 +308,21 @@ impl Session for RedisSession {
             Phase::Shadowed(shadow) => shadow.held_bytes(),
             _ => 0,
         }
+    }
+
+    fn dialer_login(&self) -> Option<(Option<&str>, &str)> {
+        if self.accepted != Some(true) {
+            return None;
+        }
+        match &self.auth.as_ref()?[..] {
+            [_, password] => Some((None, str::from_utf8(password).ok()?)),
+            [_, user, password] => Some((Some(str::from_utf8(user).ok()?), str::from_utf8(password).ok()?)),
+            _ => None,
+        }
+    }
+
+    fn doubt_releases(&mut self) {
+        self.doubts_releases = true;
     }
 
     fn position(&self) -> Option<StreamPosition> {

@@ -222,6 +222,12 @@ impl RedisSession {
 
     /// Forwards all further traffic unchanged, shadowing it if configured. `reply` is any reply that the master has already sent.
     fn pass_unrewritten(&mut self, reply: &[u8], out: &mut Effects) {
+        if self.doubts_releases
+            && let Some(reader) = self.decision().and_then(|decision| decision.target)
+        {
+            self.phase = Phase::CheckingHeader { reader };
+            return;
+        }
         match self.shadow_pair(out) {
             Some(pair) => {
                 self.phase = Phase::Shadowed(Box::new(Shadow::new(pair, self.limits)));

@@ -24,7 +24,7 @@ impl RedisSession {
         loop {
             match self.phase {
                 Phase::Over => return Ok(Flow::More),
-                Phase::Shadowed(_) => {
+                Phase::Shadowed(_) | Phase::CheckingHeader { .. } => {
                     out.send(MASTER, input.split().freeze());
                     return Ok(Flow::More);
                 }
@@ -93,6 +93,9 @@ impl RedisSession {
             CommandKind::Client | CommandKind::Step => {
                 *replies_due += 1;
                 out.send(MASTER, raw);
+                if name.eq_ignore_ascii_case(b"AUTH") {
+                    self.auth = Some(command);
+                }
             }
             CommandKind::Replconf if self.hints.near == MASTER && handshake::is_peer_question(&command) => {
                 if *replies_due > 0 || self.ends.is_none() {

@@ -1,0 +1,44 @@
+//! Determines the releases at the ends of a replica's link if a server rejects the sidecar's login.
+
+use segue_config::Credentials;
+use segue_core::Capabilities;
+
+use super::{context::RelayContext, session_host::NamedStore};
+
+/// Fills in the releases of the replica and its master from other evidence. Returns whether one of them is only presumed.
+pub async fn complete(
+    context: &RelayContext,
+    ends: &mut [NamedStore; 2],
+    login: Option<&Credentials>,
+) -> bool {
+    let directory = &context.directory;
+    let mut is_presumed = false;
+    for (name, known) in &mut *ends {
+        if known.is_some() || !directory.rejects_login(name) {
+            continue;
+        }
+        *known = directory.release_by_substitute(name, login).await;
+        if known.is_none() {
+            is_presumed = true;
+            *known = directory.remembered_release(name);
+        }
+    }
+    if !is_presumed {
+        return false;
+    }
+
+    let [(_, replica), (master_name, master)] = ends;
+    // Where nothing suggests mixed releases, the link would work without Segue, and the snapshot's header will confirm that.
+    let expects_mixed = context.sessions.translation.governing_pin(None).is_some();
+    if master.is_none() && directory.rejects_login(master_name) && !expects_mixed {
+        master.clone_from(replica);
+    }
+    // Unknown capabilities must not count as missing ones.
+    if let (Some(replica), Some(master)) = (replica, master)
+        && replica.release.short() == master.release.short()
+    {
+        replica.capabilities = Capabilities::default();
+        master.capabilities = Capabilities::default();
+    }
+    true
+}
