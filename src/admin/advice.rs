@@ -88,6 +88,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["deposed-master"], "During an upgrade, the old master has restarted as a master. The replica keeps its data.",
         "start the old master's sidecar, which demotes it, and correct the replicaof options of both servers; or, to keep the old \
          master's data instead, run REPLICAOF NO ONE on it"),
+    advice(&["unknown-tls"], "A container's files were converted, and its sidecar has no keys for the server's TLS link.",
+        "set the variables in the message, or return to the previous image"),
     advice(&["undescribed"], "A protocol description has no replacement for a value or field.",
         "complete the description of the protocol where the message indicates, copy it to all nodes, and restart their sidecars"),
     advice(&["missing-capability"], "The replica lacks a capability that a rewritten snapshot needs. Backups need `redis-cli` 6.0 or later.",

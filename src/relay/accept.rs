@@ -28,6 +28,7 @@ use super::{
     pump::Pump,
     route::{ListenerKind, Route},
     session_host::SessionHost,
+    step_aside::UNKNOWN_TLS,
     upgrade_pin::exceed_pin,
     workers::{Arrivals, WorkerGuard},
 };
@@ -171,6 +172,22 @@ async fn establish(
             return None;
         }
     };
+    let is_plain_outbound =
+        matches!(route.configured.to, LinkTarget::Peer(_)) && !route.configured.bus && !route.dialer_tls;
+    if is_plain_outbound
+        && context.stop.run_until_cancelled(context.step_aside.is_unknown_tls(&dialer)).await?
+    {
+        let detail = "the link uses TLS, and the sidecar has no keys to translate it: set REDIS_TLS_ENABLED=yes, \
+                      REDIS_TLS_CERT_FILE, REDIS_TLS_KEY_FILE and REDIS_TLS_CA_FILE in the server's container";
+        context.refuse(
+            context.links.new_id(),
+            &route.configured,
+            Some(route.label),
+            UNKNOWN_TLS,
+            detail.to_owned(),
+        );
+        return None;
+    }
     if context.step_aside.is_due_for_tls() {
         (route.dialer_tls, route.listener_tls) = (false, false);
         if let Some(unsaid) = context.log_allowed("without tls") {

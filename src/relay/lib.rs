@@ -464,9 +464,11 @@ impl RelayContext {
     /// Marks the config as inferred rather than written by an operator, so it may be wrong. If a server can't be queried or TLS
     /// fails, replication then passes through unchanged, as it would without Segue. The local server is expected to start after
     /// the sidecar.
+    ///
+    /// `converted_for` returns the server's release if its files were converted, in which case such links stay refused.
     #[doc(hidden)]
-    pub fn distrust_config(&self) {
-        self.step_aside.allow();
+    pub fn distrust_config(&self, converted_for: step_aside::ConvertedFor) {
+        self.step_aside.allow(converted_for);
         self.directory.expect_own_start();
     }
 
@@ -497,7 +499,7 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
-        .chain([unfit_master::EMPTY, unfit_master::DEPOSED])
+        .chain([unfit_master::EMPTY, unfit_master::DEPOSED, step_aside::UNKNOWN_TLS])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

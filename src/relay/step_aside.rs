@@ -2,14 +2,21 @@
 //! inferred, as in a Kubernetes pod, and so may be wrong.
 //!
 //! Such a link is still refused for a short while first, because the cause may be a server that is starting up or a secret that
-//! has just been rotated.
+//! has just been rotated. It stays refused if Segue has converted the server's files, because a newer master would then empty it.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::OnceLock,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
+use segue_core::Release;
+use tokio::net::TcpStream;
+
+/// The `reason` label for TLS links of a converted server that the sidecar has no keys for.
+pub const UNKNOWN_TLS: &str = "unknown-tls";
+/// The first byte of a TLS connection.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// How long failures must persist before the relay gives up and passes links through.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -39,21 +46,37 @@ impl Streak {
     }
 }
 
-#[derive(Debug, Default)]
+/// Returns the release for which the local server's files were converted, if they were.
+pub type ConvertedFor = Box<dyn Fn() -> Option<Release> + Send + Sync>;
+
+#[derive(Default)]
 pub struct StepAside {
-    is_allowed: AtomicBool,
+    /// Set if the config was inferred.
+    converted_for: OnceLock<ConvertedFor>,
     tls_failures: Mutex<Option<Streak>>,
 }
 
 impl StepAside {
-    pub fn allow(&self) {
-        self.is_allowed.store(true, Relaxed);
+    pub fn allow(&self, converted_for: ConvertedFor) {
+        self.converted_for.get_or_init(|| converted_for);
+    }
+
+    pub fn converted_for(&self) -> Option<Release> {
+        self.converted_for.get()?()
+    }
+
+    /// Returns whether a connection that the sidecar takes for a plain one is a converted server's TLS link, which would pass
+    /// untranslated. For such a server, this waits for the first byte.
+    pub async fn is_unknown_tls(&self, dialer: &TcpStream) -> bool {
+        let mut first = [0];
+        self.converted_for().is_some() && dialer.peek(&mut first).await.is_ok() && first == [TLS_HANDSHAKE]
     }
 
     /// Returns whether the streak of `failures` has lasted long enough for the relay to fall back to passing the link through
     /// untranslated. Always false unless that fallback is enabled.
     pub fn is_due(&self, failures: Option<Streak>) -> bool {
-        self.is_allowed.load(Relaxed) && failures.is_some_and(|streak| streak.is_lasting(Instant::now()))
+        failures.is_some_and(|streak| streak.is_lasting(Instant::now()))
+            && self.converted_for.get().is_some_and(|release| release().is_none())
     }
 
     pub fn on_tls_failure(&self) {
@@ -64,7 +87,7 @@ impl StepAside {
     /// Returns whether TLS has been failing long enough that the sidecar should stop terminating it and let the servers negotiate
     /// it end to end.
     pub fn is_due_for_tls(&self) -> bool {
-        self.is_allowed.load(Relaxed) && self.is_due(*self.tls_failures.lock())
+        self.converted_for.get().is_some() && self.is_due(*self.tls_failures.lock())
     }
 }
 

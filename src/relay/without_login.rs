@@ -1,7 +1,9 @@
 //! Determines the releases at the ends of a replica's link if a server rejects the sidecar's login.
 
+use segue_api::ReleaseSource;
 use segue_config::Credentials;
 use segue_core::Capabilities;
+use segue_store::directory::ResolvedRelease;
 
 use super::{context::RelayContext, session_host::NamedStore};
 
@@ -20,7 +22,15 @@ pub async fn complete(
         *known = directory.release_by_substitute(name, login).await;
         if known.is_none() {
             is_presumed = true;
-            *known = directory.remembered_release(name);
+            *known = match context.step_aside.converted_for() {
+                Some(binary) if name == directory.own_name() => Some(ResolvedRelease::new(
+                    context.protocol(),
+                    binary,
+                    ReleaseSource::Config,
+                    Capabilities::default(),
+                )),
+                _ => directory.remembered_release(name),
+            };
         }
     }
     if !is_presumed {
@@ -29,7 +39,8 @@ pub async fn complete(
 
     let [(_, replica), (master_name, master)] = ends;
     // Where nothing suggests mixed releases, the link would work without Segue, and the snapshot's header will confirm that.
-    let expects_mixed = context.sessions.translation.governing_pin(None).is_some();
+    let expects_mixed = context.sessions.translation.governing_pin(None).is_some()
+        || context.step_aside.converted_for().is_some();
     if master.is_none() && directory.rejects_login(master_name) && !expects_mixed {
         master.clone_from(replica);
     }

@@ -171,7 +171,10 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
         .context()
         .serve_fixed_address(fixed_address::addresses(&bound), segue_intercept::replicas::remembered(&bound));
     if origin == Origin::Derived {
-        relay.context().distrust_config();
+        let state_dir = bound.state.dir.clone();
+        relay.context().distrust_config(Box::new(move || {
+            Some(crate::cli::container::server::converted(&state_dir)?.release)
+        }));
     }
     if let Some(pin) = relay.context().translation().spoken.filter(|pin| pin.orphaned) {
         tracing::error!(

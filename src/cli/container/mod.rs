@@ -123,13 +123,28 @@ pub async fn ready(
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
     let (config, directory, _state) = load(&args.target, known, environment)?;
-    let mut checked = match ready::check(&directory.own_options().await.map_err(Failure::failed)?).await {
-        Readiness::Ready => Ok(()),
-        Readiness::NotReady(reason) => Err(reason),
-        Readiness::NoServer(reason) if environment("SEGUE_POD").is_none() || is_starting(&config) => {
+    let own = directory.own_options().await.map_err(Failure::failed)?;
+    let converted = server::converted(&config.state.dir);
+    let unproven = converted.as_ref().filter(|converted| !converted.has_served);
+    let mut checked = match (ready::check(&own).await, unproven) {
+        (Readiness::Ready, _) => {
+            match converted {
+                Some(converted) if ready::has_readable_master(&own).await => converted.forget(),
+                Some(converted) => converted.mark_served(),
+                None => {}
+            }
+            Ok(())
+        }
+        (Readiness::NoServer(reason) | Readiness::Unknown(reason), Some(converted)) => Err(format!(
+            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. To continue at \
+             the risk that a newer master empties it, delete {}",
+            converted.file.display()
+        )),
+        (Readiness::NotReady(reason), _) => Err(reason),
+        (Readiness::NoServer(reason), None) if environment("SEGUE_POD").is_none() || is_starting(&config) => {
             Err(reason)
         }
-        Readiness::NoServer(reason) | Readiness::Unknown(reason) => {
+        (Readiness::NoServer(reason) | Readiness::Unknown(reason), None) => {
             progress::on_stderr()(Event::Warning(format!("{reason}; Segue doesn't hold up the rollout")));
             Ok(())
         }

@@ -15,7 +15,7 @@ use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
     Environment,
-    prepare::{self, Lock, Start, stand_in},
+    prepare::{self, Lock, MasterCheck, Start, stand_in},
 };
 use segue_ops::{Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
@@ -148,6 +148,7 @@ async fn make_fit(
         loss: loss.into(),
         modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
+        master_check: master_check(environment),
     };
     // The first process of a container ignores signals for which it has no handler.
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;
@@ -157,6 +158,19 @@ async fn make_fit(
         prepared = prepare::run(&options, progress) => Ok(prepared?),
         _ = interrupt.recv() => interrupted(),
         _ = terminate.recv() => interrupted(),
+    }
+}
+
+fn master_check(environment: Environment<'_>) -> MasterCheck {
+    // YAML reads an unquoted `off` as false.
+    if environment("SEGUE_MASTER_CHECK")
+        .is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
+    {
+        MasterCheck::Off
+    } else if environment("SEGUE_POD").is_some() {
+        MasterCheck::Lenient
+    } else {
+        MasterCheck::Strict
     }
 }
 

@@ -15,7 +15,7 @@ use segue_base::atomic_file;
 use segue_config::{
     ADMIN_DEFAULT, Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
 };
-use segue_container::{Access, Environment, Given, Login, ServerCommand};
+use segue_container::{Access, Environment, Given, Login, ServerCommand, converted::Converted};
 use segue_ops::{Error, Event, Progress, token};
 use toml::{Table, Value, toml};
 
@@ -72,6 +72,11 @@ pub(super) fn loss_or_default(environment: Environment<'_>, progress: &Progress)
         )));
         LossChoice::Refuse
     })
+}
+
+/// Returns the note of a conversion in the data directory of the sidecar that has this state directory.
+pub(crate) fn converted(state_dir: &Path) -> Option<Converted> {
+    Converted::find(fs::read_to_string(state_dir.join(PREPARED_DIR)).ok()?.as_ref())
 }
 
 impl ServerArgs {

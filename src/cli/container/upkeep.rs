@@ -22,7 +22,7 @@ use segue_store::directory::NodeDirectory;
 use tokio::sync::Mutex;
 use toml::{Table, Value};
 
-use super::server::{PodArgs, link, set_login, write};
+use super::server::{PodArgs, converted, link, set_login, write};
 use crate::cli::{Failure, store_access};
 
 /// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
@@ -73,7 +73,7 @@ async fn hold_lock(dir: Option<String>) {
 }
 
 /// Keeps the sidecar configured with whichever of the container's credentials the server accepts. If it rejects all of them,
-/// translation is turned off and traffic passes through unchanged.
+/// translation is turned off and traffic passes through unchanged, unless the server's files were converted.
 async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> Option<String>) {
     let mut applied = None;
     let mut warn_at = Some(Instant::now() + super::SERVER_WAIT);
@@ -90,11 +90,15 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
             tokio::time::sleep(if found == Found::NoServer { START_PERIOD } else { LOGIN_PERIOD }).await;
             continue;
         }
-        let wanted = (found, access.sentinel_password);
+        let steps_aside =
+            matches!(found, Found::Refused(_)) && live.file.parent().and_then(converted).is_none();
+        let wanted = Wanted { found, sentinel_password: access.sentinel_password, steps_aside };
         if applied.as_ref() != Some(&wanted) {
-            match live.edit(|config, dir| apply(config, dir, &wanted.0, wanted.1.as_ref())).await {
+            match live.edit(|config, dir| apply(config, dir, &wanted)).await {
                 Ok(()) => {
-                    if let Found::Refused(why) = &wanted.0 {
+                    if let Found::Refused(why) = &wanted.found
+                        && steps_aside
+                    {
                         tracing::warn!(
                             "nothing is translated, because {why}; set SEGUE_PASSWORD in the server's container"
                         );
@@ -108,18 +112,23 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
     }
 }
 
-fn apply(
-    config: &mut Table,
-    dir: &Path,
-    found: &Found,
-    sentinel_password: Option<&Secret>,
-) -> Result<(), String> {
+/// What the sidecar's config should reflect.
+#[derive(PartialEq)]
+struct Wanted {
+    found: Found,
+    sentinel_password: Option<Secret>,
+    steps_aside: bool,
+}
+
+fn apply(config: &mut Table, dir: &Path, wanted: &Wanted) -> Result<(), String> {
+    let Wanted { found, sentinel_password, steps_aside } = wanted;
     if let Some(Value::Table(translation)) = config.get_mut("translation") {
         translation.remove("mode");
-        translation.extend(matches!(found, Found::Refused(_)).then(|| ("mode".to_owned(), "off".into())));
+        translation.extend(steps_aside.then(|| ("mode".to_owned(), "off".into())));
     }
     if let (Found::Accepted(login), Some(Value::Table(node))) = (found, config.get_mut("node")) {
-        set_login(node, dir, login.as_ref(), sentinel_password).map_err(|error| error.to_string())?;
+        set_login(node, dir, login.as_ref(), sentinel_password.as_ref())
+            .map_err(|error| error.to_string())?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `command` | extracts the server's settings from the container's command and environment |
 //! | [`prepare`] | converts the data directory for the server that is about to start |
+//! | [`converted`] | records a conversion, after which the other components may not step aside |
 //! | [`login`] | finds credentials that the server accepts |
 //! | [`ready`] | decides whether a rollout may continue |
 //! | [`front`] | lets the sidecar take over the server's address where connections can't be intercepted |
@@ -14,6 +15,7 @@
 //! | [`survey`] | checks a namespace before a rollout |
 
 mod command;
+pub mod converted;
 pub mod front;
 mod fuzz;
 pub mod inject;

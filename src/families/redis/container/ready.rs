@@ -1,14 +1,16 @@
 //! Decides whether a rollout may continue to the next server.
 //!
 //! The rollout is held back only if a replica is known to be missing its master's data, since that replica may soon be the only
-//! server left. Cases that Segue can't determine are left to the pod's own probes.
+//! server left. Cases that Segue can't determine are left to the pod's own probes, unless it has converted the server's files.
 
 use std::time::Duration;
 
+use segue_core::Release;
 use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
+use segue_redis::releases;
 use segue_store::driver::ConnectOptions;
 
 /// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
@@ -93,6 +95,25 @@ fn judge(replica: &Info, master: &Master) -> Readiness {
 /// Returns whether a replica can sync from this server, because it is either a master or connected to one.
 fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
+}
+
+/// Returns whether the server is in sync with a master whose snapshots it can load without translation.
+pub async fn has_readable_master(own: &ConnectOptions) -> bool {
+    let both = async {
+        let replica = read(own).await.ok().filter(serves)?;
+        let master = read(&ConnectOptions { address: replica.follows()?, ..own.clone() }).await.ok()?;
+        release_of(&master).zip(release_of(&replica))
+    };
+    both.await.is_some_and(|(master, replica)| is_readable(&master, &replica))
+}
+
+pub(crate) fn is_readable(master: &Release, replica: &Release) -> bool {
+    master.short() == replica.short() || releases::reads_snapshots(master, replica)
+}
+
+pub(crate) fn release_of(info: &Info) -> Option<Release> {
+    let version = info.version()?;
+    releases::recognize(&version.store, &version.version)
 }
 
 pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {

@@ -82,28 +82,34 @@ pub(super) fn has_writer(path: &Path) -> bool {
     })
 }
 
-/// Reports progress while waiting for another server to stop using the directory.
+/// Reports why the preparation is waiting.
 pub(super) struct Waiting<'a> {
     dir: &'a Path,
     progress: &'a Progress,
-    explained_at: Option<Instant>,
+    explained: Option<(String, Instant)>,
 }
 
 impl<'a> Waiting<'a> {
     pub fn new(dir: &'a Path, progress: &'a Progress) -> Self {
-        Self { dir, progress, explained_at: None }
+        Self { dir, progress, explained: None }
     }
 
+    /// Explains that another server is using the directory.
     pub fn explain(&mut self) {
-        if self.explained_at.is_some_and(|at| at.elapsed() < EXPLAIN_PERIOD) {
-            return;
-        }
-        self.explained_at = Some(Instant::now());
-        (self.progress)(Event::Warning(format!(
-            "waiting: the files in {} need a conversion, but another server is using them. Stop that server; \
-             a Deployment needs the strategy Recreate",
+        self.explain_with(&format!(
+            "the files in {} need a conversion, but another server is using them. Stop that server; a Deployment needs the \
+             strategy Recreate",
             self.dir.display()
-        )));
+        ));
+    }
+
+    pub fn explain_with(&mut self, reason: &str) {
+        let is_recent =
+            |(earlier, at): &(String, Instant)| earlier == reason && at.elapsed() < EXPLAIN_PERIOD;
+        if !self.explained.as_ref().is_some_and(is_recent) {
+            self.explained = Some((reason.to_owned(), Instant::now()));
+            (self.progress)(Event::Warning(format!("waiting: {reason}")));
+        }
     }
 
     pub async fn pause(&self) {

@@ -12,11 +12,13 @@
 //! | `decide` | chooses what to convert, as a pure function |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
+//! | `master` | checks that a replica will be able to sync afterwards |
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
 mod decide;
 mod lock;
+mod master;
 mod modules;
 mod observe;
 pub mod stand_in;
@@ -28,21 +30,26 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
     thread,
+    time::Duration,
 };
 
 use segue_core::LossPolicy;
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
+use crate::converted::Converted;
 use decide::{Ignored, Plan};
 pub use lock::Lock;
 use lock::Waiting;
+use master::Master;
 use observe::Target;
 use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
 /// copy would mislead 0.3.0.
 const RELEASE_NOTE: &str = ".segue-release";
+/// Interval between queries of a master that a replica is waiting for.
+const MASTER_PERIOD: Duration = Duration::from_secs(1);
 
 /// Options for `segue prepare`. See the command's help for details.
 pub struct Options {
@@ -55,6 +62,17 @@ pub struct Options {
     pub modules: Option<Vec<String>>,
     /// A hint for error messages that explains how to accept data loss in the current environment.
     pub how_to_accept: String,
+    pub master_check: MasterCheck,
+}
+
+/// When a replica with converted files waits for its master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MasterCheck {
+    Off,
+    /// Only while the master is known to be unreadable. In a pod, the sidecar starts later and guards the link itself.
+    Lenient,
+    /// Until the master is known to be readable or translated.
+    Strict,
 }
 
 /// How the server is started after the directory has been prepared.
@@ -121,12 +139,18 @@ impl Preparation<'_> {
         let Self { options, target, progress, .. } = self;
         if Swap::is_interrupted(&target.dir) {
             self.await_exclusive_use(waiting).await;
-            Swap::recover(&target.dir)?.inspect(|originals| self.mention(originals));
+            if let Some(originals) = Swap::recover(&target.dir)? {
+                self.record_conversion(&originals)?;
+                self.mention(&originals);
+            }
             return Ok(Attempt::Disturbed);
         }
         let observed = target.fingerprint();
         let plan = self.plan().await?;
         let edits = apply::text_edits(target);
+        if self.await_master(&plan, waiting).await == Attempt::Disturbed {
+            return Ok(Attempt::Disturbed);
+        }
         if plan.conversions.is_empty() && edits.is_empty() {
             if Swap::is_staged(&target.dir) && self.has_exclusive_use() {
                 drop(Swap::new(&target.dir));
@@ -151,8 +175,54 @@ impl Preparation<'_> {
             return Ok(Attempt::Disturbed);
         }
         self.warn(plan.warnings.into_iter().chain(staged?));
-        swap.commit(&target.release)?.inspect(|originals| self.mention(originals));
+        if let Some(originals) = swap.commit(&target.release)? {
+            if !plan.conversions.is_empty() {
+                self.record_conversion(&originals)?;
+            }
+            self.mention(&originals);
+        }
         Ok(Attempt::Done)
+    }
+
+    /// Waits while the server is a replica that owes its start to a conversion, and that its master might empty.
+    async fn await_master(&self, plan: &Plan, waiting: &mut Waiting<'_>) -> Attempt {
+        let Self { options, target, .. } = self;
+        let is_off = options.master_check == MasterCheck::Off;
+        let mut earlier = Converted::find(&target.dir);
+        if let Some(outdated) =
+            earlier.take_if(|earlier| is_off || earlier.release.short() != target.release.short())
+        {
+            outdated.forget();
+        }
+        if is_off || plan.conversions.is_empty() && earlier.is_none() {
+            return Attempt::Done;
+        }
+        let mut attempt = Attempt::Done;
+        loop {
+            let danger = match master::examine(target).await {
+                Master::Unreadable(danger) => danger,
+                Master::Unknown(danger) if options.master_check == MasterCheck::Strict => danger,
+                Master::Readable => {
+                    earlier.into_iter().for_each(Converted::forget);
+                    return attempt;
+                }
+                Master::None | Master::Translated | Master::Unknown(_) => return attempt,
+            };
+            waiting.explain_with(&format!(
+                "{danger}. Start the master with this image too, or add a sidecar that translates. To start anyway, set \
+                 SEGUE_MASTER_CHECK=off"
+            ));
+            attempt = Attempt::Disturbed;
+            tokio::time::sleep(MASTER_PERIOD).await;
+        }
+    }
+
+    /// Leaves a note for later starts and for the sidecar, unless the operator has taken over that responsibility.
+    fn record_conversion(&self, originals: &Path) -> Result<(), Error> {
+        if self.options.start == Start::None || self.options.master_check == MasterCheck::Off {
+            return Ok(());
+        }
+        Converted::record(originals, &self.target.release).map_err(Error::cannot("write", originals))
     }
 
     /// Reads the files and plans the conversions. This runs on a separate thread so that a signal can interrupt the wait.

@@ -43,7 +43,7 @@ pub(super) struct Target {
     pub dir: PathBuf,
     /// The `rename-command` pairs: each command and its new name.
     pub renamed: Vec<(String, String)>,
-    command: ServerCommand,
+    pub command: ServerCommand,
     modules: Modules,
     /// Whether to drop keys whose type belongs to a module that the server lacks. If they are kept, the server fails to start, as
     /// it would without Segue.

@@ -18,6 +18,7 @@ use segue_ops::Error;
 use serde::{Deserialize, Serialize};
 
 use super::observe::written_at;
+use crate::converted::ORIGINALS;
 
 const STAGING: &str = ".segue-staging";
 const PLAN: &str = "plan.json";
@@ -124,7 +125,7 @@ impl<'a> Swap<'a> {
 
     fn write_plan(&mut self, release: &Release) -> io::Result<Plan> {
         // Earlier originals may be the only copy of content whose loss was accepted.
-        let mut names = (1..).map(|number| PathBuf::from(format!("segue-originals-{number}")));
+        let mut names = (1..).map(|number| PathBuf::from(format!("{ORIGINALS}{number}")));
         let originals = names.find(|name| !self.dir.join(name).exists()).unwrap_or_default();
         let plan =
             Plan { release: release.to_string(), originals, renames: std::mem::take(&mut self.renames) };

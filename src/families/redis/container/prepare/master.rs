@@ -1,0 +1,97 @@
+//! Checks that a replica whose files need or have had a conversion will be able to sync from its master.
+
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
+
+use segue_base::{
+    net,
+    tls::{AuthClients, Files, Keys, TlsOptions},
+};
+use segue_config::{Credentials, Secret, StoreAddress, intercept::OUTBOUND_LISTEN_PORT_DEFAULT};
+use segue_family_redis::connection::Connection;
+use segue_store::driver::ConnectOptions;
+
+use super::observe::Target;
+use crate::{ServerCommand, ready};
+
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+
+pub(super) enum Master {
+    /// The server's options specify none.
+    None,
+    /// The replica can read what it sends.
+    Readable,
+    Translated,
+    /// A sync would empty the replica. Holds the explanation.
+    Unreadable(String),
+    /// The master can't be queried. Holds the explanation.
+    Unknown(String),
+}
+
+pub(super) async fn examine(target: &Target) -> Master {
+    let Some(options) = options(&target.command) else { return Master::None };
+    let (address, own) = (&options.address, &target.release);
+    let release = ready::read(&options).await.map(|info| ready::release_of(&info));
+    match release {
+        Ok(Some(release)) if ready::is_readable(&release, own) => Master::Readable,
+        _ if is_redirected(address).await || has_sidecar(&options).await => Master::Translated,
+        Ok(Some(release)) => Master::Unreadable(format!(
+            "the master {address} runs {release}, and nothing translates for {own}, so a sync would empty this replica"
+        )),
+        Ok(None) => Master::Unknown(format!(
+            "the master {address} runs an unknown release, so a sync might empty this replica"
+        )),
+        Err(error) => Master::Unknown(format!(
+            "the master {address} can't be queried for its release ({error}), so a sync might empty this replica"
+        )),
+    }
+}
+
+/// Returns the options with which the server would connect to its master.
+fn options(command: &ServerCommand) -> Option<ConnectOptions> {
+    let master = command.text("replicaof")?;
+    let (host, port) = master.split_once(' ')?;
+    let credentials = command.text("masterauth").map(|password| Credentials {
+        username: command.text("masteruser"),
+        password_file: PathBuf::new(),
+        password: Secret::new(password),
+    });
+    Some(ConnectOptions {
+        address: StoreAddress::from_parts(host, port)?,
+        credentials,
+        keys: if command.flag("tls-replication") == Some(true) { keys(command) } else { None },
+        mark: None,
+        limit: ANSWER_TIME_MAX,
+        bytes_max: None,
+    })
+}
+
+fn keys(command: &ServerCommand) -> Option<Arc<Keys>> {
+    let file = |option: &str| command.text(option).map(PathBuf::from);
+    let files = Files {
+        certificate: file("tls-client-cert-file").or_else(|| file("tls-cert-file"))?,
+        key: file("tls-client-key-file").or_else(|| file("tls-key-file"))?,
+        ca: file("tls-ca-cert-file")?,
+    };
+    Keys::read(TlsOptions { files, auth_clients: AuthClients::Yes, verify_name: false }).ok().map(Arc::new)
+}
+
+/// Returns whether a connection to the master arrives at a sidecar in this network namespace.
+async fn is_redirected(master: &StoreAddress) -> bool {
+    let Ok(connection) = net::dial(&master.to_string(), ANSWER_TIME_MAX).await else { return false };
+    let Ok(source) = connection.local_addr() else { return false };
+    let ports = [OUTBOUND_LISTEN_PORT_DEFAULT, source.port()].map(|port| format!(":{port:04X}"));
+    let is_other_end = |socket: &str| {
+        let local_and_remote = socket.split_whitespace().skip(1);
+        local_and_remote.zip(&ports).filter(|(address, port)| address.ends_with(*port)).count() == ports.len()
+    };
+    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(fs::read_to_string);
+    tables.any(|table| table.lines().any(is_other_end))
+}
+
+/// Returns whether a sidecar in front of the master would translate for a replica, by asking as a replica's sidecar does.
+async fn has_sidecar(master: &ConnectOptions) -> bool {
+    let Ok(mut connection) = Connection::open(master).await else { return false };
+    let mut handshake = redis::pipe();
+    handshake.cmd("REPLCONF").arg(&["capa", "eof", "capa", "psync2"]).cmd("REPLCONF").arg(&["segue", "1"]);
+    connection.ask_all::<()>(&handshake).await.is_ok()
+}
