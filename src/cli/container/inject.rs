@@ -25,6 +25,8 @@ Annotations of a pod:
                             under an operator
   segue/mode                intercept or front
   segue/loss                degrade drops content that the release can't hold
+  segue/volume-free-after   seconds until a Deployment's previous pod has
+                            stopped [default: derived from its strategy]
   segue/container           the server's container [default: the one with a
                             Redis or Valkey image]
   segue/port                [default: 6379 or the first that the container

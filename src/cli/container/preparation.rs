@@ -15,7 +15,7 @@ use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
     Environment,
-    prepare::{self, Lock, MasterCheck, Start, stand_in},
+    prepare::{self, Lock, MasterCheck, Predecessor, Start, stand_in},
 };
 use segue_ops::{Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
@@ -149,6 +149,7 @@ async fn make_fit(
         modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
         master_check: master_check(environment),
+        predecessor: Predecessor::of(environment),
     };
     // The first process of a container ignores signals for which it has no handler.
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;

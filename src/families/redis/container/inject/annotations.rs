@@ -22,6 +22,7 @@ fn expectation(name: &str, value: &str) -> Option<&'static str> {
         "loss" => (["refuse", "degrade"].contains(&&*value.to_lowercase()), "refuse or degrade"),
         "port" | "metrics-port" => (value.parse::<u16>().is_ok_and(|port| port > 0), "a number in quotes"),
         "cpu" | "memory" => (quantity(value).is_some(), "a quantity such as 100m or 256Mi"),
+        "volume-free-after" => (value.parse::<u32>().is_ok(), "a number of seconds in quotes"),
         "data-dir" => (value.starts_with('/'), "an absolute path"),
         "container" => (!value.is_empty(), "the name of a container"),
         _ => (false, "one of the names in `segue inject --help`"),

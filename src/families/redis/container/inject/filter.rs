@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{
     Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term, annotations,
     input::{Pod, items},
-    patch,
+    patch, predecessor,
 };
 
 #[derive(Debug, Default)]
@@ -94,6 +94,9 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Ve
             (Some(Value::Object(fields)), _) => drop(fields.insert(key.to_owned(), value.value(&pod))),
             _ => {}
         }
+    }
+    if resource["kind"] == "Deployment" {
+        predecessor::annotate(resource);
     }
     1
 }

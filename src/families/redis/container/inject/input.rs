@@ -39,6 +39,8 @@ pub(super) enum Input {
     MetricsPortText,
     DataDir,
     HasData,
+    /// Whether the data directory is a volume that no other pod can have.
+    HasOwnData,
     IsFront,
     Intercepts,
     HandsOver,
@@ -130,6 +132,11 @@ impl Input {
             Self::MetricsPortText => format!("string({})", Self::MetricsPort.cel()),
             Self::DataDir => "variables.dir".to_owned(),
             Self::HasData => "variables.dir != ''".to_owned(),
+            Self::HasOwnData => format!(
+                "{}.exists(m, m.mountPath == variables.dir && \
+                 object.spec.volumes.exists(v, v.name == m.name && (has(v.emptyDir) || has(v.ephemeral))))",
+                Self::Mounts.cel()
+            ),
             Self::IsFront => "variables.front".to_owned(),
             Self::Intercepts => "!variables.front".to_owned(),
             Self::HandsOver => {
@@ -190,6 +197,7 @@ impl<'a> Pod<'a> {
             Input::MetricsPortText => self.metrics_port().to_string().into(),
             Input::DataDir => self.data_dir().into(),
             Input::HasData => (!self.data_dir().is_empty()).into(),
+            Input::HasOwnData => self.has_own_data().into(),
             Input::IsFront => self.is_front.into(),
             Input::Intercepts => (!self.is_front).into(),
             Input::HandsOver => {
@@ -206,6 +214,16 @@ impl<'a> Pod<'a> {
         let default =
             if recognize::has_only_products(self.pod) { METRICS_PORT_DEFAULT } else { METRICS_PORT_RARE };
         given.and_then(|text| text.parse().ok()).filter(|port| *port < u16::MAX).unwrap_or(default)
+    }
+
+    fn has_own_data(&self) -> bool {
+        let spec = &self.pod["spec"];
+        let mounts = items(&spec["containers"][self.index]["volumeMounts"]);
+        let Some(mount) = mounts.iter().find(|mount| mount["mountPath"] == self.data_dir()) else {
+            return false;
+        };
+        let volume = items(&spec["volumes"]).iter().find(|volume| volume["name"] == mount["name"]);
+        volume.is_some_and(|volume| volume["emptyDir"].is_object() || volume["ephemeral"].is_object())
     }
 
     fn data_dir(&self) -> &str {

@@ -7,6 +7,7 @@ mod annotations;
 mod filter;
 mod input;
 mod policy;
+pub(crate) mod predecessor;
 mod recognize;
 mod resources;
 mod summary;
@@ -98,6 +99,11 @@ fn patch(image: &str) -> Vec<Add> {
         from_pod("SEGUE_POD_IP", "status.podIP"),
         from_pod("SEGUE_LOSS", "metadata.annotations['segue/loss']"),
     ]);
+    let predecessor = json!([
+        from_pod("SEGUE_TEMPLATE_HASH", "metadata.labels['pod-template-hash']"),
+        from_pod("SEGUE_VOLUME_FREE_AFTER", &format!("metadata.annotations['{}']", predecessor::ANNOTATION)),
+    ]);
+    let variables = join![variables, choose(HasOwnData, list![], predecessor)];
     let settings = list![
         object! { "name": "SEGUE_DATA_DIR", "value": DataDir },
         object! { "name": "SEGUE_METRICS_PORT", "value": MetricsPortText },

@@ -3,9 +3,11 @@
 use segue_ops::Error;
 use serde_json::{Value, json};
 
-use super::{Add, NAME, Term, filter::to_yaml, input, patch};
+use super::{Add, NAME, Term, filter::to_yaml, input, patch, predecessor};
 
-/// Returns the YAML of the policy, and of its binding to namespaces labeled `segue=enabled`.
+const DEPLOYMENTS: &str = "segue-deployments";
+
+/// Returns the YAML of the policies, and of their bindings to namespaces labeled `segue=enabled`.
 ///
 /// # Errors
 /// Fails if YAML serialization fails.
@@ -13,16 +15,18 @@ pub fn policy(image: &str, is_front: bool, api_version: &str) -> Result<String, 
     let operations: Vec<_> = patch(image).iter().map(Add::cel).collect();
     let variables = input::cel_variables(is_front)
         .map(|(name, expression)| json!({ "name": name, "expression": expression }));
-    let resource = |kind: &str, spec: Value| {
+    let resource = |kind: &str, name: &str, spec: Value| {
         let version = format!("admissionregistration.k8s.io/{api_version}");
-        to_yaml(&json!({ "apiVersion": version, "kind": kind, "metadata": { "name": NAME }, "spec": spec }))
+        to_yaml(&json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name }, "spec": spec }))
     };
     let pods =
         json!({ "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"] });
+    let constraints = json!({ "resourceRules": [pods] });
+    let is_wanted = json!({ "name": "has-a-server", "expression": input::cel_is_wanted() });
     let policy = json!({
-        "matchConstraints": { "resourceRules": [pods] },
+        "matchConstraints": constraints,
         "matchConditions": [
-            { "name": "has-a-server", "expression": input::cel_is_wanted() },
+            is_wanted,
             { "name": "lacks-segue", "expression": format!("!object.spec.?volumes.orValue([]).exists(v, v.name == '{NAME}')") },
         ],
         // A pod that starts without Segue may lose its data.
@@ -31,9 +35,18 @@ pub fn policy(image: &str, is_front: bool, api_version: &str) -> Result<String, 
         "variables": variables,
         "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": operations.join(" +\n") } }],
     });
-    let binding = json!({ "policyName": NAME, "matchResources": { "namespaceSelector": { "matchLabels": { NAME: "enabled" } } } });
-    Ok([resource("MutatingAdmissionPolicy", policy)?, resource("MutatingAdmissionPolicyBinding", binding)?]
-        .join("---\n"))
+    let namespaces = json!({ "namespaceSelector": { "matchLabels": { NAME: "enabled" } } });
+    let binding = json!({ "policyName": NAME, "matchResources": namespaces });
+    let every_deployment = json!({ "selector": {}, "parameterNotFoundAction": "Allow" });
+    let deployments_binding =
+        json!({ "policyName": DEPLOYMENTS, "matchResources": namespaces, "paramRef": every_deployment });
+    let documents = [
+        resource("MutatingAdmissionPolicy", NAME, policy)?,
+        resource("MutatingAdmissionPolicyBinding", NAME, binding)?,
+        resource("MutatingAdmissionPolicy", DEPLOYMENTS, predecessor::policy(&constraints, &is_wanted))?,
+        resource("MutatingAdmissionPolicyBinding", DEPLOYMENTS, deployments_binding)?,
+    ];
+    Ok(documents.join("---\n"))
 }
 
 impl Add {

@@ -13,6 +13,7 @@
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `master` | checks that a replica will be able to sync afterwards |
+//! | `predecessor` | knows whether a Deployment's previous pod may still be running |
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
@@ -21,6 +22,7 @@ mod lock;
 mod master;
 mod modules;
 mod observe;
+mod predecessor;
 pub mod stand_in;
 mod swap;
 
@@ -43,6 +45,7 @@ pub use lock::Lock;
 use lock::Waiting;
 use master::Master;
 use observe::Target;
+pub use predecessor::Predecessor;
 use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
@@ -63,6 +66,7 @@ pub struct Options {
     /// A hint for error messages that explains how to accept data loss in the current environment.
     pub how_to_accept: String,
     pub master_check: MasterCheck,
+    pub predecessor: Predecessor,
 }
 
 /// When a replica with converted files waits for its master.
@@ -158,12 +162,18 @@ impl Preparation<'_> {
             self.warn(plan.warnings);
             return Ok(Attempt::Done);
         }
-        if !self.has_exclusive_use() {
+        let is_in_use = !self.has_exclusive_use();
+        if is_in_use || self.may_have_hidden_writer(waiting) {
             if edits.is_empty() && plan.conversions.iter().all(|conversion| !conversion.is_required) {
-                self.warn(["another server is using the directory, so nothing was converted".to_owned()]);
+                self.warn(["another server may be using the directory, so nothing was converted".to_owned()]);
                 return Ok(Attempt::Done);
             }
-            self.await_exclusive_use(waiting).await;
+            if is_in_use {
+                waiting.has_seen_user = true;
+                self.await_exclusive_use(waiting).await;
+            } else {
+                self.await_predecessor(waiting).await;
+            }
             return Ok(Attempt::Disturbed);
         }
 
@@ -246,7 +256,26 @@ impl Preparation<'_> {
     }
 
     fn has_exclusive_use(&self) -> bool {
-        self.lock.try_exclusive() && !self.target.paths().iter().any(|path| lock::has_writer(path))
+        self.lock.try_exclusive()
+            && !self.target.paths().iter().any(|path| lock::is_written(path) == Some(true))
+    }
+
+    /// Returns whether the previous server may be running although nothing on the volume shows that. It would show if it held
+    /// Segue's lock or an append-only file.
+    fn may_have_hidden_writer(&self, waiting: &Waiting<'_>) -> bool {
+        let Target { dir, server, .. } = &*self.target;
+        let logs = self.target.files().append_only(dir);
+        let has_closed_log = server.appends == Some(true)
+            && logs.iter().any(|name| lock::is_written(&dir.join(name)) == Some(false));
+        self.options.predecessor.objection().is_some() && !waiting.has_seen_user && !has_closed_log
+    }
+
+    async fn await_predecessor(&self, waiting: &mut Waiting<'_>) {
+        self.lock.release();
+        while let Some(objection) = self.options.predecessor.objection() {
+            waiting.explain_with(&objection);
+            waiting.pause().await;
+        }
     }
 
     async fn await_exclusive_use(&self, waiting: &mut Waiting<'_>) {
