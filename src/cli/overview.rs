@@ -121,6 +121,7 @@ fn row(node: &UpgradeNode, role: NodeRole, is_mixed: bool) -> [String; 6] {
     let source = replication.and_then(|state| state.source.as_deref()).or(node.follows.as_deref());
     let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
     let state = match link(node) {
+        _ if !node.reachable && upgrade::rejects_login(node) => "rejects password".to_owned(),
         _ if !node.reachable => "doesn't answer".to_owned(),
         None if role != NodeRole::Secondary => "-".to_owned(),
         Some(LinkState::Translated) => source + "translated",

@@ -47,7 +47,7 @@ const PROVOKED: [(&str, &str); 23] = [
     ("slot-migration", "slots"),
     ("self-loop", "links in tests/netns"),
     ("empty-master", "node::outside"),
-    ("unknown-tls", "netns: tls"),
+    ("unknown-tls", "converted in tests/netns"),
     ("deposed-master", "node::outside"),
     ("stranger", "strangers in tests/netns"),
     ("plain-on-tls", "tls"),

@@ -44,7 +44,7 @@ pub use arguments::{
     ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
     WaitArgs,
 };
-pub(super) use problems::{lone_masters, unadopted_masters};
+pub(super) use problems::{lone_masters, rejects_login, unadopted_masters};
 pub(super) use render::{alarm, headline, planned_choice, problem_count};
 use view::View;
 use wait::{Goal, Waiting};
