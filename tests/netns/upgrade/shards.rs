@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     client_libraries::{Access, Library},
-    cluster::{Cluster, HANG_TIME, Plan, Routing, SYNC_TIME_MAX},
+    cluster::{Cluster, HANG_TIME, Plan, SYNC_TIME_MAX},
     shard_writes::Writers,
 };
 use serde_json::Value;

@@ -71,8 +71,7 @@ impl<'a> Injection<'a> {
     /// Chooses the node to inject `fault` into. `pending` is the node with the pending step.
     pub fn new(fault: Fault, lab: &'a Cluster, pending: &str, leader: Option<&str>) -> Result<Self> {
         let kills_store = matches!(fault, Fault::Store | Fault::Master);
-        let masters =
-            if kills_store { lab.masters().map(|site| site.address()).collect() } else { BTreeSet::new() };
+        let masters = if kills_store { master_addresses(lab) } else { BTreeSet::new() };
         let is_other_master = |node: &&Node| {
             // The node with the pending step may be down, and only it could replace the master of its shard.
             let lacks_spare = lab.plan.cluster && shards::are_together(lab, &node.id, pending);
@@ -165,7 +164,7 @@ impl<'a> Injection<'a> {
     fn await_end_of_failover(&self) -> Result<()> {
         let Some(sentinels) = self.sentinels else { return Ok(()) };
         let ended = wait_for(REPLACED_TIME_MAX, || {
-            let masters = masters(self.lab);
+            let masters = master_addresses(self.lab);
             let is_known = sentinels.each(Sentinel::master)?.iter().all(|named| masters.contains(named));
             let has_replica =
                 self.lab.sites().any(|site| site.info("replication").is_ok_and(|info| info.is_link_up()));
@@ -186,7 +185,7 @@ impl<'a> Injection<'a> {
             return Ok(());
         }
         let replaced = wait_for(REPLACED_TIME_MAX, || {
-            let masters = masters(self.lab);
+            let masters = master_addresses(self.lab);
             Ok((masters.len() >= self.masters.len() && !masters.contains(&killed)).then_some(()))
         })?;
         replaced.with_context(|| format!("nobody replaces the master {killed}\n{}", self.lab.logs()))
@@ -230,4 +229,8 @@ impl<'a> Injection<'a> {
         ensure!(answer.is_err(), "{} is cut off, and accepts a command: {answer:?}", self.node.id);
         Ok(())
     }
+}
+
+fn master_addresses(lab: &Cluster) -> BTreeSet<SocketAddr> {
+    lab.masters().map(|site| site.address()).collect()
 }

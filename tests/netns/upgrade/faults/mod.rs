@@ -26,7 +26,7 @@ use segue_lab::{
 };
 use serde_json::Value;
 
-use super::{agreement::Agreement, confirmed::ConfirmedWriter, sentinels::Sentinels, shards, under_load};
+use super::{agreement::Agreement, confirmed::ConfirmedWriter, sentinels::Sentinels, under_load};
 use injection::{Fault, Injection};
 
 /// Steps that can be pending, and a phase in which all nodes wait.

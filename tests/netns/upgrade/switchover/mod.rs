@@ -19,7 +19,7 @@ use segue_lab::{
     tier,
 };
 
-use super::{sentinels::Sentinels, shards, upgrade};
+use super::{sentinels::Sentinels, upgrade};
 use clients::{Clients, Write};
 use trap::{Step, Trap};
 
