@@ -52,7 +52,7 @@ pub(super) fn start(
         };
         let rest = async {
             let Some(environment) = environment else { return };
-            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment("SEGUE_DATA_DIR")));
+            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment));
         };
         tokio::join!(front, rest);
     };
@@ -64,8 +64,10 @@ pub(super) fn start(
 
 /// Holds a shared lock on the data directory so that no other pod can convert the files. This covers the server's whole lifetime,
 /// because the sidecar starts before it and stops after it.
-async fn hold_lock(dir: Option<String>) {
-    let Some(lock) = dir.map(|dir| Lock::open(dir.as_ref())) else { return };
+async fn hold_lock(environment: fn(&str) -> Option<String>) {
+    // Outside a pod, the server holds the lock itself, and its conversion waits for the sidecar.
+    let (Some(_), Some(dir)) = (environment("SEGUE_POD"), environment("SEGUE_DATA_DIR")) else { return };
+    let lock = Lock::open(dir.as_ref());
     while !lock.try_shared() {
         tokio::time::sleep(START_PERIOD).await;
     }

@@ -10,14 +10,15 @@ use segue_config::{Credentials, Secret, StoreAddress, intercept::OUTBOUND_LISTEN
 use segue_family_redis::connection::Connection;
 use segue_store::driver::ConnectOptions;
 
-use super::observe::Target;
+use super::{MasterCheck, observe::Target};
 use crate::{ServerCommand, ready};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
+#[derive(PartialEq, Eq)]
 pub(super) enum Master {
-    /// The server's options specify none.
-    None,
+    /// The server's options specify none, or the server would start without Segue too.
+    Irrelevant,
     /// The replica can read what it sends.
     Readable,
     Translated,
@@ -27,21 +28,33 @@ pub(super) enum Master {
     Unknown(String),
 }
 
+impl Master {
+    /// Returns the reason for the replica to wait, if there is one.
+    pub fn danger(&self, check: MasterCheck) -> Option<&str> {
+        match (self, check) {
+            (Self::Unreadable(danger), _) | (Self::Unknown(danger), MasterCheck::Strict) => Some(danger),
+            _ => None,
+        }
+    }
+}
+
 pub(super) async fn examine(target: &Target) -> Master {
-    let Some(options) = options(&target.command) else { return Master::None };
+    let Some(options) = options(&target.command) else { return Master::Irrelevant };
     let (address, own) = (&options.address, &target.release);
     let release = ready::read(&options).await.map(|info| ready::release_of(&info));
     match release {
         Ok(Some(release)) if ready::is_readable(&release, own) => Master::Readable,
         _ if is_redirected(address).await || has_sidecar(&options).await => Master::Translated,
         Ok(Some(release)) => Master::Unreadable(format!(
-            "the master {address} runs {release}, and nothing translates for {own}, so a sync would empty this replica"
+            "the master {address} runs {release}, and nothing translates for {own}, so a sync would empty this replica. \
+             Give the master this image too, or add a sidecar that translates"
         )),
         Ok(None) => Master::Unknown(format!(
             "the master {address} runs an unknown release, so a sync might empty this replica"
         )),
         Err(error) => Master::Unknown(format!(
-            "the master {address} can't be queried for its release ({error}), so a sync might empty this replica"
+            "the master {address} can't be queried for its release ({error}), so a sync might empty this replica. \
+             Start the master, and let the replica's user run INFO there"
         )),
     }
 }

@@ -152,9 +152,7 @@ impl Preparation<'_> {
         let observed = target.fingerprint();
         let plan = self.plan().await?;
         let edits = apply::text_edits(target);
-        if self.await_master(&plan, waiting).await == Attempt::Disturbed {
-            return Ok(Attempt::Disturbed);
-        }
+        let Some(master) = self.await_master(&plan, waiting).await else { return Ok(Attempt::Disturbed) };
         if plan.conversions.is_empty() && edits.is_empty() {
             if Swap::is_staged(&target.dir) && self.has_exclusive_use() {
                 drop(Swap::new(&target.dir));
@@ -186,7 +184,7 @@ impl Preparation<'_> {
         }
         self.warn(plan.warnings.into_iter().chain(staged?));
         if let Some(originals) = swap.commit(&target.release)? {
-            if !plan.conversions.is_empty() {
+            if !plan.conversions.is_empty() && master != Master::Readable {
                 self.record_conversion(&originals)?;
             }
             self.mention(&originals);
@@ -194,8 +192,9 @@ impl Preparation<'_> {
         Ok(Attempt::Done)
     }
 
-    /// Waits while the server is a replica that owes its start to a conversion, and that its master might empty.
-    async fn await_master(&self, plan: &Plan, waiting: &mut Waiting<'_>) -> Attempt {
+    /// Waits while the server is a replica that owes its start to a conversion, and that its master might empty. Returns the
+    /// master's state, or `None` after a wait.
+    async fn await_master(&self, plan: &Plan, waiting: &mut Waiting<'_>) -> Option<Master> {
         let Self { options, target, .. } = self;
         let is_off = options.master_check == MasterCheck::Off;
         let mut earlier = Converted::find(&target.dir);
@@ -205,26 +204,22 @@ impl Preparation<'_> {
             outdated.forget();
         }
         if is_off || plan.conversions.is_empty() && earlier.is_none() {
-            return Attempt::Done;
+            return Some(Master::Irrelevant);
         }
-        let mut attempt = Attempt::Done;
-        loop {
-            let danger = match master::examine(target).await {
-                Master::Unreadable(danger) => danger,
-                Master::Unknown(danger) if options.master_check == MasterCheck::Strict => danger,
-                Master::Readable => {
-                    earlier.into_iter().for_each(Converted::forget);
-                    return attempt;
-                }
-                Master::None | Master::Translated | Master::Unknown(_) => return attempt,
-            };
-            waiting.explain_with(&format!(
-                "{danger}. Start the master with this image too, or add a sidecar that translates. To start anyway, set \
-                 SEGUE_MASTER_CHECK=off"
-            ));
-            attempt = Attempt::Disturbed;
+        let master = master::examine(target).await;
+        if master.danger(options.master_check).is_none() {
+            if master == Master::Readable
+                && let Some(earlier) = earlier
+            {
+                earlier.forget();
+            }
+            return Some(master);
+        }
+        while let Some(danger) = master::examine(target).await.danger(options.master_check) {
+            waiting.explain_with(&format!("{danger}. To start anyway, set SEGUE_MASTER_CHECK=off"));
             tokio::time::sleep(MASTER_PERIOD).await;
         }
+        None
     }
 
     /// Leaves a note for later starts and for the sidecar, unless the operator has taken over that responsibility.
