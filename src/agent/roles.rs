@@ -102,14 +102,17 @@ impl RoleLoop<'_> {
         Ok(())
     }
 
-    /// Finds out how the servers have restarted, if the agreed master's server is a replica although no switchover has parked it.
+    /// Finds out how the servers have restarted, if the agreed master's server is a replica without a link, and isn't parked.
     async fn restarts(&self, view: &View) -> Restarts {
         let &Self { agent, driver, .. } = self;
         let mut restarts = Restarts::default();
-        let agreed = view.transaction.topology.master().and_then(|master| view.server(master));
-        if view.transaction.phase.is_over()
-            || agreed.is_none_or(|server| server.is_master || server.is_parked)
-        {
+        let Transaction { topology, phase, .. } = &view.transaction;
+        let agreed = topology.master().and_then(|master| view.server(master));
+        let is_adrift =
+            agreed.is_some_and(|server| !server.is_master && !server.is_parked && !server.is_linked);
+        // An upgrade can end with a switchover. Later, the operator may have chosen another master.
+        let age = Duration::from_millis(agent.now().0.saturating_sub(topology.seen_at.0));
+        if !is_adrift || phase.is_over() && age > TIMERS.aftercare {
             return restarts;
         }
         let query = async |node: &PeerName| {

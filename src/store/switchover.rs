@@ -179,7 +179,7 @@ pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, Ste
     }
     moved?;
     if stage == Stage::Moved {
-        save_role(pair, control, Party::Successor).await;
+        save_role(pair, control, Party::Successor).await?;
     }
     permit(control).await?;
     Ok(Moved { had_moved: stage != Stage::Serving, ..pair.confirm().await? })
@@ -241,7 +241,7 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
 /// Blocks writes on the future master, promotes it, and returns true. If the server can't block writes, returns false and leaves
 /// it a replica until the switchover is committed.
 async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool, StepError> {
-    save_role(pair, control, Party::OldMaster).await;
+    save_role(pair, control, Party::OldMaster).await?;
     permit(control).await?;
     let is_held = pair.hold().await?;
     if is_held {
@@ -252,11 +252,11 @@ async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool,
 }
 
 async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
-    save_role(pair, control, Party::OldMaster).await;
+    save_role(pair, control, Party::OldMaster).await?;
     permit(control).await?;
     match pair.successor().promote().await {
         Ok(()) => {
-            save_role(pair, control, Party::Successor).await;
+            save_role(pair, control, Party::Successor).await?;
             report_pause(pair, control).await?;
         }
         Err(refusal @ DriverError::Failed(_)) => return Err(undo(pair, control, &refusal.into(), true).await),
@@ -267,10 +267,12 @@ async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(
 }
 
 /// Has a server save its own role, unless a sidecar does that.
-async fn save_role(pair: &mut dyn Pair, control: Control<'_>, party: Party) {
-    if control.needs_rewrite(party) && control.may_act().await {
+async fn save_role(pair: &mut dyn Pair, control: Control<'_>, party: Party) -> Result<(), StepError> {
+    if control.needs_rewrite(party) {
+        permit(control).await?;
         pair.rewrite_config(party).await;
     }
+    Ok(())
 }
 
 /// Saves the old master's role again once the attempt has succeeded or was undone, because its file shows an intermediate state.
