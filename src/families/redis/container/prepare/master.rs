@@ -17,7 +17,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[derive(PartialEq, Eq)]
 pub(super) enum Master {
-    /// The server's options specify none, or the server would start without Segue too.
+    /// The server's options specify none, or there is no need to query it.
     Irrelevant,
     /// The replica can read what it sends.
     Readable,
@@ -54,7 +54,7 @@ pub(super) async fn examine(target: &Target) -> Master {
         )),
         Err(error) => Master::Unknown(format!(
             "the master {address} can't be queried for its release ({error}), so a sync might empty this replica. \
-             Start the master, and let the replica's user run INFO there"
+             Check that the master is running, and that the replica's login may run INFO there"
         )),
     }
 }

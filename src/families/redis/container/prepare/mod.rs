@@ -196,14 +196,11 @@ impl Preparation<'_> {
     /// master's state, or `None` after a wait.
     async fn await_master(&self, plan: &Plan, waiting: &mut Waiting<'_>) -> Option<Master> {
         let Self { options, target, .. } = self;
-        let is_off = options.master_check == MasterCheck::Off;
         let mut earlier = Converted::find(&target.dir);
-        if let Some(outdated) =
-            earlier.take_if(|earlier| is_off || earlier.release.short() != target.release.short())
-        {
+        if let Some(outdated) = earlier.take_if(|earlier| earlier.release.short() != target.release.short()) {
             outdated.forget();
         }
-        if is_off || plan.conversions.is_empty() && earlier.is_none() {
+        if options.master_check == MasterCheck::Off || plan.conversions.is_empty() && earlier.is_none() {
             return Some(Master::Irrelevant);
         }
         let master = master::examine(target).await;
@@ -222,9 +219,9 @@ impl Preparation<'_> {
         None
     }
 
-    /// Leaves a note for later starts and for the sidecar, unless the operator has taken over that responsibility.
+    /// Leaves a note for later starts and for the sidecar, unless the operator has requested the conversion by hand.
     fn record_conversion(&self, originals: &Path) -> Result<(), Error> {
-        if self.options.start == Start::None || self.options.master_check == MasterCheck::Off {
+        if self.options.start == Start::None {
             return Ok(());
         }
         Converted::record(originals, &self.target.release).map_err(Error::cannot("write", originals))
