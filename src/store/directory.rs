@@ -480,7 +480,11 @@ impl NodeDirectory {
 
     pub(crate) async fn role(&self, name: &PeerName) -> Role {
         let (Some(store), Some(probe)) = (self.named_store(name), &self.probe) else { return Role::Unknown };
-        probe.role(&self.query_options(&store).await).await
+        let role = probe.role(&self.query_options(&store).await).await;
+        if role == Role::Hidden {
+            self.rejected.record(&store, true);
+        }
+        role
     }
 
     /// See [`Probe::watch_managers`].

@@ -15,6 +15,8 @@ pub struct Ruling {
 pub enum Role {
     Master(Claim),
     Replica,
+    /// The server is running, but rejects the sidecar's login.
+    Hidden,
     /// The server is unreachable or busy.
     Unknown,
 }

@@ -116,6 +116,14 @@ impl MasterFinder {
                 self.settle(first, claim.history)
             }
             (Role::Master(_), _) => self.survey(directory, Expected::Former(first), None).await,
+            (Role::Hidden, Some(_)) => self.settle(first, String::new()),
+            // Its clients may well have the right password.
+            (Role::Hidden, None) => {
+                match self.survey(directory, Expected::Former(first), Some(first)).await {
+                    Finding::NoMaster => Finding::Master(first.clone()),
+                    finding => finding,
+                }
+            }
             (Role::Unknown, Some(ruling)) => {
                 self.survey(directory, Expected::Silent(ruling), Some(first)).await
             }

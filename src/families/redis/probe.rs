@@ -184,12 +184,13 @@ impl Probe for RedisProbe {
     }
 
     async fn role(&self, options: &ConnectOptions) -> Role {
-        match replication(options).await {
+        match within(options.limit, pool::info(options, "replication")).await {
             Ok(info) if info.is_master() => Role::Master(Claim {
                 history: info.replication_id().unwrap_or_default().to_owned(),
                 replicas: info.replicas().len(),
             }),
             Ok(_) => Role::Replica,
+            Err(error) if error.is_refused_login() => Role::Hidden,
             Err(_) => Role::Unknown,
         }
     }
@@ -207,6 +208,12 @@ impl Probe for RedisProbe {
     }
 
     async fn run_id(&self, options: &ConnectOptions) -> Option<String> {
+        // A pooled connection stays logged in after a change of password, which would hide that change.
+        if let Some(login) = &options.credentials {
+            pool::ask::<()>(options, redis::cmd("AUTH").arg(&login.username).arg(login.password.reveal()))
+                .await
+                .ok()?;
+        }
         pool::info(options, "server").await.ok()?.get("run_id").map(str::to_owned)
     }
 

@@ -62,7 +62,10 @@ impl NodeDirectory {
             return None;
         }
         let step = match self.own_login() {
-            Some(login) => format!("write the new one to {}", login.password_file.display()),
+            Some(login) => format!(
+                "write the new one to {} (or remove password_file if it has none)",
+                login.password_file.display()
+            ),
             None => "set password_file".to_owned(),
         };
         Some(format!(
