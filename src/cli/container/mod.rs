@@ -76,7 +76,10 @@ Examples:
   segue hand-over                     under Sentinel, or in a Redis Cluster
   segue hand-over --to 10.0.0.2:6379  to this replica, also without Sentinel
 
-A replica, or a master that has no replica, is left as it is.")]
+A replica, or a master that has no replica, is left as it is.
+
+The servers save their new roles with CONFIG REWRITE, which also writes their other settings and passwords to their config files. \
+SEGUE_SAVE_ROLES=off leaves the files to you.")]
 pub struct HandOverArgs {
     #[command(flatten)]
     pub target: TargetArgs,
@@ -101,6 +104,11 @@ pub struct SetUpPodArgs {
     /// Redirect outgoing connections to this port, and to its cluster bus, to the sidecar.
     #[arg(long, value_name = "PORT")]
     pub intercept: Option<u16>,
+}
+
+/// Returns whether an environment variable turns a feature off. YAML reads an unquoted `off` as false.
+fn is_off(variable: &str, environment: Environment<'_>) -> bool {
+    environment(variable).is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
 }
 
 fn execute(command: &[OsString]) -> Result<(), Failure> {
@@ -213,6 +221,7 @@ pub async fn hand_over(
             time_max: args.timeout,
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
+            saves_roles: !is_off("SEGUE_SAVE_ROLES", environment),
         };
         let await_signal = async {
             if shutdown_signal().await.is_ok() {

@@ -20,7 +20,7 @@ use segue_container::{
 use segue_ops::{Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{cannot_run, execute, server};
+use super::{cannot_run, execute, is_off, server};
 use crate::cli::{Failure, LossChoice, progress};
 
 /// Interval between progress lines when stderr is not a terminal.
@@ -163,10 +163,7 @@ async fn make_fit(
 }
 
 fn master_check(environment: Environment<'_>) -> MasterCheck {
-    // YAML reads an unquoted `off` as false.
-    if environment("SEGUE_MASTER_CHECK")
-        .is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
-    {
+    if is_off("SEGUE_MASTER_CHECK", environment) {
         MasterCheck::Off
     } else if environment("SEGUE_POD").is_some() {
         MasterCheck::Lenient

@@ -44,6 +44,8 @@ pub struct HandOverOptions {
     /// master.
     pub is_interrupted: AtomicBool,
     pub sentinel_login: Option<Credentials>,
+    /// Whether the servers rewrite their config files with their new roles.
+    pub saves_roles: bool,
 }
 
 pub enum Outcome {
@@ -173,7 +175,13 @@ impl HandOver<'_> {
             tokio::join!(moving, self.redirect_replicas(replicas, &to, &is_over))
         };
         moved?.notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
-        self.save_replicas(replicas, &to).await;
+        if self.options.saves_roles {
+            self.save_replicas(replicas, &to).await;
+        } else {
+            (self.progress)(Event::Warning(
+                "the roles are not saved: correct each server's replicaof before any restarts".to_owned(),
+            ));
+        }
         Ok(to)
     }
 
@@ -312,7 +320,7 @@ impl SwitchoverControl for HandOver<'_> {
 
     /// Without a mesh, no sidecar would correct a file that was edited for an attempt that then failed.
     fn needs_rewrite(&self, _: Party) -> bool {
-        true
+        self.options.saves_roles
     }
 
     fn writes_paused(&self, time: Duration) {

@@ -49,7 +49,7 @@ pub fn rewrite() -> Cmd {
 pub fn describe_unsaved(server: &StoreAddress, party: Option<Party>, error: &StoreError) -> String {
     let consequence = match party {
         Some(Party::OldMaster) => "as a second master, with outdated data",
-        Some(Party::Successor) => "as a replica of the old master, whose data then replaces its own",
+        Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",
         None => "as a replica of the old master",
     };
     format!(
