@@ -30,6 +30,9 @@ pub fn fuzz(data: &[u8]) {
         LIMITS,
     );
     let mut input = [BytesMut::new(), BytesMut::new()];
+    if setting & 16 != 0 {
+        session.doubt_releases();
+    }
     if setting & 2 == 0 {
         for (side, bytes) in PRELUDE {
             if !feed(&mut *session, &mut input, *side, bytes) {

@@ -3,12 +3,21 @@
 //! A replica flushes its data before it looks at a snapshot, so the snapshot's header is checked before any of it is forwarded.
 
 use bytes::BytesMut;
-use segue_core::{Effects, FaultKind, Refusal, Release};
+use segue_core::{Effects, FaultKind, Mode, Refusal, Release};
 
 use super::{MASTER, REPLICA, RedisSession};
 use crate::{rdb::versions, releases};
 
 impl RedisSession {
+    /// Returns the replica's release if the header has to be checked. An operator can skip that by turning translation off.
+    pub(super) fn reader_to_protect(&self) -> Option<Release> {
+        if !self.doubts_releases || self.hints.mode == Mode::Off {
+            return None;
+        }
+        let (replica, _) = self.ends.as_ref()?;
+        self.announced.release().or_else(|| replica.release.clone())
+    }
+
     /// Handles the next line of the master's reply to a sync request. Returns false if that needs more input.
     pub(super) fn check_header(
         &mut self,

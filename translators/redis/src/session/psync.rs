@@ -222,9 +222,7 @@ impl RedisSession {
 
     /// Forwards all further traffic unchanged, shadowing it if configured. `reply` is any reply that the master has already sent.
     fn pass_unrewritten(&mut self, reply: &[u8], out: &mut Effects) {
-        if self.doubts_releases
-            && let Some(reader) = self.decision().and_then(|decision| decision.target)
-        {
+        if let Some(reader) = self.reader_to_protect() {
             self.phase = Phase::CheckingHeader { reader };
             return;
         }

@@ -13,6 +13,7 @@ mod negotiation;
 mod offsets;
 mod peers;
 mod phases;
+mod presumed;
 mod resumes;
 mod retries;
 mod shadow;
