@@ -259,3 +259,25 @@ fn an_outage_is_the_time_without_a_serving_master() {
     let committed = |polls| outages(Sidecar::of(3, 3).switching().changed(RoleChange::Appoint(n(2))), polls);
     assert_eq!(committed(&["P Mh5 1", "P Mh5 1", "P Mh6 1", "P Mh7 1"]), [2 * SECOND]);
 }
+
+/// Returns the first action that the sidecar of `node` takes within half a minute, given this evidence of restarts.
+fn action_after_restarts(node: usize, servers: &str, restarts: Restarts) -> Option<Action> {
+    let mut sidecar = Sidecar::of(node, 3);
+    sidecar.memory.set_restarts(restarts);
+    (0..30).find_map(|_| sidecar.poll(servers).1)
+}
+
+#[test]
+fn a_deposed_master_that_has_restarted_is_demoted_instead_of_adopted() {
+    let deposed = || Restarts { deposed: Some(n(2)), ..Restarts::default() };
+    assert_eq!(action_after_restarts(3, "2 M 2", Restarts::default()), Some(Appoint(n(2))));
+    assert_eq!(action_after_restarts(3, "2 M 2", deposed()), None);
+    assert_eq!(action_after_restarts(2, "2 M 2", deposed()), Some(Follow(n(1))));
+}
+
+#[test]
+fn only_the_master_wins_an_election_by_its_log() {
+    let from_log = |node| Restarts { from_log: [n(node)].into(), ..Restarts::default() };
+    assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(1)), Some(Promote(n(1))));
+    assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(3)), Some(Promote(n(2))));
+}

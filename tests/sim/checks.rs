@@ -2,7 +2,7 @@
 //!
 //! Segue must never let a second server accept writes, and never lose an acknowledged write. Losses that the same faults would
 //! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover, or a
-//! config file that starts a server in the wrong role.
+//! config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
 use segue_upgrade::{roles::TIMERS, transaction::Phase};
 
@@ -59,10 +59,12 @@ pub enum Seen {
     Joined,
     Postponed,
     EndedByGuard,
+    DeposedBootedFirst,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 22] = [
+    pub const REQUIRED: [Self; 23] = [
+        Self::DeposedBootedFirst,
         Self::Postponed,
         Self::EndedByGuard,
         Self::ChangedOutside,
@@ -107,7 +109,7 @@ pub struct Ledger {
     /// The old master in an uncommitted switchover, and the time since which the sidecars have been able to restore it.
     switching: Option<(usize, Ms)>,
     /// The node whose sidecar paused writes last.
-    mover: usize,
+    pub mover: usize,
     pub written_at: Ms,
     pub longest_outage: Ms,
 }
@@ -297,6 +299,10 @@ impl World {
                 false => Some(if is_over { Seen::ElectedAfterEnd } else { Seen::Elected }),
             },
         );
+        if before != at {
+            self.depose(before, at);
+        }
+        self.servers[at].has_parked = false;
         self.ledger.set_master(shard, at);
     }
 

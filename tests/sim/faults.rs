@@ -29,6 +29,7 @@ pub enum Operation {
     Announce,
     Propose,
     Hook,
+    SaveRole,
 }
 
 impl Operation {
@@ -42,6 +43,7 @@ impl Operation {
             Command::Release | Command::EndPostponement => Self::Release,
             Command::Follow(_) | Command::FollowPostponed(_) => Self::Follow,
             Command::Announce => Self::Announce,
+            Command::RewriteConfig => Self::SaveRole,
         }
     }
 }
@@ -79,6 +81,8 @@ pub enum Kind {
     /// Freezes both processes, and stops the monotonic clock.
     Suspend,
     Reboot,
+    /// Reboots any subset of the hosts, in any order.
+    PowerLoss,
     Isolate,
     DropOutgoing,
     DropIncoming,
@@ -106,8 +110,10 @@ pub struct Fault {
 impl Fault {
     pub fn random(rng: &mut Rng, nodes: usize) -> Self {
         use {Kind::*, Operation::*};
-        let operations =
-            [Open, Pause, Park, Hold, Promote, Promote, Release, Release, Follow, Announce, Propose, Hook];
+        let operations = [
+            Open, Pause, Park, Hold, Promote, Promote, Release, Release, Follow, Announce, Propose, Hook,
+            SaveRole,
+        ];
         let trigger = match rng.u8(..16) {
             0..6 => Trigger::At(rng.choice(operations).unwrap()),
             6..11 => Trigger::Nth(rng.u32(..24)),
@@ -125,6 +131,8 @@ impl Fault {
             KillServer,
             Suspend,
             Reboot,
+            PowerLoss,
+            PowerLoss,
             Isolate,
             DropOutgoing,
             DropIncoming,
@@ -234,9 +242,7 @@ impl World {
                 self.after(time, move |world| world.sidecars[node].suspended += time);
             }
         } else if matches!(kind, Kind::KillSidecar | Kind::Reboot) {
-            (sidecar.kills, sidecar.down_until) =
-                (sidecar.kills + 1, sidecar.down_until.max(until + self.rng.u64(..1000)));
-            self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
+            self.kill_sidecar(node, until);
         }
         let partner = (node + self.rng.usize(1..nodes)) % nodes;
         let mut block =
@@ -255,6 +261,7 @@ impl World {
                 self.servers[node].frozen_until = until
             }
             Kind::KillServer | Kind::Reboot => self.crash(node, time),
+            Kind::PowerLoss => self.cut_power(node, time),
             Kind::CutMesh => self.mesh.cut(node, until),
             Kind::ClockJump => self.sidecars[node].clock_ahead_ms = self.rng.i64(-3_600_000..3_600_000),
             Kind::Outside(change) => self.change_outside(node % self.servers.len(), change, time),
@@ -268,6 +275,13 @@ impl World {
         // Lets the runner notice that the sidecar is back.
         self.after(time, |_| {});
         0
+    }
+
+    pub fn kill_sidecar(&mut self, node: usize, until: Ms) {
+        let sidecar = &mut self.sidecars[node];
+        sidecar.kills += 1;
+        sidecar.down_until = sidecar.down_until.max(until + self.rng.u64(..1000));
+        self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
     }
 
     /// Performs a manual switchover as a careful operator would: only in a healthy cluster with no other manager, and updating the

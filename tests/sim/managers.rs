@@ -186,6 +186,7 @@ impl World {
         let promoted = self.best_replica(master)?;
         note!(self, "a manager promotes {}", self.names[promoted]);
         self.reconfigure(promoted, Role::Master);
+        self.servers.iter_mut().for_each(|server| server.deposed_by = None);
         self.accept(promoted);
         for at in (0..self.servers.len()).filter(|at| ![master, promoted].contains(at)) {
             if self.responds(at) && self.servers[at].shard == self.servers[promoted].shard {

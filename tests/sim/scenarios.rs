@@ -9,6 +9,7 @@ use segue_upgrade::{
 
 use crate::{
     checks::Seen,
+    disk::ConfigWriter,
     faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
     run::{Outcome, Runner},
     setup::Setup,
@@ -19,6 +20,13 @@ const INTERLEAVINGS: u64 = 20;
 macro_rules! faults {
     ($($trigger:expr => $kind:ident $victim:expr, $seconds:literal;)*) => {
         Setup::with(vec![$(Fault { trigger: $trigger, kind: $kind, victim: $victim, time: $seconds * 1000 }),*])
+    };
+}
+
+/// Like `faults!`, for servers that restart in their former roles because their config files can't be written.
+macro_rules! unsaved_roles {
+    ($($faults:tt)*) => {
+        Setup { config_writer: ConfigWriter::Nobody, ..faults! { $($faults)* } }
     };
 }
 
@@ -74,21 +82,21 @@ fn another_sidecar_finishes_a_committed_switchover() {
 
 #[test]
 fn an_old_master_that_restarts_as_a_master_is_demoted() {
-    let setup = faults! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
+    let setup = unsaved_roles! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
     run(&setup, Seen::StrayDemoted);
     run(&Setup { format: format::FENCING - 1, ..setup }, Seen::StrayDemoted);
 }
 
 #[test]
 fn a_stray_master_is_not_adopted_while_the_real_one_is_cut_off() {
-    let setup = faults! { At(Announce) => Reboot Actor, 3; After(1000) => Isolate Master, 25; };
+    let setup = unsaved_roles! { At(Announce) => Reboot Actor, 3; After(1000) => Isolate Master, 25; };
     run(&setup, Seen::StrayDemoted);
 }
 
 #[test]
 fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
     for is_durable in [true, false] {
-        let setup = faults! { At(Announce) => Nothing Actor, 0; After(8000) => Reboot Master, 2; };
+        let setup = unsaved_roles! { At(Announce) => Nothing Actor, 0; After(8000) => Reboot Master, 2; };
         let strategy = UpgradeStrategy { soak: Duration::from_secs(30), ..setup.strategy.clone() };
         run(&Setup { is_durable, strategy, ..setup }, Seen::Elected);
     }
@@ -97,7 +105,7 @@ fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
 #[test]
 fn a_ring_of_replicas_gets_a_master_after_the_upgrade() {
     for down_after in [None, Some(30_000)] {
-        run(&Setup { down_after, ..faults! { End => Reboot Master, 2; } }, Seen::ElectedAfterEnd);
+        run(&Setup { down_after, ..unsaved_roles! { End => Reboot Master, 2; } }, Seen::ElectedAfterEnd);
     }
 }
 
@@ -109,7 +117,7 @@ fn the_upgrade_goes_on_with_the_master_that_somebody_else_has_chosen() {
 
 #[test]
 fn a_sidecar_that_has_missed_the_switchover_does_not_demote_the_new_master() {
-    let setup = faults! {
+    let setup = unsaved_roles! {
         At(Open) => CutMesh Node(1), 20;
         At(Announce) => Nothing Actor, 0;
         At(Propose) => Nothing Actor, 0;
@@ -126,7 +134,7 @@ fn a_sidecar_that_has_missed_the_switchover_does_not_demote_the_new_master() {
 
 #[test]
 fn the_writes_of_a_stray_master_do_not_win_an_election() {
-    let setup = faults! {
+    let setup = unsaved_roles! {
         At(Announce) => Nothing Actor, 0;
         At(Propose) => FreezeSidecar Actor, 4;
         After(1000) => KillServer Node(0), 0;
@@ -137,7 +145,7 @@ fn the_writes_of_a_stray_master_do_not_win_an_election() {
 
 #[test]
 fn servers_with_snapshots_from_before_a_switchover_do_not_outvote_the_newest() {
-    let setup = faults! {
+    let setup = unsaved_roles! {
         At(Announce) => Nothing Actor, 0;
         At(Propose) => Nothing Actor, 0;
         // This keeps the old master running until the next fault.
@@ -154,7 +162,7 @@ fn servers_with_snapshots_from_before_a_switchover_do_not_outvote_the_newest() {
 #[test]
 fn the_old_master_keeps_running_while_the_new_one_is_down() {
     // The proposals record the release, the pause and the end of the step.
-    let setup = faults! {
+    let setup = unsaved_roles! {
         At(Announce) => Nothing Actor, 0;
         At(Propose) => Nothing Actor, 0;
         At(Propose) => Nothing Actor, 0;
@@ -165,7 +173,7 @@ fn the_old_master_keeps_running_while_the_new_one_is_down() {
 
 #[test]
 fn an_election_waits_until_every_server_is_fenced() {
-    let setup = faults! { End => Reboot Master, 2; At(Open) => FreezeServer Node(2), 2; };
+    let setup = unsaved_roles! { End => Reboot Master, 2; At(Open) => FreezeServer Node(2), 2; };
     assert_never(&run(&setup, Seen::ElectedAfterEnd), Seen::PromotedUnfenced);
 }
 
@@ -178,5 +186,22 @@ fn a_rollback_waits_for_a_crashed_server_that_an_operator_has_promoted() {
             UpgradeStrategy { soak: Duration::from_secs(3), master_restart, ..setup.strategy.clone() };
         let outcomes = run(&Setup { rolls_back: true, strategy, ..setup }, Seen::RolledBack);
         assert_never(&outcomes, Seen::StoppedCrashedWithoutMaster);
+    }
+}
+
+#[test]
+fn an_old_master_that_boots_first_does_not_overwrite_its_successor() {
+    let setup = faults! { At(Announce) => Reboot Target, 6; After(0) => Reboot Node(0), 1; };
+    for config_writer in [ConfigWriter::Sidecar, ConfigWriter::Server] {
+        for format in [format::NEWEST, format::FENCING - 1] {
+            run(&Setup { config_writer, format, ..setup.clone() }, Seen::DeposedBootedFirst);
+        }
+    }
+}
+
+#[test]
+fn no_write_in_an_append_only_file_is_lost_if_the_power_fails_at_any_step() {
+    for operation in [SaveRole, Pause, Park, Hold, Promote, Release, Follow, Announce] {
+        run(&faults! { At(operation) => PowerLoss Actor, 8; }, Seen::Done);
     }
 }

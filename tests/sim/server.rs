@@ -35,6 +35,7 @@ pub enum Command {
     /// Like [`Self::Follow`], but sent by the switchover itself, so the postponement stays in effect.
     FollowPostponed(usize),
     Announce,
+    RewriteConfig,
     /// Lets a replica of a shard swap roles with its master.
     FailOver,
 }
@@ -78,6 +79,12 @@ pub struct Server {
     /// True for a second master left over from a config file or a manager's failover. Its writes are ignored.
     pub is_stray: bool,
     pub role_since: Ms,
+    /// True from a switchover's demotion until that switchover has an outcome.
+    pub has_parked: bool,
+    /// The successor in a switchover, until somebody else chooses a master.
+    pub deposed_by: Option<usize>,
+    /// True after a start from an append-only file, which has no offset, until the server syncs or is promoted.
+    pub lacks_offset: bool,
 }
 
 impl Server {
@@ -109,6 +116,9 @@ impl Server {
             saved: (Data::EMPTY, 0),
             is_stray: false,
             role_since: 0,
+            has_parked: false,
+            deposed_by: None,
+            lacks_offset: false,
         }
     }
 
@@ -163,7 +173,7 @@ impl World {
                 Role::ReplicaOf(master) => Some(address(master)),
                 Role::Parked => Some(parking_address()),
             },
-            offset: server.data.offset,
+            offset: if server.lacks_offset { 0 } else { server.data.offset },
             replication_id: label(server.history),
             loading: false,
             is_saving: false,
@@ -183,6 +193,8 @@ impl World {
             self.servers[at].branch(self.ledger.new_history());
         }
         let server = &mut self.servers[at];
+        server.has_parked |= role == Role::Parked;
+        server.lacks_offset &= role != Role::Master;
         (server.role, server.role_since, server.is_linked, server.is_stray) = (role, self.now, false, false);
     }
 
@@ -216,6 +228,7 @@ impl World {
             Command::Park => self.set_role(at, Role::Parked),
             Command::Promote => self.set_role(at, Role::Master),
             Command::Follow(master) => self.set_role(at, Role::ReplicaOf(master)),
+            Command::RewriteConfig => self.save_role(at, self.servers[at].role),
             Command::Announce => self.announce(at, sent_at),
             Command::FailOver => self.swap_with_master(at),
         }
@@ -252,6 +265,7 @@ impl World {
             self.servers[at].data = self.servers[master].data;
             self.set_role(master, Role::ReplicaOf(at));
             self.set_role(at, Role::Master);
+            self.servers[at].deposed_by = None;
             self.ledger.set_master(self.servers[at].shard, at);
         }
     }
@@ -277,7 +291,9 @@ impl World {
                 if source.is_stray || is_misled {
                     self.forgive(at, data);
                 }
+                self.servers[at].lacks_offset = false;
                 if is_replaced {
+                    self.check_full_sync(at, master);
                     (self.servers[at].saved, self.servers[at].branch_offset) = ((data, history), None);
                 } else if self.servers[at].history != history {
                     self.servers[at].branch(history);
@@ -342,7 +358,9 @@ impl World {
         };
         note!(self, "{} starts as {role:?}", self.names[at]);
         self.set_role(at, role);
+        self.note_restart(at);
         let server = &mut self.servers[at];
+        server.lacks_offset = self.setup.loses_offsets() && server.is_crashed && role != Role::Master;
         (server.is_running, server.is_crashed, server.run) = (true, false, server.run + 1);
         if std::mem::replace(&mut server.runs, server.installed) != server.installed {
             server.changed_at = self.now;

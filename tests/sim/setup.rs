@@ -12,7 +12,7 @@ use segue_upgrade::{
     strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
 };
 
-use crate::{faults::Fault, host::HOOKS, outside::Change, server::address, world::Ms};
+use crate::{disk::ConfigWriter, faults::Fault, host::HOOKS, outside::Change, server::address, world::Ms};
 
 /// The default of `pause_time_max`.
 pub const PAUSE_TIME_MAX: Ms = 5000;
@@ -38,6 +38,7 @@ pub struct Setup {
     pub saves_often: bool,
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
+    pub config_writer: ConfigWriter,
     pub rolls_back: bool,
     /// True if hooks fail, step timeouts are short, and the operator interferes. Only then may the upgrade need a `resume`.
     pub is_troubled: bool,
@@ -61,6 +62,7 @@ impl Setup {
             is_durable: true,
             saves_often: true,
             can_hold: true,
+            config_writer: ConfigWriter::Sidecar,
             rolls_back: false,
             is_troubled: false,
             has_outsider: false,
@@ -97,6 +99,11 @@ impl Setup {
             is_durable: rng.u8(..3) > 0,
             saves_often: seed % 4 != 1,
             can_hold: rng.u8(..4) > 0,
+            config_writer: match seed % 7 {
+                0 => ConfigWriter::Nobody,
+                1 => ConfigWriter::Server,
+                _ => ConfigWriter::Sidecar,
+            },
             rolls_back: rng.u8(..8) == 0,
             is_troubled,
             has_outsider: false,
@@ -125,6 +132,11 @@ impl Setup {
 
     pub fn original(&self, server: usize) -> Generation {
         if self.upgraded.contains(&server) { Generation::New } else { Generation::Old }
+    }
+
+    /// Returns whether a crashed server forgets its offset. Unless the roles are saved, an election can then lose writes.
+    pub fn loses_offsets(&self) -> bool {
+        self.is_durable && self.is_fenced() && self.config_writer == ConfigWriter::Sidecar
     }
 
     pub const fn is_fenced(&self) -> bool {

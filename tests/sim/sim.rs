@@ -7,6 +7,7 @@
 
 mod agreed;
 mod checks;
+mod disk;
 mod faults;
 mod host;
 mod large_upgrade;

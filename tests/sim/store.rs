@@ -12,15 +12,17 @@ use segue_store::{
         ClusterDriver, ClusterLimits, ClusterNode, Demoted, DriverError, Moved, Shard, StoreStatus,
         Switchover, SwitchoverControl,
     },
+    origin::Origin,
     position::{Position, Progress},
-    switchover::{self, Fencing, Pair, Session, Stage, Verdict, parking_address},
+    switchover::{self, Fencing, Pair, Party, Session, Stage, Verdict, parking_address},
 };
 use tokio::sync::oneshot;
 
 use crate::{
     checks::Seen,
+    disk::ConfigWriter,
     faults::Operation,
-    server::{Command, address, at_port},
+    server::{Command, Role, address, at_port},
     world::{Handle, Ms, World},
 };
 
@@ -213,6 +215,13 @@ impl Pair for Sockets<'_> {
         if successor.link_up { Ok(successor.run_id) } else { Err(StepError::not_yet("no link")) }
     }
 
+    async fn rewrite_config(&mut self, party: Party) {
+        let server = if party == Party::OldMaster { &mut self.old } else { &mut self.new };
+        if server.handle.lock().setup.config_writer != ConfigWriter::Nobody {
+            drop(server.send(Command::RewriteConfig).await);
+        }
+    }
+
     async fn pause(&mut self) -> Result<(), StepError> {
         {
             let mut world = self.old.handle.lock();
@@ -308,6 +317,34 @@ impl Store for Handle {
     async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
         let server = store.map_or(self.node, |store| at_port(store.port()));
         self.query(server, Operation::Read, |world| world.servers[server].branch_offset).await.ok()?
+    }
+
+    async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
+        let server = store.map_or(self.node, |store| at_port(store.port()));
+        let is_from_log =
+            |world: &mut World| world.servers[server].lacks_offset && world.servers[server].data.offset > 0;
+        let has_data_from_log = self.query(server, Operation::Read, is_from_log).await.unwrap_or(false);
+        Origin { has_data_from_log, ..Origin::default() }
+    }
+
+    async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
+        if self.lock().setup.config_writer != ConfigWriter::Sidecar {
+            return not_yet("permission denied");
+        }
+        let disk_time = self.lock().rng.u64(1..200);
+        self.wait(disk_time).await;
+        let role = master.map_or(Role::Master, |master| Role::ReplicaOf(at_port(master.port())));
+        self.query(self.node, Operation::SaveRole, |world| world.save_role(self.node, role)).await
+    }
+
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        if self.lock().setup.config_writer == ConfigWriter::Nobody {
+            return not_yet("no config file");
+        }
+        self.query(self.node, Operation::SaveRole, |world| {
+            world.save_role(self.node, world.servers[self.node].role)
+        })
+        .await
     }
 
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
