@@ -42,6 +42,7 @@ mod recomputed;
 mod referee;
 mod refusals;
 mod rehearse;
+mod rejected_login;
 mod reload;
 mod renamed;
 mod restart;

@@ -3,16 +3,17 @@
 use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::{build, child::wait_for, docker::Docker};
+use segue_lab::{build, child::wait_for, docker::Docker, image};
 
 const GUIDE: &str = include_str!("../../docs/compose.md");
 const NEW_IMAGE: &str = "valkey/valkey:8.1";
 const OLD_IMAGE: &str = "redis:8.0";
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the lines of the guide's code blocks in the given language.
+/// Returns the lines of the code blocks of the guide's steps in the given language.
 fn code(language: &str) -> Vec<&'static str> {
-    let blocks = GUIDE.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
+    let steps = GUIDE.split("\n## ").next().unwrap_or_default();
+    let blocks = steps.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
     blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("   ")).collect()
 }
 
@@ -51,13 +52,19 @@ impl Service {
     }
 }
 
-#[test]
-fn the_guide_moves_a_volume_to_valkey_and_back() -> Result<()> {
+/// Starts an engine with both images, and puts the static binary beside the Compose file.
+fn start_engine() -> Result<Docker> {
     let docker = Docker::start()?;
     docker.add_server(OLD_IMAGE, "redis-8.0.2")?;
     docker.add_server(NEW_IMAGE, "valkey-8.1.1")?;
     let mut install = Command::new("install");
     ensure!(install.arg(build::static_test_sidecar()?).arg(docker.dir().join("segue")).status()?.success());
+    Ok(docker)
+}
+
+#[test]
+fn the_guide_moves_a_volume_to_valkey_and_back() -> Result<()> {
+    let docker = start_engine()?;
     let (service, guide) = (Service(docker), code("yaml").join("\n"));
     let before = with_old_image(&without_segue(&guide));
 
@@ -90,4 +97,49 @@ fn the_guide_moves_a_volume_to_valkey_and_back() -> Result<()> {
     let log = service.up(&before)?;
     ensure!(service.keys() == Some(3), "{log}");
     Ok(())
+}
+
+#[test]
+fn a_replica_waits_until_the_guides_sidecar_translates_for_it() -> Result<()> {
+    let docker = start_engine()?;
+    let dir = docker.dir();
+    image::segue(&dir.join("segue"), concat!("segue:", env!("CARGO_PKG_VERSION")), &dir.join("segue.tar"))?;
+    docker.docker("load --input segue.tar")?;
+    let recipe =
+        GUIDE.split("\n```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).context("no recipe")?;
+    let (without_sidecar, _) = recipe.split_once("  replica-rules:").context("no rules")?;
+    let up = |services: &str| {
+        let master = "command: [redis-server, --protected-mode, 'no', --repl-diskless-sync-delay, '0']";
+        let network = "networks: {default: {ipv4_address: 10.77.0.10}}";
+        let rest = "volumes: {replica: {}}\nnetworks: {default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}}";
+        // This engine has no DNS.
+        let services = services.replace("--replicaof, master", "--replicaof, 10.77.0.10");
+        fs::write(
+            dir.join("compose.yaml"),
+            format!("{services}  master: {{image: '{OLD_IMAGE}', {master}, {network}}}\n{rest}"),
+        )?;
+        docker.docker("compose up -d")
+    };
+    let await_output = |command: &str, text: &str| {
+        let has_text = || Ok(docker.docker(command).ok().filter(|output| output.contains(text)));
+        wait_for(START_TIME_MAX, has_text)?.with_context(|| docker.docker("compose logs").unwrap_or_default())
+    };
+    let replicates = |value: &str| {
+        await_output(&format!("compose exec --no-TTY master redis-cli SET key {value}"), "OK")?;
+        await_output("compose exec --no-TTY replica redis-cli GET key", value)
+    };
+    up(&with_old_image(&without_segue(without_sidecar)))?;
+    replicates("first")?;
+    await_output("compose exec --no-TTY replica redis-cli INFO persistence", "aof_rewrite_in_progress:0")?;
+
+    up(without_sidecar)?;
+    await_output("compose logs replica", "nothing translates")?;
+    up(recipe)?;
+    replicates("second")?;
+
+    // The files need no conversion now, but the new network has no rules.
+    docker.docker("compose restart replica")?;
+    await_output("compose logs --tail=3 replica", "nothing translates")?;
+    docker.docker("compose restart replica-rules replica-sidecar")?;
+    replicates("third").map(drop)
 }

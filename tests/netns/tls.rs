@@ -6,11 +6,11 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    child::ChildProcess,
+    child::{ChildProcess, wait_for},
     netns::{self, Host},
-    server::{Options, Server},
+    server::{Options, SYNC_TIME_MAX, Server},
     stores::Store,
     test_ca::{Certificate, TestCa},
 };
@@ -115,4 +115,42 @@ fn a_pod_whose_sidecar_lacks_the_right_certificates_syncs_as_without_it() -> Res
         ensure!(log().contains("TLS keeps failing"), "{}", log());
     }
     Ok(())
+}
+
+#[test]
+fn a_pod_with_converted_files_keeps_them_and_stays_unready_if_its_tls_is_unknown() -> Result<()> {
+    let (authority, network, dir) = (authority()?, lab::network(2)?, tempfile::tempdir()?);
+    let [pod, of_master] = &network.hosts[..] else { unreachable!("two hosts were asked for") };
+    let master = store(of_master, "redis-8.0", &authority.issue("master")?, &[])?;
+    redis::pipe().set("key", 1).cmd("SAVE").exec(&mut of_master.enter(|| master.client())?)?;
+    fs::copy(master.folder().join("dump.rdb"), dir.path().join("dump.rdb"))?;
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o777))?;
+
+    // A start script hides all of the server's options.
+    let segue = |arguments: &str| {
+        let mut segue = Command::new(env!("CARGO_BIN_EXE_segue"));
+        segue.args(arguments.split(' ')).current_dir(dir.path()).env("PATH", netns::search_path());
+        segue.env("SEGUE_POD", "redis-1").env("SEGUE_DATA_DIR", dir.path());
+        segue
+    };
+    pod.output(&mut segue(&format!("set-up-pod . --intercept {TLS_PORT}")))?;
+    pod.output(segue("prepare . --only --program").arg(Store::want("redis-7.0")?.server))?;
+    let mut run = segue(&format!("run --state-dir state --store 127.0.0.1:{TLS_PORT}"));
+    run.gid(segue_config::intercept::POD_GROUP).stderr(File::create(dir.path().join("log"))?);
+    let _sidecar = pod.enter(|| ChildProcess::spawn(&mut run))?;
+    let replica =
+        store(pod, "redis-7.0", &authority.issue("replica")?, &["--dir", &dir.path().to_string_lossy()])?;
+    let mut client = pod.enter(|| replica.client())?;
+    redis::cmd("REPLICAOF").arg(of_master.ipv4()).arg(TLS_PORT).exec(&mut client)?;
+
+    // It retries once a second, and the sidecar of any other pod would step aside after four.
+    let has_retried = || Ok((replica.log_text().matches("Connecting to MASTER").count() > 8).then_some(()));
+    wait_for(SYNC_TIME_MAX, has_retried)?.context("the replica doesn't retry")?;
+    assert_eq!(redis::cmd("DBSIZE").query::<u8>(&mut client)?, 1, "{}", replica.log_text());
+    let probe = || pod.output(&mut segue("ready --config state/segue.toml"));
+    let reason = format!("{:#}", probe().err().context("the pod is ready")?);
+    ensure!(reason.contains("REDIS_TLS_CERT_FILE") && reason.contains("segue-converted.json"), "{reason}");
+
+    fs::remove_file(dir.path().join("segue-originals-1/segue-converted.json"))?;
+    probe().map(drop)
 }

@@ -58,6 +58,10 @@ fn the_role_moves_by_hand_and_the_other_replica_goes_with_it() -> Result<()> {
     for _repeated in 0..2 {
         let (is_done, output) = segue("hand-over", &master, &["--to", &successor.address()])?;
         ensure!(is_done && output.contains("is master"), "{output}");
+        ensure!(
+            output.matches("save its new role").count() >= 2,
+            "servers without a config file get no warning: {output}"
+        );
     }
     ensure!(command!("INCR", "key").query::<u64>(&mut successor.client()?)? == 2);
     for replica in [&master, &other] {

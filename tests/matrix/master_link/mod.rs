@@ -7,6 +7,7 @@ mod earlier;
 mod exact;
 mod histories;
 mod libraries;
+mod rulings;
 mod site;
 mod subscribers;
 mod switchover;

@@ -190,19 +190,54 @@ fn pause_after_the_switchover(site: &mut Site) -> Result<usize> {
 }
 
 #[test]
-fn a_promoted_server_restarts_as_the_master_only_with_an_append_only_file() -> Result<()> {
-    for (persistence, role) in [("appendonly yes\n", "master"), ("save 900 1\n", "slave")] {
-        let mut site = trio(&RELEASES, persistence)?;
-        let promoted = pause_after_the_switchover(&mut site)?;
-        let promoted = &site.nodes[promoted];
-        if role == "master" {
-            await_saved_role(promoted, false)?;
-        }
-        promoted.stop()?;
-        promoted.start(RELEASES[1], &[])?;
-        assert_eq!(promoted.info()?.get("role"), Some(role), "{persistence}");
+fn saved_writes_survive_a_restart_of_all_servers_after_the_switchover() -> Result<()> {
+    let mut site = trio(&RELEASES, "save 900 1\n")?;
+    let promoted = pause_after_the_switchover(&mut site)?;
+    await_saved_role(&site.nodes[promoted], false)?;
+    site.nodes[0].stop()?;
+    site.nodes[promoted].ask::<()>("SET newest 1")?;
+    site.nodes[1..].iter().try_for_each(Node::stop)?;
+
+    for (node, release) in site.nodes.iter().zip([RELEASES[0], RELEASES[1], RELEASES[1]]) {
+        node.start(release, &[])?;
     }
-    Ok(())
+    assert_eq!(site.masters(), [promoted]);
+    await_key(&site.nodes[0], "newest")
+}
+
+#[test]
+fn a_deposed_master_that_restarts_as_a_master_does_not_overwrite_its_successor() -> Result<()> {
+    let mut site = trio(&RELEASES, "save 900 1\n")?;
+    site.nodes[0].ask::<()>("SET older 1")?;
+    let original = fs::read(site.nodes[0].file())?;
+    let successor = pause_after_the_switchover(&mut site)?;
+    await_saved_role(&site.nodes[successor], false)?;
+    site.nodes[0].stop()?;
+    site.nodes[successor].ask::<()>("SET newest 1")?;
+    site.nodes[successor].stop()?;
+
+    // Configuration management restores the original roles.
+    let log = site.nodes[successor].log();
+    let link = log
+        .lines()
+        .rev()
+        .find_map(|line| line.split_once("Connecting to MASTER 127.0.0.1:"))
+        .context("no link")?
+        .1;
+    site.nodes[successor].configure(&format!("replicaof 127.0.0.1 {link}\n"))?;
+    fs::write(site.nodes[0].file(), original)?;
+    site.nodes[successor].start(RELEASES[1], &[])?;
+    // At first, its sidecar can't demote it.
+    site.nodes[0].start(RELEASES[0], &["--rename-command", "REPLICAOF", "HIDDEN"])?;
+    await_text(&site, "upgrade explain", "deposed-master")?;
+    site.nodes[0].stop()?;
+    site.nodes[0].start(RELEASES[0], &[])?;
+    site.nodes.iter().try_for_each(|node| await_key(node, "newest"))
+}
+
+fn await_key(node: &Node, key: &str) -> Result<()> {
+    let has_key = || Ok(node.ask::<u8>(&format!("GET {key}")).ok());
+    wait_for(SYNC_TIME_MAX, has_key)?.map(drop).with_context(|| format!("{key} is lost:\n{}", node.log()))
 }
 
 /// Waits until the node's config file has, or lacks, a `replicaof` line.
@@ -266,4 +301,25 @@ fn a_replica_returns_to_its_gate_if_the_master_is_lost_before_its_stop() -> Resu
     await_step("gate-before")?;
     site.nodes[0].start(RELEASES[0], &[])?;
     await_step("stop")
+}
+
+#[test]
+fn the_roles_after_a_hand_over_survive_a_restart() -> Result<()> {
+    let site = trio(&RELEASES, "appendonly yes\nappendfsync always\n")?;
+    let [from, to] = [0, 1].map(|at| format!("127.0.0.1:{}", site.nodes[at].port));
+    let mut hand_over = std::process::Command::new(env!("CARGO_BIN_EXE_segue"));
+    let output = hand_over.args(["hand-over", "--store", &from, "--to", &to]).output()?;
+    ensure!(output.status.success(), "{output:?}");
+    site.nodes[0].stop()?;
+    site.nodes[1].ask::<()>("SET newest 1")?;
+    site.nodes[1..].iter().try_for_each(Node::stop)?;
+
+    site.start(RELEASES[0], &[])?;
+    for replica in [&site.nodes[0], &site.nodes[2]] {
+        let info = replica.info()?;
+        assert_eq!(info.number("master_port")?, u64::from(site.nodes[1].port));
+        assert_eq!(info.get("slave_read_only"), Some("1"));
+        await_key(replica, "newest")?;
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod catalogue;
 mod client;
+mod first_use;
 mod set;
 
 use std::{
