@@ -464,10 +464,15 @@ impl RelayContext {
     /// Marks the config as inferred rather than written by an operator, so it may be wrong. If a server can't be queried or TLS
     /// fails, replication then passes through unchanged, as it would without Segue. The local server is expected to start after
     /// the sidecar.
-    ///
-    /// `converted_for` returns the server's release if its files were converted, in which case such links stay refused.
     #[doc(hidden)]
-    pub fn distrust_config(&self, converted_for: step_aside::ConvertedFor) {
+    pub fn distrust_config(&self) {
+        self.distrust_config_unless(Box::new(|| None));
+    }
+
+    /// Like [`Self::distrust_config`], but such links stay refused while `converted_for` returns the release for which the
+    /// server's files were converted.
+    #[doc(hidden)]
+    pub fn distrust_config_unless(&self, converted_for: step_aside::ConvertedFor) {
         self.step_aside.allow(converted_for);
         self.directory.expect_own_start();
     }

@@ -172,7 +172,7 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
         .serve_fixed_address(fixed_address::addresses(&bound), segue_intercept::replicas::remembered(&bound));
     if origin == Origin::Derived {
         let state_dir = bound.state.dir.clone();
-        relay.context().distrust_config(Box::new(move || {
+        relay.context().distrust_config_unless(Box::new(move || {
             Some(crate::cli::container::server::converted(&state_dir)?.release)
         }));
     }
