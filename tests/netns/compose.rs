@@ -138,8 +138,8 @@ fn a_replica_waits_until_the_guides_sidecar_translates_for_it() -> Result<()> {
     replicates("second")?;
 
     // The files need no conversion now, but the new network has no rules.
-    docker.docker("compose restart replica")?;
+    docker.docker("restart lab-replica-1")?;
     await_output("compose logs --tail=3 replica", "nothing translates")?;
-    docker.docker("compose restart replica-rules replica-sidecar")?;
+    docker.docker("compose restart replica")?;
     replicates("third").map(drop)
 }
