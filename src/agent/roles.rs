@@ -29,6 +29,9 @@ use segue_upgrade::{
 
 use super::{Agent, leader, problems::node_at};
 
+/// How long after an upgrade its last master is assumed to have kept the role. A host may be down for hours after a power failure.
+const AGREED_MASTER_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+
 type Result<T = ()> = std::result::Result<T, DriverError>;
 type Sessions<'a> = BTreeMap<PeerName, Box<dyn Session + 'a>>;
 /// The status of each queried server (`None` if unreachable), and the managers' view of which one is master.
@@ -112,7 +115,7 @@ impl RoleLoop<'_> {
             agreed.is_some_and(|server| !server.is_master && !server.is_parked && !server.is_linked);
         // An upgrade can end with a switchover. Later, the operator may have chosen another master.
         let age = Duration::from_millis(agent.now().0.saturating_sub(topology.seen_at.0));
-        if !is_adrift || phase.is_over() && age > TIMERS.aftercare {
+        if !is_adrift || phase.is_over() && age > AGREED_MASTER_AGE_MAX {
             return restarts;
         }
         let query = async |node: &PeerName| {

@@ -108,9 +108,12 @@ pub trait Pair: Send {
         Ok(())
     }
 
-    /// Has a server write its current role to its own config file. If it can't, the switchover continues and reports that.
+    /// Has a server write its current role to its own config file. If it refuses, the switchover continues and reports that.
+    /// Fails if it doesn't answer.
     #[doc(hidden)]
-    async fn rewrite_config(&mut self, _party: Party) {}
+    async fn rewrite_config(&mut self, _party: Party) -> Result<(), StepError> {
+        Ok(())
+    }
 
     /// Pauses writes on the old master for a limited time, and waits until the successor has caught up.
     async fn pause(&mut self) -> Result<(), StepError>;
@@ -179,7 +182,7 @@ pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, Ste
     }
     moved?;
     if stage == Stage::Moved {
-        save_role(pair, control, Party::Successor).await?;
+        let _reported = save_role(pair, control, Party::Successor).await;
     }
     permit(control).await?;
     Ok(Moved { had_moved: stage != Stage::Serving, ..pair.confirm().await? })
@@ -252,11 +255,13 @@ async fn promote_held(pair: &mut dyn Pair, control: Control<'_>) -> Result<bool,
 }
 
 async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {
-    save_role(pair, control, Party::OldMaster).await?;
+    if let Err(why) = save_role(pair, control, Party::OldMaster).await {
+        return Err(undo(pair, control, &why, true).await);
+    }
     permit(control).await?;
     match pair.successor().promote().await {
         Ok(()) => {
-            save_role(pair, control, Party::Successor).await?;
+            let _reported = save_role(pair, control, Party::Successor).await;
             report_pause(pair, control).await?;
         }
         Err(refusal @ DriverError::Failed(_)) => return Err(undo(pair, control, &refusal.into(), true).await),
@@ -270,7 +275,7 @@ async fn promote_unfenced(pair: &mut dyn Pair, control: Control<'_>) -> Result<(
 async fn save_role(pair: &mut dyn Pair, control: Control<'_>, party: Party) -> Result<(), StepError> {
     if control.needs_rewrite(party) {
         permit(control).await?;
-        pair.rewrite_config(party).await;
+        pair.rewrite_config(party).await?;
     }
     Ok(())
 }
@@ -280,7 +285,7 @@ async fn save_outcome(pair: &mut dyn Pair, control: Control<'_>, has_moved: bool
     if control.needs_rewrite(Party::OldMaster)
         && (has_moved || pair.old_master().status().await.is_ok_and(|status| status.is_master))
     {
-        pair.rewrite_config(Party::OldMaster).await;
+        let _reported = pair.rewrite_config(Party::OldMaster).await;
     }
 }
 

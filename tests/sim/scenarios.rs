@@ -205,3 +205,11 @@ fn no_write_in_an_append_only_file_is_lost_if_the_power_fails_at_any_step() {
         run(&faults! { At(operation) => PowerLoss Actor, 8; }, Seen::Done);
     }
 }
+
+#[test]
+fn no_successor_is_promoted_if_the_old_master_dies_before_it_has_saved_its_role() {
+    let setup = faults! { At(SaveRole) => KillServer Actor, 10; After(0) => Reboot Master, 1; };
+    for format in [format::NEWEST, format::FENCING - 1] {
+        run(&Setup { config_writer: ConfigWriter::Server, format, ..setup.clone() }, Seen::Done);
+    }
+}

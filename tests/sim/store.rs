@@ -215,11 +215,12 @@ impl Pair for Sockets<'_> {
         if successor.link_up { Ok(successor.run_id) } else { Err(StepError::not_yet("no link")) }
     }
 
-    async fn rewrite_config(&mut self, party: Party) {
+    async fn rewrite_config(&mut self, party: Party) -> Result<(), StepError> {
         let server = if party == Party::OldMaster { &mut self.old } else { &mut self.new };
         if server.handle.lock().setup.config_writer != ConfigWriter::Nobody {
-            drop(server.send(Command::RewriteConfig).await);
+            server.send(Command::RewriteConfig).await?;
         }
+        Ok(())
     }
 
     async fn pause(&mut self) -> Result<(), StepError> {

@@ -212,7 +212,7 @@ impl Pair for StorePair<'_> {
         Ok(self.await_acknowledgement().await?)
     }
 
-    async fn rewrite_config(&mut self, party: Party) {
+    async fn rewrite_config(&mut self, party: Party) -> Result<(), StepError> {
         let server = match party {
             Party::OldMaster => &mut self.own,
             Party::Successor => &mut self.secondary,
@@ -222,11 +222,13 @@ impl Pair for StorePair<'_> {
         } else {
             server.connection.ask(&role_file::rewrite()).await
         };
-        let note = rewritten
-            .err()
-            .map(|error| role_file::describe_unsaved(&server.options.address, Some(party), &error));
         self.unsaved.retain(|(earlier, _)| *earlier != party);
-        self.unsaved.extend(note.map(|note| (party, note)));
+        let Err(error) = rewritten else { return Ok(()) };
+        self.unsaved.push((party, role_file::describe_unsaved(&server.options.address, Some(party), &error)));
+        match error {
+            StoreError::Redis(refusal) if !refusal.is_io_error() => Ok(()),
+            error => Err(not_yet(&server.options)(error).into()),
+        }
     }
 
     async fn pause(&mut self) -> Result<(), StepError> {
