@@ -15,6 +15,8 @@ pub enum ConfigWriter {
     Server,
     /// Only the `start` hook and Sentinel set the role, as with a command line that specifies it.
     Nobody,
+    /// The control for the check below: the sidecar could write it, but does nothing.
+    Negligent,
 }
 
 impl World {
@@ -39,7 +41,7 @@ impl World {
     /// Records that Segue has moved the master role.
     pub fn depose(&mut self, old: usize, successor: usize) {
         let can_save = match self.setup.config_writer {
-            ConfigWriter::Sidecar => true,
+            ConfigWriter::Sidecar | ConfigWriter::Negligent => true,
             ConfigWriter::Server => self.servers[old].runs == Generation::Old,
             ConfigWriter::Nobody => false,
         };

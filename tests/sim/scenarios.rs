@@ -213,3 +213,13 @@ fn no_successor_is_promoted_if_the_old_master_dies_before_it_has_saved_its_role(
         run(&Setup { config_writer: ConfigWriter::Server, format, ..setup.clone() }, Seen::Done);
     }
 }
+
+#[test]
+fn without_saved_roles_a_power_failure_overwrites_the_successor() {
+    let setup =
+        Setup { config_writer: ConfigWriter::Negligent, ..faults! { At(Announce) => PowerLoss Actor, 8; } };
+    let mut runner = Runner::new();
+    let mut violations =
+        (0..INTERLEAVINGS).filter_map(|seed| runner.run(Setup { seed, ..setup.clone() }).err());
+    assert!(violations.any(|why| why.contains("was deposed, and overwrites")));
+}

@@ -372,6 +372,9 @@ impl World {
         } else if role == Role::Master && !self.setup.is_durable {
             self.servers[at].branch(self.ledger.new_history());
             self.forgive(at, self.servers[at].data);
+        } else if role == Role::Parked && self.ledger.is_master(at) && !self.setup.is_durable {
+            // It is restored with its last snapshot, just as it would restart without a switchover.
+            self.forgive(at, self.servers[at].data);
         }
     }
 }

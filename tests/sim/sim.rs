@@ -35,9 +35,20 @@ const FAILURES_MAX: usize = 10;
 
 #[test]
 fn seeds_with_rare_combinations_of_faults_end_well() {
-    for seed in
-        [27_485, 38_404, 56_470, 73_604, 57_144, 156_753, 156_782, 159_717, 176_793, 195_941, 2_983_222_601]
-    {
+    for seed in [
+        27_485,
+        38_404,
+        56_470,
+        73_604,
+        57_144,
+        156_753,
+        156_782,
+        159_717,
+        176_793,
+        195_941,
+        2_983_222_601,
+        2_101_624_267,
+    ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
     }
 }

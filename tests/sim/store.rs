@@ -329,8 +329,10 @@ impl Store for Handle {
     }
 
     async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
-        if self.lock().setup.config_writer != ConfigWriter::Sidecar {
-            return not_yet("permission denied");
+        match self.lock().setup.config_writer {
+            ConfigWriter::Sidecar => {}
+            ConfigWriter::Negligent => return Ok(()),
+            ConfigWriter::Server | ConfigWriter::Nobody => return not_yet("permission denied"),
         }
         let disk_time = self.lock().rng.u64(1..200);
         self.wait(disk_time).await;
