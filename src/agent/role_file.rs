@@ -80,6 +80,25 @@ impl Agent {
             );
         }
         *saved = Some(SavedRole::new(transaction, source, written.is_err().then(|| self.clock.now())));
+        if written.is_ok() && self.repair_overtaken_write(driver, &own).await {
+            *saved = None;
+        }
+    }
+
+    /// Writes the server's role again if Sentinel or an operator has changed it since `before`, because the last write may have
+    /// replaced what they saved. Returns whether that was necessary.
+    async fn repair_overtaken_write(&self, driver: &dyn Store, before: &StoreStatus) -> bool {
+        let Some(now) = self.probe(driver, &self.node).await else { return false };
+        // A switchover may promote the server only provisionally.
+        let is_switching = self.state().running().is_some_and(Transaction::is_moving_master);
+        if now.is_master == before.is_master || now.run_id != before.run_id || is_switching {
+            return false;
+        }
+        let master = if now.is_master { None } else { now.follows.as_ref() };
+        if let Err(error) = self.write_role(driver, master).await {
+            tracing::warn!(error, "the server's config files may have its previous role");
+        }
+        true
     }
 
     fn is_save_due(
