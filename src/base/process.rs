@@ -376,6 +376,10 @@ struct OutputTail {
 
 impl OutputTail {
     fn push(&mut self, chunk: &[u8]) {
+        // The rest of an overlong line may be many megabytes.
+        if self.is_cut && !chunk.contains(&b'\n') {
+            return;
+        }
         for byte in chunk {
             match byte {
                 b'\n' => self.end_line(),
