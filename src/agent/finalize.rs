@@ -71,6 +71,7 @@ impl Agent {
             reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
+            self.await_registration(context).await?;
             // There is no rollback from here, so a failure must not hold the others up. It is retried in the background.
             run.output.extend(self.clean_up(&context.transaction).await.err());
             return Ok(());
@@ -83,6 +84,18 @@ impl Agent {
             format!(", and {} more must reconnect afterwards", left.len())
         };
         Err(StepError::not_yet(format!("the link of {} is reconnecting{more}", names.join(", "))))
+    }
+
+    /// Waits until the agreed state has the server's current release. A host that was rebuilt with the old one must be upgraded
+    /// again before the transaction completes.
+    async fn await_registration(&self, context: &StepContext) -> Result<(), StepError> {
+        let own = self.probe(&*context.driver, &self.node).await;
+        let Some(release) = own.and_then(|own| self.release_of(&own)) else { return Ok(()) };
+        let registered = self.state().nodes.get(&self.node).and_then(|node| node.release.clone());
+        if registered == Some(release.to_string()) {
+            return Ok(());
+        }
+        Err(StepError::not_yet(format!("the other sidecars don't know yet that the server runs {release}")))
     }
 
     /// Returns whether a replica is back in sync and no longer has any link that uses the old release's formats. It doesn't have

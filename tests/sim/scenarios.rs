@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use segue_upgrade::{
     format,
-    strategy::{MasterRestart, UpgradeStrategy},
+    steps::Generation,
+    strategy::{Finalize, MasterRestart, UpgradeStrategy},
 };
 
 use crate::{
     checks::Seen,
     disk::ConfigWriter,
     faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
+    outside::Change,
     run::{Outcome, Runner},
     setup::Setup,
 };
@@ -222,4 +224,13 @@ fn without_saved_roles_a_power_failure_overwrites_the_successor() {
     let mut violations =
         (0..INTERLEAVINGS).filter_map(|seed| runner.run(Setup { seed, ..setup.clone() }).err());
     assert!(violations.any(|why| why.contains("was deposed, and overwrites")));
+}
+
+#[test]
+fn a_host_that_is_rebuilt_just_before_an_automatic_finalize_is_upgraded_again() {
+    let mut setup = faults! { Soak => Reboot Node(2), 4; After(0) => Nothing Node(2), 14; };
+    setup.faults[1].kind = Outside(Change::Rebuild(Generation::Old));
+    setup.strategy.soak = Duration::from_secs(1);
+    setup.strategy.finalize = Finalize::After(Duration::from_secs(1));
+    run(&Setup { has_outsider: true, ..setup }, Seen::ChangedOutside);
 }
