@@ -285,9 +285,8 @@ impl World {
                 let is_misled = self.ledger.is_master(at)
                     && replica.configured == replica.role
                     && source.paused_until == Ms::MAX;
-                // A full sync replaces the snapshot.
-                let is_replaced =
-                    !replica.is_linked && self.ledger.common(replica.data, data) != replica.data;
+                // A full sync replaces the snapshot, even if the master has restarted too quickly for the link to show it.
+                let is_replaced = self.ledger.common(replica.data, data) != replica.data;
                 if source.is_stray || is_misled {
                     self.forgive(at, data);
                 }
