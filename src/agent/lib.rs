@@ -144,7 +144,7 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
-    saved_role: Mutex<Option<role_file::SavedRole>>,
+    role_file: role_file::RoleFile,
     /// Lock that serializes starting and stopping the interception of the server's client connections.
     fixed_address: Mutex<()>,
     shards: KnownShards,
@@ -188,7 +188,7 @@ impl Agent {
             losses,
             reconnecting: Mutex::default(),
             switchovers: SwitchoverRecord::open(&config.state.dir),
-            saved_role: Mutex::default(),
+            role_file: role_file::RoleFile::default(),
             fixed_address: Mutex::default(),
             shards: KnownShards::default(),
             metrics,

@@ -8,28 +8,43 @@ use std::{
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_hosts::helper::{Request, Task};
 use segue_store::{control::Store, driver::StoreStatus};
-use segue_upgrade::transaction::Transaction;
+use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::{Agent, PERIOD, is_release};
 
 /// Delay before retrying after the server's config files could not be written.
 pub const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
-/// The latest attempt to save the role. The agent's lock on it serializes all writes.
-pub struct SavedRole {
+/// What this process knows about the role in the config files.
+#[derive(Default)]
+pub struct RoleFile {
+    /// Serializes the writes. A switchover holds it throughout, so that its write isn't reverted while the server is still master.
+    pub lock: tokio::sync::Mutex<()>,
+    last: Mutex<Option<SavedRole>>,
+}
+
+/// The latest attempt to save the role.
+#[derive(Clone)]
+struct SavedRole {
     transaction: u64,
     /// The node to replicate from, or `None` for a master.
     source: Option<PeerName>,
     failed_at: Option<Instant>,
 }
 
-impl SavedRole {
-    pub fn new(transaction: &Transaction, source: Option<&PeerName>, failed_at: Option<Instant>) -> Self {
-        Self { transaction: transaction.id, source: source.cloned(), failed_at }
+impl RoleFile {
+    fn last(&self, transaction: &Transaction) -> Option<SavedRole> {
+        self.last.lock().clone().filter(|last| last.transaction == transaction.id)
+    }
+
+    fn record(&self, transaction: &Transaction, source: Option<&PeerName>, failed_at: Option<Instant>) {
+        *self.last.lock() =
+            Some(SavedRole { transaction: transaction.id, source: source.cloned(), failed_at });
     }
 }
 
@@ -43,18 +58,22 @@ pub async fn run(agent: Arc<Agent>) {
 
 impl Agent {
     async fn save_agreed_role(&self, driver: &dyn Store) {
-        let mut saved = self.saved_role.lock().await;
+        let _writing = self.role_file.lock.lock().await;
         let state = self.state();
         // A sharded cluster saves its roles itself.
         let Some(transaction) = state.running().filter(|running| !running.topology.has_shards()) else {
             return;
         };
-        saved.take_if(|saved| saved.transaction != transaction.id);
         if !self.is_current() || transaction.keeps_down(&self.node) || transaction.is_held(&self.node) {
             return;
         }
         let is_master = transaction.topology.is_master(&self.node);
         let source = if is_master { None } else { transaction.upstream_of(&self.node) };
+        let saved = self.role_file.last(transaction);
+        if is_master && transaction.phase == Phase::Preflight && transaction.topology.master_moves == 0 {
+            // The upgrade hasn't touched the files yet.
+            return self.role_file.record(transaction, None, None);
+        }
         if !self.is_save_due(saved.as_ref(), transaction, source) {
             return;
         }
@@ -79,9 +98,9 @@ impl Agent {
                 "the server's role can't be saved, so it may come back in another one when it restarts"
             );
         }
-        *saved = Some(SavedRole::new(transaction, source, written.is_err().then(|| self.clock.now())));
+        self.role_file.record(transaction, source, written.is_err().then(|| self.clock.now()));
         if written.is_ok() && self.repair_overtaken_write(driver, &own).await {
-            *saved = None;
+            *self.role_file.last.lock() = None;
         }
     }
 
@@ -109,19 +128,29 @@ impl Agent {
     ) -> bool {
         let Some(saved) = saved else {
             // An earlier process may have written the file for a switchover that was then undone.
-            let may_be_ahead = source.is_none() && transaction.term() > 0;
+            let may_be_ahead = source.is_none() && !transaction.keeps_role(&self.node);
             return may_be_ahead || transaction.topology.master_moves > 0;
         };
         saved.source.as_ref() != source
             || saved.failed_at.is_some_and(|at| self.clock.since(at) >= RETRY_PERIOD)
     }
 
-    /// Edits the config files so that the server will start as a replica of `master`, or as a master if that is `None`.
-    pub(super) async fn write_role(
+    /// Makes the config files of a master start it as a replica of `successor`. The caller holds [`RoleFile::lock`].
+    pub(super) async fn save_demotion(
         &self,
         driver: &dyn Store,
-        master: Option<&StoreAddress>,
+        transaction: &Transaction,
+        successor: &PeerName,
     ) -> Result<(), String> {
+        // A write that fails or is cancelled may still have changed a file.
+        self.role_file.record(transaction, Some(successor), Some(self.clock.now()));
+        self.write_role(driver, self.dial(successor).as_ref()).await?;
+        self.role_file.record(transaction, Some(successor), None);
+        Ok(())
+    }
+
+    /// Edits the config files so that the server will start as a replica of `master`, or as a master if that is `None`.
+    async fn write_role(&self, driver: &dyn Store, master: Option<&StoreAddress>) -> Result<(), String> {
         let config = self.config();
         let Some(host) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
             return driver.write_role(master).await.map_err(|error| error.to_string());

@@ -15,12 +15,10 @@ use segue_store::{
 use segue_upgrade::{
     authority::RoleChange, format, roles, state::Entry, steps::Action, transaction::Transaction,
 };
-use tokio::sync::MutexGuard;
 
 use super::{
     Agent,
     fixed_address::ClientRoute,
-    role_file::SavedRole,
     shards,
     steps::{StepContext, StepRun},
 };
@@ -47,11 +45,10 @@ impl Agent {
             own => own?,
         };
         let route = if own.is_master { self.prepare_clients(transaction).await? } else { None };
-        let saved_role = Mutex::new(self.saved_role.lock().await);
-        let mover =
-            Mover { agent: self, context, action, target, own, attempt: Mutex::default(), saved_role };
+        let writing = self.role_file.lock.lock().await;
+        let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
-        drop(mover.saved_role);
+        drop(writing);
         let Attempt { mut pauses, impact, demotion, .. } = mover.attempt.into_inner();
         if let Demotion::Unsaved(why) = demotion
             && moved.is_ok()
@@ -118,8 +115,6 @@ struct Mover<'a> {
     target: &'a PeerName,
     own: StoreStatus,
     attempt: Mutex<Attempt>,
-    /// Held throughout the attempt, so that the role in the config files isn't reverted while the server is still master.
-    saved_role: Mutex<MutexGuard<'a, Option<SavedRole>>>,
 }
 
 #[derive(Default)]
@@ -139,9 +134,9 @@ struct Attempt {
 /// Whether the old master's config files start it as a replica.
 #[derive(Default, PartialEq, Eq)]
 enum Demotion {
+    /// Nothing is left to do.
     #[default]
-    NotTried,
-    Saved,
+    Settled,
     /// The sidecar can't edit the files, so the server rewrites them once it is demoted.
     LeftToServer,
     Unsaved(String),
@@ -268,9 +263,8 @@ impl SwitchoverControl for Mover<'_> {
 
     async fn save_demotion(&self) {
         let Self { agent, context: StepContext { driver, transaction, .. }, target, own, .. } = self;
-        **self.saved_role.lock() = Some(SavedRole::new(transaction, Some(target), None));
-        let demotion = match agent.write_role(&**driver, agent.dial(target).as_ref()).await {
-            Ok(()) => Demotion::Saved,
+        let demotion = match agent.save_demotion(&**driver, transaction, target).await {
+            Ok(()) => Demotion::Settled,
             Err(_) if agent.may_rewrite_config(own, transaction) => Demotion::LeftToServer,
             Err(why) => Demotion::Unsaved(why),
         };

@@ -162,7 +162,7 @@ fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
 }
 
 async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
-    store.ask(&redis::cmd("CONFIG").arg("REWRITE").take()).await
+    store.ask(&crate::role_file::rewrite()).await
 }
 
 /// Removes a switchover's temporary settings from `settings`, if `min-replicas-to-write` shows that one is blocking writes.
