@@ -223,6 +223,8 @@ fn a_conversion_waits_for_a_server_that_uses_the_volume() -> Result<()> {
         volume.add("redis-8.0", false, options)?;
         let mut prepare = volume.segue();
         prepare.arg("--program").arg(Store::want("redis-7.0")?.server).stderr(log.reopen()?);
+        // A server that is seen to stop is enough evidence even in a rolling Deployment.
+        prepare.env("SEGUE_TEMPLATE_HASH", "5d4f");
         let waiting = volume.run("redis-8.0", has_segue, options, |server| {
             let waiting = ChildProcess::spawn(&mut prepare).and_then(|process| {
                 let has_explained =
@@ -236,6 +238,29 @@ fn a_conversion_waits_for_a_server_that_uses_the_volume() -> Result<()> {
         ensure!(wait_for(START_TIME_MAX, || waiting.exited())?.is_some_and(|status| status.success()));
         ensure!(volume.add("redis-7.0", false, options)? == 3, "with {options:?}");
     }
+    Ok(())
+}
+
+#[test]
+fn neither_a_closed_log_nor_a_released_lock_shows_that_the_previous_pod_has_stopped() -> Result<()> {
+    let (volume, log) = (Volume::new()?, tempfile::NamedTempFile::new()?);
+    volume.add("redis-8.0", false, &APPENDS)?;
+    let before = volume.files();
+    let await_message = |text: &'static str| {
+        wait_for(START_TIME_MAX, || Ok(fs::read_to_string(log.path())?.contains(text).then_some(())))?
+            .context(text)
+    };
+    let other_preparation = fs::File::open(volume.0.path())?;
+    other_preparation.lock_shared()?;
+
+    let mut prepare = volume.segue();
+    prepare.arg("--program").arg(Store::want("redis-7.0")?.server).stderr(log.reopen()?);
+    prepare.env("SEGUE_TEMPLATE_HASH", "5d4f").args(["--only", "--", "redis-server"]).args(APPENDS);
+    let _waiting = ChildProcess::spawn(&mut prepare)?;
+    await_message("another server")?;
+    drop(other_preparation);
+    await_message("previous pod")?;
+    ensure!(volume.files() == before);
     Ok(())
 }
 

@@ -72,13 +72,13 @@ impl Lock {
     }
 }
 
-/// Returns whether a process has a file open for writing, as a server does with its append-only file, or `None` if that is unknown.
-pub(super) fn is_written(path: &Path) -> Option<bool> {
-    let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    segue_lease::is_open_for_writing(path).ok().or_else(|| {
+/// Returns whether a process is known to have a file open for writing, as a server does with its append-only file.
+pub(super) fn is_written(path: &Path) -> bool {
+    let Some(file) = fs::metadata(path).ok().filter(fs::Metadata::is_file) else { return false };
+    segue_lease::is_open_for_writing(path).unwrap_or_else(|_| {
         // In a container, root lacks CAP_LEASE, which the owner doesn't need.
         let owner = Account { uid: file.uid(), gid: file.gid(), groups: Vec::new() };
-        owner.run(|| Ok(segue_lease::is_open_for_writing(path)?)).ok()
+        owner.run(|| Ok(segue_lease::is_open_for_writing(path)?)).unwrap_or(false)
     })
 }
 
@@ -87,13 +87,13 @@ pub(super) struct Waiting<'a> {
     dir: &'a Path,
     progress: &'a Progress,
     explained: Option<(String, Instant)>,
-    /// Whether another server was seen using the directory, so that its departure will be seen too.
-    pub has_seen_user: bool,
+    /// Whether another server was seen to use the directory, and then to stop.
+    pub has_seen_server_stop: bool,
 }
 
 impl<'a> Waiting<'a> {
     pub fn new(dir: &'a Path, progress: &'a Progress) -> Self {
-        Self { dir, progress, explained: None, has_seen_user: false }
+        Self { dir, progress, explained: None, has_seen_server_stop: false }
     }
 
     /// Explains that another server is using the directory.

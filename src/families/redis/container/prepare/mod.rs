@@ -143,8 +143,9 @@ impl Preparation<'_> {
         let Self { options, target, progress, .. } = self;
         if Swap::is_interrupted(&target.dir) {
             self.await_exclusive_use(waiting).await;
-            if let Some(originals) = Swap::recover(&target.dir)? {
-                self.record_conversion(&originals)?;
+            if let Some(originals) =
+                Swap::recover(&target.dir, |originals| self.record_conversion(originals))?
+            {
                 self.mention(&originals);
             }
             return Ok(Attempt::Disturbed);
@@ -167,8 +168,7 @@ impl Preparation<'_> {
                 return Ok(Attempt::Done);
             }
             if is_in_use {
-                waiting.has_seen_user = true;
-                self.await_exclusive_use(waiting).await;
+                self.await_departure(waiting).await;
             } else {
                 self.await_predecessor(waiting).await;
             }
@@ -183,10 +183,9 @@ impl Preparation<'_> {
             return Ok(Attempt::Disturbed);
         }
         self.warn(plan.warnings.into_iter().chain(staged?));
-        if let Some(originals) = swap.commit(&target.release)? {
-            if !plan.conversions.is_empty() && master != Master::Readable {
-                self.record_conversion(&originals)?;
-            }
+        let needs_note = !plan.conversions.is_empty() && master != Master::Readable;
+        let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
+        if let Some(originals) = swap.commit(&target.release, annotate)? {
             self.mention(&originals);
         }
         Ok(Attempt::Done)
@@ -248,18 +247,24 @@ impl Preparation<'_> {
     }
 
     fn has_exclusive_use(&self) -> bool {
-        self.lock.try_exclusive()
-            && !self.target.paths().iter().any(|path| lock::is_written(path) == Some(true))
+        self.lock.try_exclusive() && !self.has_open_file()
     }
 
-    /// Returns whether the previous server may be running although nothing on the volume shows that. It would show if it held
-    /// Segue's lock or an append-only file.
+    fn has_open_file(&self) -> bool {
+        self.target.paths().iter().any(|path| lock::is_written(path))
+    }
+
+    /// Returns whether the previous server may be running although nothing on the volume shows that.
     fn may_have_hidden_writer(&self, waiting: &Waiting<'_>) -> bool {
-        let Target { dir, server, .. } = &*self.target;
-        let logs = self.target.files().append_only(dir);
-        let has_closed_log = server.appends == Some(true)
-            && logs.iter().any(|name| lock::is_written(&dir.join(name)) == Some(false));
-        self.options.predecessor.objection().is_some() && !waiting.has_seen_user && !has_closed_log
+        self.options.predecessor.objection().is_some() && !waiting.has_seen_server_stop
+    }
+
+    /// Waits for the directory's other user. That may be a second `prepare`, so it counts as a server only if it writes data.
+    async fn await_departure(&self, waiting: &mut Waiting<'_>) {
+        let was_appending = self.has_open_file();
+        let before = self.target.fingerprint();
+        self.await_exclusive_use(waiting).await;
+        waiting.has_seen_server_stop |= was_appending || self.target.fingerprint() != before;
     }
 
     async fn await_predecessor(&self, waiting: &mut Waiting<'_>) {

@@ -55,7 +55,10 @@ impl<'a> Swap<'a> {
 
     /// Recovers from an interrupted replacement of data files: half-done renames are finished, and the other staged files are
     /// discarded. Returns the directory that holds the original files, if any.
-    pub fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
+    pub fn recover(
+        dir: &Path,
+        annotate: impl FnOnce(&Path) -> Result<(), Error>,
+    ) -> Result<Option<PathBuf>, Error> {
         let staging = dir.join(STAGING);
         let file = dir.join(STAGING).join(PLAN);
         let Some(plan) = atomic_file::read_json::<Plan>(&file).map_err(Error::cannot("read", &file))? else {
@@ -65,8 +68,11 @@ impl<'a> Swap<'a> {
         for rename in &plan.renames {
             rename.complete(dir, &originals, written_at(&file))?;
         }
-        finish(dir).map_err(Error::cannot("delete", &staging))?;
         let _has_originals = fs::remove_dir(&originals);
+        if originals.exists() {
+            annotate(&originals)?;
+        }
+        finish(dir).map_err(Error::cannot("delete", &staging))?;
         Ok(originals.exists().then_some(originals))
     }
 
@@ -100,8 +106,13 @@ impl<'a> Swap<'a> {
         self.renames.push(Rename { old: Some(name.to_owned()), new: successor.to_owned() });
     }
 
-    /// Performs the scheduled replacements. Returns the directory that holds the originals, if any were kept.
-    pub fn commit(mut self, release: &Release) -> Result<Option<PathBuf>, Error> {
+    /// Performs the scheduled replacements. Returns the directory that holds the originals, if any were kept. The swap counts as
+    /// interrupted until `annotate` has succeeded for that directory.
+    pub fn commit(
+        mut self,
+        release: &Release,
+        annotate: impl FnOnce(&Path) -> Result<(), Error>,
+    ) -> Result<Option<PathBuf>, Error> {
         if self.renames.is_empty() {
             return Ok(None);
         }
@@ -118,6 +129,9 @@ impl<'a> Swap<'a> {
             }
             let _harmless = remove(&originals).and_then(|()| finish(dir));
             return Err(Error::Aborted { cause, state: "nothing was changed" });
+        }
+        if originals.exists() {
+            annotate(&originals)?;
         }
         let _deleted_by_the_next_run = finish(dir);
         Ok(originals.exists().then_some(originals))
@@ -306,7 +320,7 @@ mod tests {
         let expected = ["old old  ", "new old old ", "new old old ", "new new old old", "new new old old"];
         for (count, expected) in expected.into_iter().enumerate() {
             let dir = interrupted(count);
-            assert_eq!(Swap::recover(dir.path()).unwrap().is_some(), count > 0);
+            assert_eq!(Swap::recover(dir.path(), |_| Ok(())).unwrap().is_some(), count > 0);
             let contents =
                 ["a", "b", "segue-originals-1/a", "segue-originals-1/b"].map(|name| read(dir.path(), name));
             assert_eq!(contents.join(" "), expected, "after {count}");
@@ -320,7 +334,7 @@ mod tests {
         let file = dir.path().join("a");
         fs::write(&file, "later").unwrap();
         File::open(&file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(1)).unwrap();
-        assert!(Swap::recover(dir.path()).unwrap_err().to_string().contains("/a since"));
+        assert!(Swap::recover(dir.path(), |_| Ok(())).unwrap_err().to_string().contains("/a since"));
         assert_eq!(read(dir.path(), "a"), "later");
     }
 
@@ -329,8 +343,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut swap = staged_pair(dir.path());
         swap.set_aside("missing".as_ref(), "a".as_ref());
-        assert!(swap.commit(&release()).unwrap_err().to_string().contains("nothing was changed"));
+        assert!(swap.commit(&release(), |_| Ok(())).unwrap_err().to_string().contains("nothing was changed"));
         assert_eq!(["a", "b"].map(|name| read(dir.path(), name)), ["old", "old"]);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_note_that_was_not_written_is_left_to_the_next_run() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(staged_pair(dir.path()).commit(&release(), |_| Err(Error::failed("killed"))).is_err());
+        let annotate = |originals: &Path| fs::write(originals.join("note"), "note").map_err(Error::failed);
+        Swap::recover(dir.path(), annotate).unwrap();
+        assert_eq!(["a", "segue-originals-1/note"].map(|name| read(dir.path(), name)), ["new", "note"]);
     }
 }
