@@ -416,9 +416,15 @@ tests:
   # A server that rejects the password may well be a working master.
   - interval: 1m
     input_series:
-      - { series: 'segue_login_rejected{instance="n1"}', values: 1x5 }
-      - { series: 'segue_store_state{instance="n1", state="master"}', values: 0x5 }
-      - { series: 'segue_store_state{instance="n1", state="secondary"}', values: 0x5 }
+      - { series: 'segue_login_rejected{instance="n1"}', values: 1x8 }
+      - { series: 'segue_store_state{instance="n1", state="master"}', values: 0x8 }
+      - { series: 'segue_store_state{instance="n1", state="secondary"}', values: 0x8 }
+      - { series: 'segue_store_state{instance="n1", state="down"}', values: 1x8 }
+      - { series: 'segue_store_state{instance="n2", state="down"}', values: 0x4 1x4 }
+    promql_expr_test:
+      - eval_time: 7m
+        expr: count(ALERTS{alertname="SegueNoWritableMaster", alertstate="firing"})
+        exp_samples: [{ labels: "{}", value: 1 }]
     alert_rule_test:
       - eval_time: 3m
         alertname: SegueNoWritableMaster

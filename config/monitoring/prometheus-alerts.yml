@@ -27,13 +27,17 @@ groups:
 
       - alert: SegueNoWritableMaster
         # A master whose sidecar is down may serve all the same. Then its replicas are linked to it.
+        # A shard in which every silent server merely rejects the login is left to SegueLoginRejected.
         expr: >
           sum by (cluster, shard) (segue_store_state{state="master"}) == 0
           and (
             sum by (cluster, shard) (segue_store_state{state="read-only"}) > 0
             or sum by (cluster, shard) (segue_store_state{state="secondary"}) == 0
+            unless (
+              sum by (cluster, shard) (segue_store_state{state="down"} and on (cluster, instance) segue_login_rejected == 1)
+              == sum by (cluster, shard) (segue_store_state{state="down"})
+            )
           )
-          unless on (cluster) segue_login_rejected == 1
         for: 30s
         labels: { severity: critical }
         annotations:

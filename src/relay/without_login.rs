@@ -47,6 +47,7 @@ pub async fn complete(
     // Unknown capabilities must not count as missing ones.
     if let (Some(replica), Some(master)) = (replica, master)
         && replica.release.short() == master.release.short()
+        && [&replica.capabilities, &master.capabilities].contains(&&Capabilities::default())
     {
         replica.capabilities = Capabilities::default();
         master.capabilities = Capabilities::default();

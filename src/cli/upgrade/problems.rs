@@ -17,12 +17,20 @@ use super::{
 /// Returns a single cause if the cluster has no working master, either because a sidecar reports so or because no master is
 /// reachable.
 pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
-    // Such a server may be the master, and advice to promote another would split the cluster.
-    if status.nodes.iter().any(|node| !node.reachable && rejects_login(node)) {
-        return None;
+    let mut cause = missing_master(status)?;
+    let unqueried: Vec<_> =
+        status.nodes.iter().filter(|node| rejects_login(node)).map(|node| &node.id).collect();
+    if !unqueried.is_empty() {
+        // Promoting another server would then split the cluster.
+        cause.remedy =
+            format!("check with ROLE whether {} has taken over. If not, {}", names(unqueried), cause.remedy);
     }
+    Some(cause)
+}
+
+fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
     if let [single] = &*status.nodes
-        && !single.reachable
+        && !is_running(single)
     {
         return single_is_down(single, status);
     }
@@ -34,7 +42,9 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
          newest data (REPLICAOF NO ONE)"
     };
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
-    let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER);
+    let is_master_hidden =
+        status.nodes.iter().any(|node| node.role == NodeRole::Master && rejects_login(node));
+    let reports = reports.filter(|problem| problem.reason == NodeProblem::NO_MASTER && !is_master_hidden);
     let (problem, remedy) = match reports.min_by_key(|problem| problem.peer.is_none()) {
         Some(NodeProblem { peer, detail, .. }) => (
             capitalized(&escape_control(detail)),
@@ -70,6 +80,10 @@ pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
 /// Returns whether a node's server is running, but rejects its sidecar's login.
 pub(in crate::cli) fn rejects_login(node: &UpgradeNode) -> bool {
     node.problems.iter().any(|problem| problem.reason == NodeProblem::LOGIN_REJECTED)
+}
+
+fn is_running(node: &UpgradeNode) -> bool {
+    node.reachable || rejects_login(node)
 }
 
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
@@ -127,7 +141,7 @@ fn absent_masters(status: &UpgradeStatus) -> Vec<AbsentMaster<'_>> {
         claimants.entry(node.shard).or_default().push(node);
     }
     let masters = || status.nodes.iter().filter(|node| node.role == NodeRole::Master);
-    let served: BTreeSet<_> = masters().filter(|node| node.reachable).map(|node| node.shard).collect();
+    let served: BTreeSet<_> = masters().filter(|node| is_running(node)).map(|node| node.shard).collect();
     masters()
         .filter(|node| !served.contains(&node.shard))
         .map(|agreed| AbsentMaster {
@@ -389,5 +403,22 @@ mod tests {
         );
         assert!(found([Some("n1"), Some("n1"), Some("n1")]).unwrap().contains("n1 replicates from itself"));
         assert_eq!(found([None, Some("gone"), None]), None);
+    }
+
+    #[test]
+    fn only_the_masters_own_rejected_login_explains_its_silence() {
+        let cause_if_rejected_by = |role| {
+            let mut status = upgrading();
+            for node in &mut status.nodes {
+                node.reachable = false;
+                if node.role == role {
+                    let reason = NodeProblem::LOGIN_REJECTED.to_owned();
+                    node.problems.push(NodeProblem { reason, peer: None, detail: String::new() });
+                }
+            }
+            no_master(&status)
+        };
+        assert!(cause_if_rejected_by(NodeRole::Master).is_none());
+        assert!(cause_if_rejected_by(NodeRole::Secondary).unwrap().remedy.starts_with("check with ROLE"));
     }
 }
