@@ -43,7 +43,7 @@ struct Arguments {
     /// Run every scenario once, with a fixed sample of its cases. Builds the earlier releases
     #[arg(long)]
     all: bool,
-    /// Run only this part of --all; repeatable
+    /// Run only this part of --all. Several parts run in the given order
     #[arg(long = "part", value_name = "PART", requires = "all")]
     parts: Vec<Part>,
     /// Also deploy to hosts with systemd and roll back on Kubernetes, as CI does. Needs root
@@ -75,8 +75,12 @@ impl Arguments {
         !self.all && self.names.is_empty() && self.targets.is_empty()
     }
 
+    fn parts(&self) -> &[Part] {
+        if self.parts.is_empty() { Part::value_variants() } else { &self.parts }
+    }
+
     fn includes(&self, part: Part) -> bool {
-        self.parts.is_empty() || self.parts.contains(&part)
+        self.parts().contains(&part)
     }
 }
 
@@ -172,7 +176,7 @@ impl Run<'_> {
         let slow = self.slow_tests(&suites.expand_areas(&arguments.names))?;
         // A round of a search must be replayed even if its test is too slow for the default tier.
         let includes_ignored = arguments.all || tier::seed()?.is_some();
-        for part in Part::value_variants().iter().copied().filter(|part| arguments.includes(*part)) {
+        for &part in arguments.parts() {
             let (before, began) = (self.runner.tally.counts, Instant::now());
             if part == Part::Quick && arguments.targets.is_empty() {
                 self.quick_tests()?;
