@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use indicatif::BinaryBytes;
 use segue_api::{
-    Status,
+    RefusalStatus, Status,
     upgrade::{LinkState, NodeRole, UpgradeNode, UpgradeStatus},
 };
 
@@ -82,13 +82,22 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         let name = escape_control(&limit.limit);
         text += &format!("the limit {name} was hit {times} on {id}; see segue status --details\n");
     }
-    let recent = own
-        .refusals
-        .iter()
-        .filter(|refusal| now_unix_s.saturating_sub(refusal.at_unix_s) <= REFUSAL_AGE_S_MAX);
+    let recent = own.refusals.iter().filter(|refusal| {
+        now_unix_s.saturating_sub(refusal.at_unix_s) <= REFUSAL_AGE_S_MAX && !is_resolved(refusal, nodes)
+    });
     let refusals: String =
         recent.take(REFUSALS_MAX).map(|refusal| render::refusal(refusal, now_unix_s)).collect();
-    if refusals.is_empty() { fit(&text) } else { format!("{}refused by {id}:\n{refusals}", fit(&text)) }
+    if !refusals.is_empty() {
+        text += &format!("refused by {id}:\n{refusals}");
+    }
+    fit(&text)
+}
+
+/// Returns whether a replica has synced although it once missed the query for its release, as an old master can in a switchover.
+fn is_resolved(refusal: &RefusalStatus, nodes: &[UpgradeNode]) -> bool {
+    let peer = nodes.iter().find(|node| refusal.peer.as_ref() == Some(&node.id));
+    refusal.reason == "unknown-release"
+        && peer.is_some_and(|node| node.role == NodeRole::Secondary && node.reachable && node.in_sync)
 }
 
 pub(super) fn of_node(status: Status, now_unix_s: u64) -> String {
@@ -178,6 +187,27 @@ mod tests {
         assert!(text.lines().count() <= 23 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert!(
             text.lines().any(|line| line.starts_with("n777") && line.ends_with("n1, bypasses Segue")),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_refusal_is_wrapped_and_shown_until_its_replica_is_in_sync() {
+        let mut cluster = upgrade::tests::upgrading();
+        let mut own = render::tests::idle();
+        own.refusals.push(RefusalStatus {
+            at_unix_s: 0,
+            listen: "0.0.0.0:15001".to_owned(),
+            peer: Some("n2".to_owned()),
+            reason: "unknown-release".to_owned(),
+            detail: "no answer ".repeat(20),
+            count: 1,
+        });
+        assert!(!of_cluster(&cluster, &own, 0).contains("unknown-release"));
+        cluster.nodes[1].in_sync = false;
+        let text = of_cluster(&cluster, &own, 0);
+        assert!(
+            text.contains("unknown-release") && text.lines().all(|line| line.chars().count() <= 80),
             "{text}"
         );
     }
