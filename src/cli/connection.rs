@@ -7,7 +7,7 @@ use segue_ops::{
     deploy::{Cluster, Host, Inventory, Shell, Tunnel, fetch_token},
 };
 
-use super::{Failure, init::questions::Prompts, laptop::Operator};
+use super::{Failure, init::questions::Prompts, operator::Operator};
 
 /// The level of access that a command needs to the sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

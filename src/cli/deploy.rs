@@ -4,8 +4,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::PathBuf,
-    thread,
-    time::Duration,
 };
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
@@ -21,24 +19,21 @@ use segue_ops::{
 };
 use segue_store::family::Family;
 use serde_json::json;
-use tokio::sync::oneshot;
 
 use super::{
     Failure,
     brief::fit,
+    findings::print_findings,
     init::{self, questions::Prompts},
-    laptop::{self, Operator},
+    operator::Operator,
     print, print_prose, progress, sample, saved_report,
+    signals::interruptible,
     table::{Align, escape_control, table},
-    upgrade::shutdown_signal,
 };
 
 pub use super::ui::{UiArgs, run as ui};
 
 const SKIP: &str = "skip";
-/// Grace period for noticing a signal that has already killed `ssh`, so that the interruption is reported instead of a misleading
-/// SSH error.
-const SIGNAL_TIME_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -174,7 +169,7 @@ pub async fn run(args: DeployArgs, operator: Operator, program: PathBuf) -> Resu
         ))?;
         if is_ready { Ok(()) } else { Err(Failure::failed("a check has failed")) }
     } else {
-        laptop::print_findings(&findings, nodes.len(), false)
+        print_findings(&findings, nodes.len(), false)
             .and_then(|()| print(&format!("next: segue upgrade {next}\n")))
     };
     checked.map_err(|failure| Failure {
@@ -268,27 +263,6 @@ fn installation_text(plan: &Plan) -> String {
         ),
     };
     fit(&format!("Installing adds /usr/bin/segue, {directories}, the user segue{rest}\n"))
-}
-
-/// Runs blocking `work` on a thread, and returns early with an error on a shutdown signal. `state` goes into that error to
-/// describe what the interruption left behind.
-pub(super) async fn interruptible<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-    state: &str,
-) -> Result<T, Failure> {
-    let (sender, result) = oneshot::channel();
-    let finished = async {
-        thread::spawn(move || sender.send(work()).is_ok());
-        let result = result.await.map_err(Failure::failed)?;
-        tokio::time::sleep(SIGNAL_TIME_MAX).await;
-        result
-    };
-    tokio::select! {
-        // First, so that the signals are handled before anything is started.
-        biased;
-        _ = shutdown_signal() => Err(Failure::failed(format_args!("interrupted; {state}"))),
-        result = finished => result,
-    }
 }
 
 /// Runs `segue remove`.

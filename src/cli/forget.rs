@@ -12,10 +12,10 @@ use serde_json::json;
 use super::{
     AdminArgs, Failure,
     connection::{Access, Connection},
-    deploy::interruptible,
     init::questions::Prompts,
     laptop::{Operator, Target},
     print, print_prose, progress,
+    signals::interruptible,
     table::escape_control,
     upgrade::{author, fetch_status, lone_masters},
 };

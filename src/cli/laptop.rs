@@ -2,10 +2,7 @@
 //!
 //! Commands that query a sidecar run locally, through an SSH tunnel. `check --live` and `rehearse` run on the remote hosts.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
 use clap::{
     Arg, ArgMatches, CommandFactory, FromArgMatches,
@@ -15,19 +12,18 @@ use clap::{
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use segue_ops::{
-    Error,
-    check::{NO_ACTION, Outcome},
-    client,
+    Error, client,
     deploy::{Cluster, Finding, Fleet, Inventory, upgrade_sentinels},
 };
 use segue_upgrade::phase_kind::PhaseKind;
 
+pub use super::operator::Operator;
 use super::{
-    AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG, Terminal,
+    AdminArgs, CheckArgs, Cli, Command, Exit, Failure, SYSTEM_CONFIG,
     added::Added,
     audit,
-    brief::fit,
     connection::{Access, Connection},
+    findings::print_findings,
     host_names::HostNames,
     init::questions::Prompts,
     losses, print, print_prose, progress, status,
@@ -35,19 +31,6 @@ use super::{
     tap, translate,
     upgrade::{self, Caller, StartArgs, Until, UpgradeCommand, confirm},
 };
-
-/// The local environment of the user who runs the CLI: name, directories and terminal.
-#[derive(Clone, Debug)]
-pub struct Operator {
-    pub user: Option<String>,
-    pub home: Option<PathBuf>,
-    /// The directory that stores the inventory of deployed clusters.
-    pub clusters: PathBuf,
-    /// Whether a terminal is available for interactive prompts.
-    pub asks: bool,
-    pub has_display: bool,
-    pub terminal: Terminal,
-}
 
 /// Builds the complete clap definition: [`Cli`], plus `--cluster` and `--node` wherever they apply. The `--to` and `--scratch`
 /// options of `rehearse` are made optional, because [`defaults`](super::rehearse::defaults) fills them in.
@@ -332,63 +315,9 @@ fn rehearse((mut fleet, failures): (Fleet, Vec<Finding>), given: &ArgMatches) ->
     }
 }
 
-/// Prints the deduplicated findings and a summary line, and returns an error if any check failed.
-pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> Result<(), Failure> {
-    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
-    if json {
-        print(&format!("{:#}\n", serde_json::json!({ "ok": failures == 0, "checks": findings })))?;
-    } else {
-        print(&problems(findings))?;
-    }
-    let (place, paths) = match nodes {
-        1 => ("1 node".to_owned(), ""),
-        _ => (format!("{nodes} nodes"), " and the paths between them"),
-    };
-    match (failures, findings.len()) {
-        (0, _) if json => Ok(()),
-        (0, all) => print(&format!("ready: {all} checks passed on {place}{paths}\n")),
-        (_, all) => Err(Failure::failed(format_args!(
-            "{failures} of {all} checks failed on {place}; an upgrade would fail"
-        ))),
-    }
-}
-
-fn problems(findings: &[Finding]) -> String {
-    let mut text = String::new();
-    let mut shown = BTreeSet::new();
-    for (outcome, label) in [(Outcome::Note, "note"), (Outcome::Failed, "FAILED")] {
-        for finding in findings
-            .iter()
-            .filter(|finding| finding.result == outcome && shown.insert((label, &finding.text)))
-        {
-            let same = findings.iter().filter(|other| other.result == outcome && other.text == finding.text);
-            let places = same.map(|other| {
-                if other.from == other.node {
-                    other.node.clone()
-                } else {
-                    format!("{} → {}", other.from, other.node)
-                }
-            });
-            text += &format!(
-                "{label} {}: {}\n",
-                escape_control(&places.collect::<Vec<_>>().join(", ")),
-                escape_control(&finding.text)
-            );
-            text.extend(
-                finding
-                    .remedy
-                    .as_deref()
-                    .filter(|remedy| *remedy != NO_ACTION)
-                    .map(|remedy| format!("  what to do: {}\n", escape_control(remedy))),
-            );
-        }
-    }
-    fit(&text)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::Terminal, *};
 
     #[test]
     fn a_subcommand_of_upgrade_is_suggested_with_its_parent() {

@@ -42,12 +42,15 @@
 pub(crate) mod added;
 mod brief;
 mod connection;
+mod findings;
 mod forget;
 mod host_names;
+pub(crate) mod operator;
 mod overview;
 mod progress;
 mod render;
 mod saved_report;
+mod signals;
 mod store_access;
 mod table;
 mod terminal;

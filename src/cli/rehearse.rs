@@ -23,9 +23,9 @@ use segue_ops::{
 use super::{
     ConfigArgs, Failure, print, progress,
     render::seconds,
+    signals::shutdown_signal,
     store_access,
     table::{Align, escape_control, table},
-    upgrade::shutdown_signal,
 };
 
 /// Maximum number of differing keys listed in the text report. The JSON report isn't limited by this.

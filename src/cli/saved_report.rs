@@ -9,7 +9,7 @@ use super::{
     Failure,
     connection::{Access, Connection},
     host_names::HostNames,
-    laptop::Operator,
+    operator::Operator,
     progress,
     table::escape_control,
     upgrade::{fetch_status, report::Record},

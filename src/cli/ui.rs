@@ -9,9 +9,9 @@ use tokio::{net::TcpListener, process::Command};
 use super::{
     Failure,
     connection::{Access, Connection},
-    deploy::interruptible,
-    laptop::Operator,
+    operator::Operator,
     print,
+    signals::interruptible,
 };
 use crate::admin::gateway::Gateway;
 

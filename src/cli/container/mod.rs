@@ -42,7 +42,7 @@ use segue_ops::{Error, Event, Progress, client};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};
 
-use super::{Failure, progress, store_access, upgrade::shutdown_signal};
+use super::{Failure, progress, signals::shutdown_signal, store_access};
 pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;

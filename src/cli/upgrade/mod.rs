@@ -48,7 +48,7 @@ pub(super) use problems::{lone_masters, rejects_login, unadopted_masters};
 pub(super) use render::{alarm, headline, planned_choice, problem_count};
 use view::View;
 use wait::{Goal, Waiting};
-pub(super) use watch::{Caller, Until, fetch as fetch_status, shutdown_signal};
+pub(super) use watch::{Caller, Until, fetch as fetch_status};
 
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;

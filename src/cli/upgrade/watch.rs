@@ -10,10 +10,9 @@ use segue_api::upgrade::UpgradeStatus;
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::phase_kind::PhaseKind;
 use serde_json::{Value, json};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    super::{Failure, Terminal, host_names::HostNames, print_more, print_prose},
+    super::{Failure, Terminal, host_names::HostNames, print_more, print_prose, signals::shutdown_signal},
     event_lines::{EventLines, describe_silence},
     tui::Screen,
     view::View,
@@ -88,18 +87,6 @@ pub(super) async fn run(
         result = watching => result,
         signal = shutdown_signal() => signal.map_err(Failure::failed),
     }
-}
-
-/// Waits for SIGINT, SIGTERM or SIGHUP.
-pub(in crate::cli) async fn shutdown_signal() -> io::Result<()> {
-    let [mut interrupt, mut terminate, mut hang_up] =
-        [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?];
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
-        _ = hang_up.recv() => {}
-    }
-    Ok(())
 }
 
 /// Polls the status and prints each response as a line of JSON. If the sidecar stops responding, prints a single `{"error": …}`

@@ -1,0 +1,64 @@
+//! Prints the results of the checks on a deployed cluster.
+
+use std::collections::BTreeSet;
+
+use segue_ops::{
+    check::{NO_ACTION, Outcome},
+    deploy::Finding,
+};
+
+use super::{Failure, brief::fit, print, table::escape_control};
+
+/// Prints the deduplicated findings and a summary line, and returns an error if any check failed.
+pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> Result<(), Failure> {
+    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
+    if json {
+        print(&format!("{:#}\n", serde_json::json!({ "ok": failures == 0, "checks": findings })))?;
+    } else {
+        print(&problems(findings))?;
+    }
+    let (place, paths) = match nodes {
+        1 => ("1 node".to_owned(), ""),
+        _ => (format!("{nodes} nodes"), " and the paths between them"),
+    };
+    match (failures, findings.len()) {
+        (0, _) if json => Ok(()),
+        (0, all) => print(&format!("ready: {all} checks passed on {place}{paths}\n")),
+        (_, all) => Err(Failure::failed(format_args!(
+            "{failures} of {all} checks failed on {place}; an upgrade would fail"
+        ))),
+    }
+}
+
+fn problems(findings: &[Finding]) -> String {
+    let mut text = String::new();
+    let mut shown = BTreeSet::new();
+    for (outcome, label) in [(Outcome::Note, "note"), (Outcome::Failed, "FAILED")] {
+        for finding in findings
+            .iter()
+            .filter(|finding| finding.result == outcome && shown.insert((label, &finding.text)))
+        {
+            let same = findings.iter().filter(|other| other.result == outcome && other.text == finding.text);
+            let places = same.map(|other| {
+                if other.from == other.node {
+                    other.node.clone()
+                } else {
+                    format!("{} → {}", other.from, other.node)
+                }
+            });
+            text += &format!(
+                "{label} {}: {}\n",
+                escape_control(&places.collect::<Vec<_>>().join(", ")),
+                escape_control(&finding.text)
+            );
+            text.extend(
+                finding
+                    .remedy
+                    .as_deref()
+                    .filter(|remedy| *remedy != NO_ACTION)
+                    .map(|remedy| format!("  what to do: {}\n", escape_control(remedy))),
+            );
+        }
+    }
+    fit(&text)
+}
