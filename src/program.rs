@@ -11,17 +11,16 @@ use std::{
     },
 };
 
-use crate::cli::upgrade::confirm;
 use crate::{
     cli::{
-        self, Cli, Command, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
-        added::Added,
-        laptop::{self, Operator},
+        self, CheckArgs, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
+        line::{self, Command},
+        operator::Operator,
+        target::Placed,
     },
     registry::{self, DescriptionError},
     sidecar::{self, Notifier, Program, SetLogLevel, SidecarOptions},
 };
-use clap::{ArgMatches, FromArgMatches};
 use listenfd::ListenFd;
 use segue_base::net::inherit;
 use segue_config::{Config, KnownProtocol, Log, LogFormat, Settings};
@@ -42,10 +41,7 @@ use tracing_subscriber::{
 pub fn main() -> ExitCode {
     let result = match cli::container::as_stand_in(&variable) {
         Some(start) => wait(start),
-        None => match laptop::command().try_get_matches() {
-            Ok(given) => route(&given),
-            Err(error) => laptop::with_upgrade_hint(error).exit(),
-        },
+        None => dispatch(line::parse(env::args_os()).unwrap_or_else(|error| error.exit())),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -58,36 +54,6 @@ pub fn main() -> ExitCode {
 pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
     registry::add(Arc::new(protocol));
     main()
-}
-
-/// Dispatches a command either to a cluster deployed from this machine or to the local host.
-fn route(given: &ArgMatches) -> Result<(), Failure> {
-    if let Some(added) = <Added>::parse(given).unwrap_or_else(|error| error.exit()) {
-        return wait(added.run(given, &operator()));
-    }
-    if let Some(("remove", own)) = given.subcommand() {
-        return wait(cli::deploy::remove_as_given(own, operator()));
-    }
-    if let Some(target) = laptop::Target::of(given, &operator())? {
-        return wait(target.run(given, &operator()));
-    }
-    let completed = match given.subcommand() {
-        Some(("rehearse", rehearse)) => {
-            let protocols = registry::protocols();
-            let known: Vec<KnownProtocol<'_>> =
-                protocols.iter().map(|protocol| (&**protocol).into()).collect();
-            let defaults = wait(cli::rehearse::defaults(rehearse, &known))?;
-            &laptop::command().get_matches_from(env::args_os().chain(defaults.into_iter().map(Into::into)))
-        }
-        _ => given,
-    };
-    let command = Cli::from_arg_matches(completed).unwrap_or_else(|error| error.exit()).command;
-    if let Command::Upgrade(args) = &command
-        && confirm::is_wanted(given, operator().asks)
-    {
-        wait(confirm::ask(args))?;
-    }
-    dispatch(command, given)
 }
 
 fn operator() -> Operator {
@@ -104,7 +70,7 @@ fn operator() -> Operator {
     }
 }
 
-fn dispatch(command: Command, given: &ArgMatches) -> Result<(), Failure> {
+fn dispatch(command: Command) -> Result<(), Failure> {
     if let Some(file) = command.config_file()
         && let Some(protocol) = Config::protocol_of(file)
     {
@@ -115,42 +81,39 @@ fn dispatch(command: Command, given: &ArgMatches) -> Result<(), Failure> {
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     match command {
         Command::Deploy(args) => wait(cli::deploy::run(args, operator(), own_program()?)),
-        Command::Remove(args) => wait(cli::deploy::remove(args, operator())),
+        Command::Remove(args) => wait(cli::deploy::uninstall(args, operator())),
         Command::Ui(args) => wait(cli::deploy::ui(&args, &operator())),
         Command::Remote => wait(cli::deploy::answer()),
         Command::Init(args) => wait(cli::init::run(&args, &known, operator().asks)),
         Command::Run(args) => run(args, &known),
-        Command::Check(args) if args.live => {
-            let search_path = env::var_os("PATH");
-            wait(cli::live_check::run_for(
-                &args.config.config,
-                &known,
-                search_path.as_deref(),
-                args.to.as_ref(),
-                args.json,
-            ))
+        Command::Check(Placed { args, place }) => {
+            match place.resolve(!args.config.is_default(), &operator())? {
+                Some(target) => cli::on_hosts::check(&args, &target, &operator()),
+                None => wait(check(&args, &known)),
+            }
         }
-        Command::Check(args) => wait(cli::check::run(&args.config.config, &known, args.json)),
+        Command::Rehearse(Placed { args, place }) => {
+            match place.resolve(!args.config.is_default(), &operator())? {
+                Some(target) => cli::on_hosts::rehearse(&args, &target, &operator()),
+                None => wait(cli::rehearse::execute(args, &known, &own_program()?)),
+            }
+        }
+        Command::Sidecar(command) => wait(command.run(&operator())),
         Command::Leave(args) => wait(cli::leave::run(&args, &known)),
-        Command::Status(args) => wait(cli::status::run(&args, terminal())),
-        Command::Losses(args) => wait(cli::losses::run(&args)),
-        Command::Tap(args) => wait(cli::tap::run(&args)),
-        Command::Audit(args) => wait(cli::audit::run(&args)),
-        Command::Translate(args) => wait(cli::translate::run_as_given(&args, given, env::var("USER").ok())),
-        Command::Rehearse(args) => wait(cli::rehearse::run(&args, &known, &own_program()?)),
-        Command::Upgrade(args) => wait(cli::upgrade::run(&args, env::var("USER").ok(), terminal())),
         Command::Intercept(args) => cli::intercept::run(&args, &known),
         Command::Convert(args) => wait(cli::convert::run(&args)),
         Command::Prepare(args) => wait(cli::container::prepare(&args, &variable)),
         Command::Inject(args) => cli::container::inject::run(&args),
+        Command::Pods(args) => cli::container::pods::run(args),
+        Command::DescribePod(args) => wait(cli::container::pods::describe(&args)),
         Command::Ready(args) => wait(cli::container::ready(&args, &known, &variable)),
-        Command::HandOver(args) => wait(cli::container::hand_over(&args, &known, &variable)),
+        Command::HandOver(args) => wait(cli::container::move_role(&args, &known, &variable)),
         Command::SetUpPod(args) => cli::container::set_up_pod(&args, &own_program()?),
         Command::Verdicts(args) => verdicts(&args),
         Command::Protocol(args) => cli::protocol::run(&args),
         Command::Sample(args) => cli::sample::run(&args),
-        Command::Completions(args) => cli::manual::complete(&args),
-        Command::Man(args) => cli::manual::write(&args),
+        Command::Completions(args) => cli::manual::print_completions(&args, line::definition()),
+        Command::Man(args) => cli::manual::write_pages(&args, line::definition()),
         Command::Host(args) => wait(cli::host::run(&args, &known)),
         Command::Hook(args) => wait(cli::host::hook(&args, |name| env::var(name).ok())),
         Command::SendLater(args) => wait(cli::send_later::run(&args)),
@@ -168,6 +131,14 @@ fn terminal() -> Terminal {
 
 fn wrong_description(error: DescriptionError) -> Failure {
     Failure { exit: Exit::Usage, message: error.to_string() }
+}
+
+async fn check(args: &CheckArgs, known: &[KnownProtocol<'_>]) -> Result<(), Failure> {
+    let file = &args.config.config;
+    if !args.live {
+        return cli::check::run(file, known, args.json).await;
+    }
+    cli::live_check::run_for(file, known, env::var_os("PATH").as_deref(), args.to.as_ref(), args.json).await
 }
 
 fn verdicts(args: &VerdictsArgs) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use segue_config::StoreAddress;
 use segue_family_redis::{RedisFamily, init::inspect};
 use segue_ops::{
@@ -31,9 +31,10 @@ use super::{
     table::{Align, escape_control, table},
 };
 
-pub use super::ui::{UiArgs, run as ui};
-
-const SKIP: &str = "skip";
+pub use super::{
+    released::remove,
+    ui::{UiArgs, run as ui},
+};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -47,7 +48,7 @@ Examples:
 Each host needs systemd and nftables. The servers are neither restarted nor reconfigured.")]
 pub struct DeployArgs {
     /// SSH host with a server or a Sentinel of the cluster. A port selects one of several.
-    #[arg(long, value_name = "HOST[:PORT]")]
+    #[arg(long, value_name = "HOST[:PORT]", visible_alias = "server")]
     pub store: Option<String>,
     /// User to log in as, who must be root or have sudo [default: as in ~/.ssh/config].
     #[arg(long, value_name = "USER")]
@@ -56,7 +57,7 @@ pub struct DeployArgs {
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub cluster: Option<String>,
     /// User that the sidecars log in to the servers as.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", alias = "user")]
     pub username: Option<String>,
     /// Local file with the servers' password [default: the one in the server's config].
     #[arg(long, value_name = "FILE")]
@@ -265,42 +266,27 @@ fn installation_text(plan: &Plan) -> String {
     fit(&format!("Installing adds /usr/bin/segue, {directories}, the user segue{rest}\n"))
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct Removal {
+    #[command(flatten)]
+    pub args: RemoveArgs,
+    /// Unreachable host or node on which Segue stays installed; repeatable.
+    #[arg(long, value_name = "HOST")]
+    pub skip: Vec<String>,
+}
+
 /// Runs `segue remove`.
-///
-/// # Errors
-/// Fails if a host is unreachable or the cluster still depends on Segue.
-pub async fn remove(args: RemoveArgs, operator: Operator) -> Result<(), Failure> {
-    remove_except(args, Vec::new(), operator).await
-}
-
-/// Defines the `--skip` option of `segue remove`. It is separate because adding a field to the public [`RemoveArgs`] would be a
-/// breaking change.
-pub(super) fn skip_option() -> Arg {
-    Arg::new(SKIP)
-        .long(SKIP)
-        .value_name("HOST")
-        .action(ArgAction::Append)
-        .help("Unreachable host or node on which Segue stays installed; repeatable")
-}
-
-/// Runs `segue remove` from the raw matches, which include `--skip` as well as [`RemoveArgs`].
-pub(crate) async fn remove_as_given(given: &ArgMatches, operator: Operator) -> Result<(), Failure> {
-    let skipped = given.get_many::<String>(SKIP).into_iter().flatten().cloned().collect();
-    remove_except(RemoveArgs::from_arg_matches(given).map_err(Failure::failed)?, skipped, operator).await
-}
-
-async fn remove_except(args: RemoveArgs, skipped: Vec<String>, operator: Operator) -> Result<(), Failure> {
+pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operator) -> Result<(), Failure> {
     let inventory = Inventory(operator.clusters.clone());
     let cluster = inventory.get(args.cluster.as_deref())?;
-    let mut skipped_nodes: Vec<Host> = Vec::new();
-    for name in &skipped {
+    let mut skipped: Vec<Host> = Vec::new();
+    for name in &skip {
         let nodes = cluster.nodes_at(name);
         if nodes.is_empty() {
             return Err(Error::invalid(format_args!("{} has no host or node {name}", cluster.name)).into());
         }
-        skipped_nodes.extend(nodes.into_iter().cloned());
+        skipped.extend(nodes.into_iter().cloned());
     }
-    let skipped = skipped_nodes;
     let mut left_behind: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
     for node in &skipped {
         left_behind.entry(node.ssh.host.clone()).or_default().push(node.instance);

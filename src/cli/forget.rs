@@ -1,6 +1,5 @@
 //! `segue upgrade forget`: removes a permanently lost node from the cluster.
 
-use clap::{ArgMatches, Args};
 use hyper::Method;
 use segue_api::upgrade::UpgradeStatus;
 use segue_ops::{
@@ -10,35 +9,24 @@ use segue_ops::{
 use serde_json::json;
 
 use super::{
-    AdminArgs, Failure,
+    Failure,
     connection::{Access, Connection},
     init::questions::Prompts,
-    laptop::{Operator, Target},
+    operator::Operator,
     print, print_prose, progress,
     signals::interruptible,
     table::escape_control,
-    upgrade::{author, fetch_status, lone_masters},
+    target::Target,
+    upgrade::{actions::ForgetArgs, fetch_status, lone_masters},
 };
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-It refuses while the node's server or sidecar answers, and for a master that nobody has replaced. On the machine that deployed the \
-cluster, it also removes the node from the other hosts' configs. A rerun of segue deploy adds a rebuilt host again.")]
-pub struct ForgetArgs {
-    /// Name of the node. In a deployed cluster, a host name drops all nodes of that host.
-    #[arg(value_name = "NODE")]
-    pub name: String,
-    /// Print the result as JSON.
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    pub admin: AdminArgs,
-}
-
-pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> Result<(), Failure> {
-    let reason = given.subcommand().and_then(|(_, upgrade)| upgrade.get_one::<String>("reason"));
-    let who = author(operator.user.clone(), reason);
-    let Some(Target { cluster, node: through }) = Target::of(given, operator)? else {
+pub async fn run(
+    args: ForgetArgs,
+    who: Option<String>,
+    target: Option<&Target>,
+    operator: &Operator,
+) -> Result<(), Failure> {
+    let Some(Target { cluster, node: through }) = target else {
         let status = post(&args.admin.sidecar()?, &args.name, who).await?;
         let mut steps = vec![format!(
             "remove [[peer]] {} from the config of every node, and restart their sidecars one at a time",
@@ -74,6 +62,7 @@ pub async fn run(args: ForgetArgs, given: &ArgMatches, operator: &Operator) -> R
         let inventory = Inventory(operator.clusters.clone());
         let asks = operator.asks;
         let lost = lost.clone();
+        let cluster = cluster.clone();
         let edit_configs = move || {
             let lost: Vec<_> = lost.iter().collect();
             Ok(deploy::drop_host((&inventory, &cluster), &lost, &Prompts::new(asks), &progress::on_stderr())?)

@@ -29,7 +29,7 @@ pub struct LeaveArgs {
     #[arg(long)]
     pub full_sync: bool,
     /// Only check whether this node still needs its sidecar. Exit code 1: it does.
-    #[arg(long, conflicts_with = "full_sync")]
+    #[arg(long, conflicts_with = "full_sync", visible_alias = "dry-run")]
     pub check: bool,
     /// Print what was done, and what can be removed, as JSON at the end.
     #[arg(long)]

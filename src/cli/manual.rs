@@ -4,7 +4,8 @@ use std::{fs, io, path::PathBuf};
 
 use clap::Args;
 
-use super::{Failure, laptop::command, print};
+pub use super::released::{complete, write_pages as write};
+use super::{Failure, print};
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -28,9 +29,12 @@ pub struct ManArgs {
 ///
 /// # Errors
 /// Fails if stdout can't be written.
-pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
+pub(crate) fn print_completions(
+    args: &CompletionsArgs,
+    mut definition: clap::Command,
+) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut command(), "segue", &mut script);
+    clap_complete::generate(args.shell, &mut definition, "segue", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
@@ -38,9 +42,9 @@ pub fn complete(args: &CompletionsArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Fails if the directory isn't writable.
-pub fn write(args: &ManArgs) -> Result<(), Failure> {
+pub(crate) fn write_pages(args: &ManArgs, definition: clap::Command) -> Result<(), Failure> {
     let written: io::Result<()> =
-        fs::create_dir_all(&args.folder).and_then(|()| clap_mangen::generate_to(command(), &args.folder));
+        fs::create_dir_all(&args.folder).and_then(|()| clap_mangen::generate_to(definition, &args.folder));
     written.map_err(|error| {
         Failure::failed(format_args!("cannot write man pages to {}: {error}", args.folder.display()))
     })
@@ -50,7 +54,7 @@ pub fn write(args: &ManArgs) -> Result<(), Failure> {
 mod tests {
     use clap::ValueEnum;
 
-    use super::*;
+    use super::{super::line::definition, *};
 
     #[test]
     fn every_command_has_a_page_with_its_flags() {
@@ -59,7 +63,7 @@ mod tests {
         write(&args).unwrap();
         let page = fs::read_to_string(args.folder.join("segue-upgrade-start.1")).unwrap();
         assert!(page.contains("finalize") && page.starts_with(".ie"), "{page}");
-        for command in super::command().get_subcommands().filter(|command| !command.is_hide_set()) {
+        for command in definition().get_subcommands().filter(|command| !command.is_hide_set()) {
             let name = format!("segue-{}.1", command.get_name());
             assert!(args.folder.join(&name).exists(), "{name}");
         }
@@ -69,7 +73,7 @@ mod tests {
     fn every_shell_completes_the_commands() {
         for shell in clap_complete::Shell::value_variants() {
             let mut script = Vec::new();
-            clap_complete::generate(*shell, &mut command(), "segue", &mut script);
+            clap_complete::generate(*shell, &mut definition(), "segue", &mut script);
             let script = String::from_utf8(script).unwrap();
             assert!(script.contains("rollback"), "{shell}");
         }

@@ -2,12 +2,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | this file | [`Cli`], [`Command`] and their arguments |
-//! | `added` | subcommands that are defined outside [`Command`] |
+//! | this file | arguments that several commands share |
+//! | `line`, `help` | the definition of the command line |
+//! | `released` | [`Cli`], [`Command`] and the other frozen types that the binary no longer uses |
 //! | [`deploy`] | `segue deploy` and `remove`: install and uninstall sidecars over SSH |
 //! | `ui` | `segue ui`: the status page of a deployed cluster |
 //! | `connection` | the SSH tunnel from the operator's machine to a deployed sidecar |
-//! | [`laptop`] | routes the other commands to a deployed cluster |
+//! | `target`, `routing`, `on_hosts` | run the other commands locally or on a deployed cluster |
 //! | [`init`] | `segue init`: generates sidecar files for a running cluster |
 //! | [`host`] | `segue host` and `segue hook`: run upgrade steps for the sidecar and the sample hooks |
 //! | [`sample`] | `segue sample`: prints example files |
@@ -39,20 +40,25 @@
 //! Apart from the `container` commands, these modules don't read environment variables: `main.rs` reads them and passes the
 //! values in.
 
-pub(crate) mod added;
 mod brief;
 mod connection;
 mod findings;
 mod forget;
+mod help;
 mod host_names;
+pub(crate) mod line;
+pub(crate) mod on_hosts;
 pub(crate) mod operator;
 mod overview;
 mod progress;
+mod released;
 mod render;
+mod routing;
 mod saved_report;
 mod signals;
 mod store_access;
 mod table;
+pub(crate) mod target;
 mod terminal;
 mod ui;
 
@@ -64,7 +70,6 @@ pub mod deploy;
 pub mod host;
 pub mod init;
 pub mod intercept;
-pub mod laptop;
 pub mod leave;
 pub mod live_check;
 pub mod losses;
@@ -87,7 +92,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use segue_api::INHERIT;
 use segue_config::{Config, Secret, time::time};
 use segue_core::{LossPolicy, Mode, Release};
@@ -96,126 +101,17 @@ use segue_ops::{client::Sidecar, init::Instance};
 
 use crate::admin::advice;
 pub use crate::failure::{Exit, Failure};
+pub use released::{Cli, Command, laptop, translate::TranslateArgs};
 pub use terminal::Terminal;
-
-/// Translates the links between the nodes of a storage cluster, so that its servers can be upgraded and
-/// rolled back one by one.
-#[derive(Clone, Debug, Parser)]
-#[command(name = "segue", version, after_help = EXAMPLES, max_term_width = 100, arg_required_else_help = true)]
-pub struct Cli {
-    #[command(subcommand)]
-    pub command: Command,
-}
 
 /// Config file of the sidecar that `segue.service` runs.
 pub(crate) const SYSTEM_CONFIG: &str = "/etc/segue/segue.toml";
 
+/// The heading of the options that select a sidecar.
+const CONNECTION: &str = "Options for the connection";
+
 /// Minimum duration of a temporary translation change (`segue translate --for`).
 const TERM_MIN: Duration = Duration::from_secs(1);
-
-const EXAMPLES: &str = "\
-Examples:
-  segue deploy --store db1 --ssh admin        set up a cluster over SSH
-  segue init --store 10.0.0.1:6379            or only write its files
-  segue check --config FILE                   check a config file
-  segue check --live --to redis-8.0           check before an upgrade
-  segue run --config FILE                     run the sidecar
-  segue run --takeover --config FILE          replace the running sidecar
-  segue status --watch                        watch the nodes and their links
-  segue translate redis-6.0                   send nothing newer than redis-6.0
-  segue rehearse                              show what a rollback would keep
-  segue upgrade start --to redis-8.0 --watch  upgrade the cluster, node by node
-  segue convert --to redis-6.0 IN OUT         make a file readable for redis-6.0
-  segue prepare /data -- valkey-server        convert the files, then start
-  segue inject --image IMAGE                  make Kubernetes rollbacks safe
-  segue verdicts redis --to redis-6.0         list what redis-6.0 can receive
-
-Exit codes: 0 done; 1 failed or refused; 2 wrong command line or config file. With --wait, segue upgrade has more.";
-
-#[derive(Clone, Debug, Subcommand)]
-pub enum Command {
-    /// Install or update the sidecars of a running cluster, over SSH.
-    Deploy(deploy::DeployArgs),
-    /// Remove Segue from all hosts of a deployed cluster.
-    Remove(deploy::RemoveArgs),
-    /// Open the status page of a deployed cluster through an SSH tunnel.
-    Ui(deploy::UiArgs),
-    /// Generate each sidecar's config and keys for a running cluster.
-    Init(init::InitArgs),
-    /// Run the sidecar until SIGTERM or ctrl-c.
-    Run(RunArgs),
-    /// Validate a config file. With --live, also check that the cluster is ready for an upgrade.
-    Check(CheckArgs),
-    /// Show the nodes, their releases and their replication links.
-    Status(StatusArgs),
-    /// List content that was omitted because an older release can't represent it.
-    Losses(LossesArgs),
-    /// Show messages of live links before and after their translation.
-    Tap(tap::TapArgs),
-    /// Show who changed the translation of this node or the upgrade, when and why.
-    Audit(AuditArgs),
-    /// Change the translation mode of a running sidecar.
-    Translate(TranslateArgs),
-    /// Test a rollback: replicate this node's data to a temporary server of an older release.
-    Rehearse(rehearse::RehearseArgs),
-    /// Upgrade the whole cluster node by node, or roll it back.
-    Upgrade(upgrade::UpgradeArgs),
-    /// Show, install, verify or remove the kernel rules that redirect connections to the sidecar.
-    Intercept(intercept::InterceptArgs),
-    /// Rewrite an RDB file or an AOF so that an older release can load it.
-    Convert(ConvertArgs),
-    /// Convert a data directory for the server that is about to start, then start it.
-    Prepare(container::PrepareArgs),
-    /// Print the manifests that add Segue to the Redis and Valkey pods of a Kubernetes cluster.
-    Inject(container::inject::InjectArgs),
-    /// Fail while the server is a replica that is not in sync although its master answers.
-    Ready(container::ReadyArgs),
-    /// Move the master role to a replica without losing a write.
-    HandOver(container::HandOverArgs),
-    /// Compare releases: what passes unchanged, what is rewritten, and what can be lost.
-    Verdicts(VerdictsArgs),
-    /// Check and inspect a protocol description.
-    Protocol(protocol::ProtocolArgs),
-    /// Reconnect this node's server directly to its master, so that Segue can be removed.
-    Leave(leave::LeaveArgs),
-    /// Print an example file: configs, hooks, systemd units, alerts.
-    Sample(sample::SampleArgs),
-    /// Print a shell completion script.
-    Completions(manual::CompletionsArgs),
-    /// Write the man pages, for a package.
-    #[command(hide = true)]
-    Man(manual::ManArgs),
-    /// Write a text once standard input ends. The sidecar uses this to restore a server's settings.
-    #[command(hide = true)]
-    SendLater(SendLaterArgs),
-    /// Carry out one step of an upgrade on this host. The sidecar runs this, directly or through segue-host.socket.
-    #[command(hide = true)]
-    Host(ConfigArgs),
-    /// Copy this binary into a pod's volume, and install the pod's rules.
-    #[command(hide = true)]
-    SetUpPod(container::SetUpPodArgs),
-    /// Answer one request of segue deploy on this host.
-    #[command(hide = true)]
-    Remote,
-    /// Carry out one of the sample hooks.
-    #[command(hide = true)]
-    Hook(host::HookArgs),
-}
-
-impl Command {
-    /// Returns the config path if this command loads the full config file, rather than only its admin API settings.
-    #[must_use]
-    pub fn config_file(&self) -> Option<&Path> {
-        match self {
-            Self::Run(args) => Some(&args.config.config),
-            Self::Check(args) => Some(&args.config.config),
-            Self::Leave(args) => Some(&args.config.config),
-            Self::Rehearse(args) => Some(&args.config.config),
-            Self::Intercept(args) => Some(args.config()),
-            _ => None,
-        }
-    }
-}
 
 #[derive(Args, Clone, Debug)]
 pub struct SendLaterArgs {
@@ -258,7 +154,7 @@ impl RunArgs {
     /// Fails if those flags are combined with `--config`.
     pub fn lacks_config(&self, is_in_pod: bool) -> Result<bool, Failure> {
         let has_flags = self.pod != Default::default();
-        let is_default = self.config.config == Path::new(SYSTEM_CONFIG);
+        let is_default = self.config.is_default();
         if has_flags && !is_default {
             return Err(segue_ops::Error::invalid(
                 "--config can't be combined with the options for a sidecar without one",
@@ -274,6 +170,12 @@ pub struct ConfigArgs {
     /// Config file.
     #[arg(long, value_name = "FILE", default_value = SYSTEM_CONFIG)]
     pub config: PathBuf,
+}
+
+impl ConfigArgs {
+    pub(crate) fn is_default(&self) -> bool {
+        self.config == Path::new(SYSTEM_CONFIG)
+    }
 }
 
 #[derive(Clone, Debug, Args)]
@@ -298,13 +200,13 @@ pub struct CheckArgs {
 #[derive(Clone, Debug, Default, Args)]
 pub struct AdminArgs {
     /// Address of the sidecar's admin API, or the path of its Unix socket [default: 127.0.0.1:9901].
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "config")]
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "config", help_heading = CONNECTION)]
     pub admin: Option<AdminAddress>,
     /// Config file to read the admin API's address and credentials from.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = CONNECTION)]
     pub config: Option<PathBuf>,
     /// File with the sidecar's token, for a user who can't read its config.
-    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    #[arg(long, value_name = "FILE", conflicts_with = "config", help_heading = CONNECTION)]
     pub token_file: Option<PathBuf>,
 }
 
@@ -342,53 +244,6 @@ pub struct AuditArgs {
     /// Print the response of `GET /v1/audit` instead of a table.
     #[arg(long)]
     pub json: bool,
-}
-
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Examples:
-  segue translate auto                      adapt to each server's release
-  segue translate off --reason 'all on 8'   pass all bytes unchanged
-  segue translate redis-6.0 --loss degrade  omit what redis-6.0 can't hold
-  segue translate auto --loss refuse --all  apply it on all nodes
-  segue translate redis-6.0 --for 30m       revert after 30 minutes
-  segue translate redis-6.0 --peer n2       send nothing newer to n2 only
-  segue translate shadow:redis-6.0          only count what redis-6.0 would lose
-
-Every change is recorded with its author, time and reason; see `segue audit`.")]
-pub struct TranslateArgs {
-    /// auto, off, or the newest release whose format may be sent, such as redis-6.0. shadow:redis-6.0 acts as auto, and
-    /// shows what redis-6.0 would lose.
-    /// With --peer, inherit lets the peer follow the settings of the node again. With --loss, the mode may be omitted to keep it.
-    #[arg(value_name = "auto|off|RELEASE", value_parser = mode)]
-    pub mode: ModeChoice,
-    /// Handling of content that an older release can't represent [default: unchanged].
-    #[arg(long)]
-    pub loss: Option<LossChoice>,
-    /// Reason to record with the change.
-    #[arg(long, value_name = "TEXT")]
-    pub reason: Option<String>,
-    /// Revert the change after this time, such as 30m, even if the sidecar restarts meanwhile.
-    #[arg(long = "for", value_name = "TIME", value_parser = term)]
-    pub time: Option<Duration>,
-    /// Make the change even if an older peer would lose its link.
-    #[arg(long)]
-    pub force: bool,
-    /// Apply the change on all nodes of the mesh, also on those that join or return later.
-    #[arg(long, conflicts_with = "peer")]
-    pub all: bool,
-    /// Switch off a rule of the translator, such as set-pxat, so that its commands pass unchanged; repeatable. Others are
-    /// switched on again; none switches on all [default: unchanged].
-    #[arg(long, value_name = "RULE", conflicts_with = "all")]
-    pub without_rule: Vec<String>,
-    /// Apply the change only to links with this peer, as shown by segue status.
-    #[arg(long, value_name = "NAME")]
-    pub peer: Option<String>,
-    /// Print the response as JSON.
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    pub admin: AdminArgs,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -441,7 +296,7 @@ Examples:
   segue verdicts redis --from redis-8.0 --to redis-6.0  one pair, in detail")]
 pub struct VerdictsArgs {
     /// Protocol, as in node.protocol of the config file, such as redis.
-    #[arg(value_name = "PROTOCOL")]
+    #[arg(value_name = "PROTOCOL", default_value = "redis")]
     pub protocol: String,
     /// Release of the sender.
     #[arg(long, value_name = "RELEASE")]

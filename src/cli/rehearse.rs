@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Context;
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::Args;
 use indicatif::BinaryBytes;
 use segue_api::upgrade::UpgradeStatus;
 use segue_config::{Config, KnownProtocol};
@@ -20,6 +20,7 @@ use segue_ops::{
     client::{self, Sidecar},
 };
 
+pub use super::released::rehearse::{RehearseArgs, defaults, run};
 use super::{
     ConfigArgs, Failure, print, progress,
     render::seconds,
@@ -35,10 +36,9 @@ const KEYS_SHOWN_MAX: usize = 20;
 const NAME_CHARS_MAX: usize = 52;
 const EXAMPLE_CHARS_MAX: usize = 14;
 /// Largest value of `--keys`.
-const KEYS_MAX: u64 = rehearse::commands::KEYS_MAX as u64;
+pub(super) const KEYS_MAX: u64 = rehearse::commands::KEYS_MAX as u64;
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
+pub(super) const HELP: &str = "\
 Examples:
   segue rehearse    try the release from before the latest upgrade
   segue rehearse --to redis-6.0 --scratch '/opt/6.0/redis-server --port {port}'
@@ -51,16 +51,19 @@ The host needs memory for two copies of the data: one in the older release, and 
 reference needs the live server's binary on this host, or --reference. Without it, only a sample of keys is compared while clients \
 write, which is less exact.
 
-The exit code is 0 if nothing differs and no data is lost, and 1 otherwise.")]
-pub struct RehearseArgs {
+The exit code is 0 if nothing differs and no data is lost, and 1 otherwise.";
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Arguments {
     #[command(flatten)]
     pub config: ConfigArgs,
     /// Older release, such as redis-6.0 [default: the one from before the latest upgrade].
     #[arg(long, value_name = "RELEASE")]
-    pub to: Release,
+    pub to: Option<Release>,
     /// Command that runs a server of the older release, listening on {port}. It runs in an empty directory, unless it uses {dir} for its data [default: the release as [upgrade.host] provides it].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
-    pub scratch: ScratchCommand,
+    pub scratch: Option<ScratchCommand>,
     /// Like --scratch, for a reference server of the live release [default: the live server's binary].
     #[arg(long, value_name = "COMMAND", value_parser = parse_command)]
     pub reference: Option<ScratchCommand>,
@@ -75,19 +78,40 @@ pub struct RehearseArgs {
     pub json: bool,
 }
 
+impl Arguments {
+    /// Returns the options that repeat this command on another host.
+    pub(super) fn words(&self) -> Vec<String> {
+        let Self { config: _, to, scratch, reference, keys, dir, json } = self;
+        let words = [
+            to.as_ref().map(|to| format!("--to={to}")),
+            scratch.as_ref().map(|command| format!("--scratch={}", command.to_json())),
+            reference.as_ref().map(|command| format!("--reference={}", command.to_json())),
+            Some(format!("--keys={keys}")),
+            dir.as_ref().map(|dir| format!("--dir={}", dir.display())),
+            json.then(|| "--json".to_owned()),
+        ];
+        words.into_iter().flatten().collect()
+    }
+}
+
 /// Rehearses a rollback to an older release, and reports what data would survive. `program` is the path of this binary, which is
 /// used to run a temporary sidecar.
-///
-/// # Errors
-/// Fails if the older release would lose data, the scratch server is unsuitable, or replication from the live server fails.
-pub async fn run(
-    args: &RehearseArgs,
+pub(crate) async fn execute(
+    args: Arguments,
     protocols: &[KnownProtocol<'_>],
     program: &Path,
 ) -> Result<(), Failure> {
-    let RehearseArgs { config, to, scratch, reference, keys, dir, json } = args.clone();
-    let options = RehearseOptions { to, scratch, reference, keys, dir, program: program.to_owned() };
+    let Arguments { config, to, scratch, reference, keys, dir, json } = args;
     let config = Config::load(&config.config, protocols)?;
+    let to = match to {
+        Some(to) => to,
+        None => previous_release(&config).await?,
+    };
+    let scratch = match scratch {
+        Some(scratch) => scratch,
+        None => provided_server(&config, &to).await?,
+    };
+    let options = RehearseOptions { to, scratch, reference, keys, dir, program: program.to_owned() };
     let servers = store_access::servers(&config);
     let directory = store_access::directory(&config)?;
     let interrupted = async {
@@ -106,50 +130,30 @@ pub async fn run(
     report.shortfall().map_or(Ok(()), |shortfall| Err(Failure::failed(shortfall)))
 }
 
-/// Returns extra command-line arguments that supply defaults for `--to` and `--scratch` if they were omitted.
-///
-/// # Errors
-/// Fails if there is no previous upgrade to take the release from, or the old release can't be obtained.
-pub async fn defaults(given: &ArgMatches, protocols: &[KnownProtocol<'_>]) -> Result<Vec<String>, Failure> {
-    let mut arguments = Vec::new();
-    let to = given.get_one::<Release>("to").cloned();
-    if to.is_some() && given.contains_id("scratch") {
-        return Ok(arguments);
-    }
-    let config =
-        Config::load(&ConfigArgs::from_arg_matches(given).map_err(Failure::failed)?.config, protocols)?;
-    let to = match to {
-        Some(to) => to,
-        None => {
-            let status = client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/upgrade").await;
-            let latest =
-                status.and_then(client::typed::<UpgradeStatus>).ok().and_then(|status| status.transaction);
-            let from = latest.and_then(|upgrade| upgrade.from.parse().ok());
-            let from: Release = from.ok_or_else(|| {
-                Error::invalid("no upgrade is known here: specify the older release with --to")
-            })?;
-            arguments.push(format!("--to={from}"));
-            from
-        }
+/// Returns the release from before the latest upgrade.
+pub(super) async fn previous_release(config: &Config) -> Result<Release, Error> {
+    let status = client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/upgrade").await;
+    let latest = status.and_then(client::typed::<UpgradeStatus>).ok().and_then(|status| status.transaction);
+    let from = latest.and_then(|upgrade| upgrade.from.parse().ok());
+    from.ok_or_else(|| Error::invalid("no upgrade is known here: specify the older release with --to"))
+}
+
+/// Returns the command that runs a release as `[upgrade.host]` provides it.
+pub(super) async fn provided_server(config: &Config, to: &Release) -> Result<ScratchCommand, Error> {
+    let obtained = async {
+        let directory = store_access::directory(config)?.context("the protocol is unknown")?;
+        node::obtain(config, &directory.own_options().await?, to).await
     };
-    if !given.contains_id("scratch") {
-        let obtained = async {
-            let directory = store_access::directory(&config)?.context("the protocol is unknown")?;
-            node::obtain(&config, &directory.own_options().await?, &to).await
-        };
-        let unavailable = |error| {
-            Error::invalid(format_args!("cannot obtain {to} ({error:#}): specify its command with --scratch"))
-        };
-        let command = obtained.await.map_err(unavailable)?;
-        let variables = command
-            .get_envs()
-            .map(|(name, value)| format!("{}={}", name.display(), value.unwrap_or_default().display()));
-        let server = [&command.get_program().to_string_lossy(), "--port", "{port}", "--bind", "127.0.0.1"]
-            .map(str::to_owned);
-        let words: Vec<_> = ["env".to_owned()].into_iter().chain(variables).chain(server).collect();
-        arguments.push(format!("--scratch={}", serde_json::json!(words)));
-    }
-    Ok(arguments)
+    let command = obtained.await.map_err(|error| {
+        Error::invalid(format_args!("cannot obtain {to} ({error:#}): specify its command with --scratch"))
+    })?;
+    let variables = command
+        .get_envs()
+        .map(|(name, value)| format!("{}={}", name.display(), value.unwrap_or_default().display()));
+    let server = [&command.get_program().to_string_lossy(), "--port", "{port}", "--bind", "127.0.0.1"]
+        .map(str::to_owned);
+    let words: Vec<_> = ["env".to_owned()].into_iter().chain(variables).chain(server).collect();
+    parse_command(&serde_json::json!(words).to_string()).map_err(Error::invalid)
 }
 
 /// Renders the report in lines of at most 80 columns.

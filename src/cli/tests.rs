@@ -1,6 +1,6 @@
 use std::net::SocketAddr;
 
-use clap::{CommandFactory, error::ErrorKind};
+use clap::{Parser, error::ErrorKind};
 use segue_lab::port;
 
 use super::*;
@@ -22,7 +22,7 @@ fn translate(line: &str) -> TranslateArgs {
 
 #[test]
 fn the_command_line_is_well_defined() {
-    laptop::command().debug_assert();
+    line::definition().debug_assert();
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn the_commands_in_the_pages_exist() {
                 .trim_end_matches(" 2")
                 .split_whitespace()
                 .map(|word| word.trim_matches(['"', '\'']));
-            let Err(error) = laptop::command().try_get_matches_from(std::iter::once("segue").chain(words))
+            let Err(error) = line::definition().try_get_matches_from(std::iter::once("segue").chain(words))
             else {
                 continue;
             };
@@ -105,14 +105,13 @@ fn a_wrong_command_line_exits_with_2() {
 /// generate input for other programs.
 #[test]
 fn every_command_with_an_answer_gives_it_as_json() {
-    const WITHOUT_ANSWER: [&str; 8] = [
+    const WITHOUT_ANSWER: [&str; 7] = [
         "segue ui",
         "segue run",
         "segue intercept guard",
         "segue prepare",
         "segue inject",
         "segue ready",
-        "segue hand-over",
         "segue completions",
     ];
     fn without_json(command: &clap::Command, name: &str, found: &mut Vec<String>) {
@@ -125,7 +124,7 @@ fn every_command_with_an_answer_gives_it_as_json() {
         }
     }
     let mut found = Vec::new();
-    without_json(&Cli::command(), "segue", &mut found);
+    without_json(&line::definition(), "segue", &mut found);
     assert_eq!(found, WITHOUT_ANSWER);
 }
 
@@ -208,7 +207,7 @@ async fn status_and_losses_are_fetched() {
 /// clap wraps an overlong line at the left margin, which would break up an example.
 #[test]
 fn the_examples_in_the_help_fit_80_columns() {
-    let mut commands = vec![laptop::command()];
+    let mut commands = vec![line::definition()];
     while let Some(command) = commands.pop() {
         let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         for line in text.lines().filter(|line| line.starts_with(' ')) {

@@ -1,53 +1,69 @@
 //! `segue translate`: changes the translation settings of a running sidecar.
 
-use clap::{Arg, ArgMatches, builder::ArgPredicate, parser::ValueSource};
+use std::time::Duration;
+
+use clap::Args;
 use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::LossPolicy;
 use segue_ops::client;
 use segue_ops::client::typed;
 
-use super::{Failure, TranslateArgs, print, print_prose, render};
+pub use super::released::translate::run;
+use super::{AdminArgs, Failure, LossChoice, ModeChoice, mode, print, print_prose, render, term};
 
-/// Makes the mode optional if `--loss` is given. The public [`TranslateArgs`] always holds a mode, so it gets a placeholder, which
-/// [`run_as_given`] ignores.
-pub(super) fn optional_mode(mode: Arg) -> Arg {
-    mode.required(false).required_unless_present("loss").default_value_if(
-        "loss",
-        ArgPredicate::IsPresent,
-        "auto",
-    )
+pub(super) const HELP: &str = "\
+Examples:
+  segue translate auto                      adapt to each server's release
+  segue translate off --reason 'all on 8'   pass all bytes unchanged
+  segue translate redis-6.0 --loss degrade  omit what redis-6.0 can't hold
+  segue translate auto --loss refuse --all  apply it on all nodes
+  segue translate redis-6.0 --for 30m       revert after 30 minutes
+  segue translate redis-6.0 --peer n2       send nothing newer to n2 only
+  segue translate shadow:redis-6.0          only count what redis-6.0 would lose
+
+Every change is recorded with its author, time and reason; see `segue audit`.";
+
+#[derive(Clone, Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Arguments {
+    /// auto, off, or the newest release whose format may be sent, such as redis-6.0. shadow:redis-6.0 acts as auto, and
+    /// shows what redis-6.0 would lose.
+    /// With --peer, inherit lets the peer follow the settings of the node again. With --loss, the mode may be omitted to keep it.
+    #[arg(value_name = "auto|off|RELEASE", value_parser = mode, required_unless_present = "loss")]
+    pub mode: Option<ModeChoice>,
+    /// Handling of content that an older release can't represent [default: unchanged].
+    #[arg(long)]
+    pub loss: Option<LossChoice>,
+    /// Reason to record with the change.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// Revert the change after this time, such as 30m, even if the sidecar restarts meanwhile.
+    #[arg(long = "for", value_name = "TIME", value_parser = term)]
+    pub time: Option<Duration>,
+    /// Make the change even if an older peer would lose its link.
+    #[arg(long)]
+    pub force: bool,
+    /// Apply the change on all nodes of the mesh, also on those that join or return later.
+    #[arg(long, conflicts_with = "peer")]
+    pub all: bool,
+    /// Switch off a rule of the translator, such as set-pxat, so that its commands pass unchanged; repeatable. The list
+    /// replaces the previous one, and `none` clears it [default: unchanged].
+    #[arg(long, value_name = "RULE", conflicts_with = "all")]
+    pub without_rule: Vec<String>,
+    /// Apply the change only to links with this peer, as shown by segue status.
+    #[arg(long, value_name = "NAME")]
+    pub peer: Option<String>,
+    /// Print the response as JSON.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub admin: AdminArgs,
 }
 
-/// Changes the translation mode of one sidecar, or of all sidecars with `--all`. `user` is recorded as the author of the change.
-///
-/// # Errors
-/// Fails if the sidecar is unreachable or rejects the change.
-pub async fn run(args: &TranslateArgs, user: Option<String>) -> Result<(), Failure> {
-    send(args, change(args, user)).await
-}
-
-/// Like [`run`], but keeps the sidecar's mode if the command line specifies none.
-pub(crate) async fn run_as_given(
-    args: &TranslateArgs,
-    given: &ArgMatches,
-    user: Option<String>,
-) -> Result<(), Failure> {
-    let mut change = change(args, user);
-    if !has_mode(given) {
-        change.mode = None;
-    }
-    send(args, change).await
-}
-
-fn has_mode(given: &ArgMatches) -> bool {
-    let source = given.subcommand_matches("translate").and_then(|own| own.value_source("mode"));
-    source == Some(ValueSource::CommandLine)
-}
-
-fn change(args: &TranslateArgs, user: Option<String>) -> TranslationChange {
+fn change(args: &Arguments, user: Option<String>) -> TranslationChange {
     TranslationChange {
-        mode: Some(args.mode.to_string()),
+        mode: args.mode.as_ref().map(ToString::to_string),
         loss: args.loss.map(|loss| LossPolicy::from(loss).label().to_owned()),
         who: user,
         reason: args.reason.clone(),
@@ -59,8 +75,9 @@ fn change(args: &TranslateArgs, user: Option<String>) -> TranslationChange {
     }
 }
 
-async fn send(args: &TranslateArgs, change: TranslationChange) -> Result<(), Failure> {
-    let body = serde_json::to_vec(&change).map_err(Failure::failed)?;
+/// Changes the translation of one sidecar, or of all sidecars with `--all`. `user` is recorded as the author of the change.
+pub(super) async fn execute(args: &Arguments, user: Option<String>) -> Result<(), Failure> {
+    let body = serde_json::to_vec(&change(args, user)).map_err(Failure::failed)?;
     let admin = args.admin.sidecar()?;
     if args.all {
         let response = client::request(&admin, Method::PUT, "/v1/translation/all", body).await?;
@@ -82,17 +99,17 @@ async fn send(args: &TranslateArgs, change: TranslationChange) -> Result<(), Fai
 mod tests {
     use clap::FromArgMatches;
 
-    use super::{
-        super::{Cli, laptop},
-        *,
-    };
+    use super::*;
 
     #[test]
     fn the_mode_may_be_omitted_only_with_a_loss_policy() {
-        let parse = |line: &str| laptop::command().try_get_matches_from(line.split(' '));
-        let only_loss = parse("segue translate --loss degrade").unwrap();
-        assert!(!has_mode(&only_loss) && Cli::from_arg_matches(&only_loss).is_ok());
-        assert!(has_mode(&parse("segue translate auto --loss degrade").unwrap()));
-        assert!(parse("segue translate --reason none").is_err());
+        let mode_of = |line: &str| {
+            let given = Arguments::augment_args(clap::Command::new("translate"))
+                .try_get_matches_from(line.split(' '));
+            given.map(|given| change(&Arguments::from_arg_matches(&given).unwrap(), None).mode)
+        };
+        assert_eq!(mode_of("translate --loss degrade").unwrap(), None);
+        assert_eq!(mode_of("translate auto --loss degrade").unwrap().unwrap(), "auto");
+        assert!(mode_of("translate --reason none").is_err());
     }
 }

@@ -18,7 +18,7 @@ fn section(command: &mut Command, page: &mut String) {
 #[test]
 fn the_page_is_current() {
     // A fixed width makes the page independent of the terminal.
-    let mut command = crate::cli::laptop::command().term_width(100);
+    let mut command = crate::cli::line::definition().term_width(100);
     command.build();
     let mut page = "# Commands\n\n".to_owned();
     section(&mut command, &mut page);

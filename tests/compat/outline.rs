@@ -31,7 +31,12 @@ fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let Some(first) = words.first() else { continue };
         if !line.starts_with(' ') {
-            heading = line;
+            // Commands and options are grouped under headings such as "Options for failures:".
+            heading = match *first {
+                "Commands" => "Commands:",
+                "Options" => "Options:",
+                _ => line,
+            };
             continue;
         }
         match heading {
@@ -41,7 +46,9 @@ fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
             "Options:" | "Arguments:" => {
                 // An optional argument can also be given, so it is recorded as both `[NAME]` and `<NAME>`.
                 let optional = first.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
-                if let Some(name) = optional.filter(|_| heading == "Arguments:" && words.len() == 1) {
+                if let Some(name) =
+                    optional.filter(|_| heading == "Arguments:" && line.find(first) == Some(2))
+                {
                     options.insert(format!("[{name}]"), json!({}));
                     last = format!("<{name}>");
                     options.insert(last.clone(), json!({ "takes_value": false, "values": [] }));

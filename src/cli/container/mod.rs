@@ -10,7 +10,7 @@
 //! | `upkeep` | updates that config while the sidecar runs |
 
 pub mod inject;
-pub(super) mod pods;
+pub(crate) mod pods;
 mod preparation;
 pub mod server;
 mod upkeep;
@@ -41,8 +41,10 @@ use segue_family_redis::hand_over::{self, Outcome};
 use segue_ops::{Error, Event, Progress, client};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};
+use serde_json::json;
 
-use super::{Failure, progress, signals::shutdown_signal, store_access};
+pub use super::released::hand_over;
+use super::{Failure, print, progress, signals::shutdown_signal, store_access};
 pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
@@ -63,11 +65,11 @@ pub struct TargetArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct ReadyArgs {
-    #[command(flatten)]
-    pub target: TargetArgs,
     /// Also write the reason to this file, and empty it once the server is ready.
     #[arg(long, value_name = "FILE")]
     pub reason_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub target: TargetArgs,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -81,8 +83,6 @@ A replica, or a master that has no replica, is left as it is.
 The servers save their new roles with CONFIG REWRITE, which also writes their other settings and passwords to their config files. \
 SEGUE_SAVE_ROLES=off leaves the files to you.")]
 pub struct HandOverArgs {
-    #[command(flatten)]
-    pub target: TargetArgs,
     /// Replica that becomes master [default: the one with the best priority that started last].
     #[arg(long, value_name = "HOST:PORT")]
     pub to: Option<StoreAddress>,
@@ -95,6 +95,17 @@ pub struct HandOverArgs {
     /// Command to run after the switchover, even if it fails.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
+    #[command(flatten)]
+    pub target: TargetArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct HandOver {
+    /// Print the result as JSON.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub args: HandOverArgs,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -188,8 +199,8 @@ fn is_starting(config: &Config) -> bool {
 ///
 /// # Errors
 /// Fails if the switchover fails or the command can't be executed.
-pub async fn hand_over(
-    args: &HandOverArgs,
+pub(crate) async fn move_role(
+    HandOver { args, json }: &HandOver,
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
@@ -239,7 +250,11 @@ pub async fn hand_over(
             outcome = hand_over::run(driver, &options, &progress) => outcome,
         };
         is_interrupted = options.is_interrupted.load(Relaxed);
-        progress(Event::Step(match outcome? {
+        let outcome = outcome?;
+        if *json {
+            print(&format!("{:#}\n", outcome_json(&outcome)))?;
+        }
+        progress(Event::Step(match outcome {
             // Another process has paused them.
             Outcome::Moved { to, pause } if pause.is_zero() => format!("{to} is master"),
             Outcome::Moved { to, pause } => {
@@ -255,6 +270,15 @@ pub async fn hand_over(
     }
     moved.err().as_ref().map(Failure::report);
     execute(&args.command)
+}
+
+fn outcome_json(outcome: &Outcome) -> serde_json::Value {
+    match outcome {
+        Outcome::Moved { to, pause } => {
+            json!({ "moved": true, "master": to.to_string(), "pause_ms": pause.as_millis() })
+        }
+        Outcome::Skipped(reason) => json!({ "moved": false, "reason": reason }),
+    }
 }
 
 /// Loads the config file, or generates a config in a temporary directory if no file was given.

@@ -35,10 +35,10 @@ const SERVER_LINKS_MAX: u32 = 8192;
 #[command(next_help_heading = "Without a config file")]
 pub struct ServerArgs {
     /// Address of the server [default: 127.0.0.1, at $REDIS_PORT or 6379].
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", visible_alias = "server")]
     pub store: Option<StoreAddress>,
     /// User to log in as [default: $SEGUE_USER].
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", visible_alias = "username")]
     pub user: Option<String>,
     /// File with the password [default: $SEGUE_PASSWORD, or the variables of the common charts].
     #[arg(long, value_name = "FILE")]

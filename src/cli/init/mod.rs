@@ -37,10 +37,10 @@ Examples:
 It changes nothing in the cluster. For anything that it can't detect, it prompts or suggests an option.")]
 pub struct InitArgs {
     /// A server or a Sentinel of the cluster, from which the others are found [default port: 6379].
-    #[arg(long, value_name = "HOST[:PORT]", value_parser = with_default_port, required_unless_present = "renew")]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = with_default_port, required_unless_present = "renew", visible_alias = "server")]
     pub store: Option<StoreAddress>,
     /// User that the sidecars log in to the servers with.
-    #[arg(long, value_name = "NAME", requires = "password_file")]
+    #[arg(long, value_name = "NAME", requires = "password_file", alias = "user")]
     pub username: Option<String>,
     /// File with the password of the servers.
     #[arg(long, value_name = "FILE")]
@@ -63,7 +63,7 @@ pub struct InitArgs {
     #[arg(long = "hook", value_name = "NAME=COMMAND", value_parser = hooks::parse_hook)]
     pub hooks: Vec<Hook>,
     /// User that the servers run as. Enables interception of their links; see segue intercept.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", visible_alias = "server-user")]
     pub store_user: Option<String>,
     /// Use explicit links even where the kernel could redirect connections.
     #[arg(long, conflicts_with = "store_user")]

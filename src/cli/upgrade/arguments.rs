@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use segue_config::time::time;
 use segue_core::Release;
 use segue_upgrade::{
@@ -13,49 +13,8 @@ use segue_upgrade::{
 use super::super::AdminArgs;
 use crate::registry;
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = "\
-Examples:
-  segue upgrade plan --to redis-8.0           show the plan, and change nothing
-  segue upgrade start --to redis-8.0 --watch  upgrade, with a live view
-  segue upgrade start --to redis-8.0 --wait   upgrade, with a line per event
-  segue upgrade explain                       list problems and their remedies
-  segue upgrade rollback                      return to the old release
-  segue upgrade finalize                      make the new release final
-  segue upgrade report > change.md            keep a record of the upgrade
-
-Any sidecar of the mesh accepts these commands. Each change is recorded with its author and time.")]
-pub struct UpgradeArgs {
-    /// Reason to record if the command changes the upgrade; see `segue audit`.
-    #[arg(long, value_name = "TEXT", global = true)]
-    pub reason: Option<String>,
-    #[command(subcommand)]
-    pub command: UpgradeCommand,
-}
-
-#[derive(Clone, Debug, Subcommand)]
-pub enum UpgradeCommand {
-    /// List all steps of an upgrade, and change nothing.
-    Plan(RequestArgs),
-    /// Start an upgrade.
-    Start(StartArgs),
-    /// Show the nodes, the current steps and the next one.
-    Status(ShowArgs),
-    /// Pause the upgrade. A node whose upgrade has begun is completed.
-    Pause(ActionArgs),
-    /// Continue after a pause.
-    Resume(LongActionArgs),
-    /// Cancel the upgrade; possible only before a node was changed.
-    Abort(ActionArgs),
-    /// Return all nodes to the old release. On the deploying machine, this implies --wait.
-    Rollback(RollbackArgs),
-    /// Switch all links to the new release. No rollback is possible afterwards. On the deploying machine, this implies --wait.
-    Finalize(LongActionArgs),
-    /// List what the upgrade waits for, with remedies.
-    Explain(ShowArgs),
-    /// Print the record of the latest upgrade in Markdown, for a change ticket.
-    Report(ActionArgs),
-}
+const PACE: &str = "Options for the order and pace";
+const FAILURES: &str = "Options for failures";
 
 /// Options of `plan` and `start`. Those that are absent have the values of `[upgrade]` in the config.
 #[derive(Clone, Debug, Args)]
@@ -66,46 +25,47 @@ pub struct RequestArgs {
     /// Current release of all nodes [default: as the servers report].
     #[arg(long, value_name = "RELEASE")]
     pub from: Option<Release>,
-    /// Order of the upgrade.
-    #[arg(long)]
+    /// Order of the upgrade. replicas-first is the same as secondaries-first.
+    #[arg(long, help_heading = PACE)]
     pub order: Option<OrderChoice>,
     /// Replicas to upgrade first, in this order.
-    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',', help_heading = PACE)]
     pub first: Option<Vec<String>>,
     /// Number of replicas that are upgraded at the same time.
-    #[arg(long, value_name = "NODES")]
+    #[arg(long, value_name = "NODES", help_heading = PACE)]
     pub batch: Option<usize>,
     /// Number of nodes after which the upgrade waits for --canary-soak.
-    #[arg(long, value_name = "NODES")]
+    #[arg(long, value_name = "NODES", help_heading = PACE)]
     pub canary: Option<usize>,
     /// How long to wait after upgrading the --canary nodes, such as 30m.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = PACE)]
     pub canary_soak: Option<Duration>,
     /// Pause before the master is upgraded, until `segue upgrade resume`.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = PACE)]
     pub hold_before_master: Option<bool>,
     /// How long all nodes must run the new release before `finalize` is possible.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = PACE)]
     pub soak: Option<Duration>,
     /// Time after which the upgrade is finalized automatically, such as 24h, or manual.
-    #[arg(long, value_name = "manual|TIME", value_parser = finalize)]
+    #[arg(long, value_name = "manual|TIME", value_parser = finalize, help_heading = PACE)]
     pub finalize: Option<FinalizeOverride>,
     /// What to do after a node has failed and returned to the old release.
-    #[arg(long)]
+    #[arg(long, help_heading = FAILURES)]
     pub on_failure: Option<OnFailureChoice>,
     /// Number of attempts for each step.
-    #[arg(long, value_name = "TIMES")]
+    #[arg(long, value_name = "TIMES", help_heading = FAILURES)]
     pub attempts_max: Option<u32>,
     /// Time limit for each attempt of a step.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FAILURES)]
     pub step_time_max: Option<Duration>,
     /// How long to wait for a health gate before pausing the upgrade.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = FAILURES)]
     pub gate_time_max: Option<Duration>,
     /// Move the master role back to the node that has it now, at the end of the upgrade or its rollback.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = PACE)]
     pub return_master: Option<bool>,
-    /// Accept a release that this version of Segue doesn't know.
+    /// Accept a release that this version of Segue doesn't know, and peers without a `dial` address, whose replication would
+    /// bypass the sidecars.
     #[arg(long)]
     pub force: bool,
     /// After `start`, show the progress until all nodes are upgraded, or on a node until the upgrade ends.
@@ -199,6 +159,7 @@ pub struct RollbackArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OrderChoice {
+    #[value(alias = "replicas-first")]
     SecondariesFirst,
     MasterFirst,
 }

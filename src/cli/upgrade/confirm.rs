@@ -1,71 +1,36 @@
 //! Confirmation prompts before `finalize` and before an upgrade that involves downtime. They are skipped if there is no terminal.
 
-use clap::{Arg, ArgAction, ArgMatches};
 use hyper::Method;
-use segue_api::remarks::Remarks;
-use segue_ops::client::{self, typed};
+use segue_api::{remarks::Remarks, upgrade::UpgradeStatus};
+use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::phase_kind::PhaseKind;
 
-use super::{ActionArgs, RequestArgs, UpgradeArgs, UpgradeCommand, settle, watch};
+use super::RequestArgs;
 use crate::cli::{
     Failure, brief::fit, init::questions::Prompts, print, render::seconds, table::escape_control,
 };
 
-const YES: &str = "yes";
-
-/// Adds `--yes` to the `segue upgrade` subcommands that may prompt. It can't be a field of the public argument structs without
-/// breaking the API.
-pub fn with_yes_option(command: clap::Command) -> clap::Command {
-    let help = match command.get_name() {
-        "start" => "Don't ask before an upgrade with downtime. Implied when not in a terminal",
-        "finalize" => "Don't ask for confirmation. Implied when not in a terminal",
-        _ => return command,
-    };
-    command.arg(Arg::new(YES).long(YES).action(ArgAction::SetTrue).help(help))
-}
-
-/// Returns whether to prompt for confirmation: there is a terminal, and the subcommand accepts `--yes` but wasn't given it.
-pub fn is_wanted(given: &ArgMatches, has_terminal: bool) -> bool {
-    let own = given.subcommand_matches("upgrade").and_then(ArgMatches::subcommand);
-    let yes = own.and_then(|(_, own)| own.try_get_one::<bool>(YES).ok().flatten());
-    has_terminal && yes == Some(&false)
-}
-
-/// Explains the consequences of an irreversible command and prompts for confirmation. With `--json`, the caller is assumed to be
-/// a script and isn't prompted.
-///
-/// # Errors
-/// Fails if the sidecar is unreachable or can't produce a plan, or if the operator declines.
-pub async fn ask(args: &UpgradeArgs) -> Result<(), Failure> {
-    let consequence = match &args.command {
-        UpgradeCommand::Start(start) if !start.request.json => downtime(&start.request).await?,
-        UpgradeCommand::Finalize(finalize) if !finalize.action.json => no_return(&finalize.action).await?,
-        _ => None,
-    };
-    let Some(consequence) = consequence else { return Ok(()) };
-    print(&consequence)?;
-    Prompts::new(true).confirm()
-}
-
-async fn downtime(args: &RequestArgs) -> Result<Option<String>, Failure> {
-    let admin = args.admin.sidecar()?;
-    settle::await_replicas(&admin).await?;
+/// Asks for confirmation if the upgrade restarts a master in place.
+pub async fn start(admin: &Sidecar, args: &RequestArgs) -> Result<(), Failure> {
     let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
-    let remarks: Remarks = typed(client::request(&admin, Method::POST, "/v1/upgrade/plan", body).await?)?;
-    Ok(remarks.restarts_master.then(|| remarks_text(&remarks)))
+    let remarks: Remarks = typed(client::request(admin, Method::POST, "/v1/upgrade/plan", body).await?)?;
+    if remarks.restarts_master { ask(&remarks_text(&remarks)) } else { Ok(()) }
 }
 
-/// Returns a warning that finalizing rules out a rollback, or `None` if `finalize` would be rejected anyway or has already
-/// started.
-async fn no_return(args: &ActionArgs) -> Result<Option<String>, Failure> {
-    let status = watch::fetch(&args.admin.sidecar()?).await?;
-    let upgraded =
-        status.transaction.filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded);
-    Ok(upgraded.map(|upgrade| {
-        let warning =
-            format!("This makes {} final: you can no longer roll back to {}.", upgrade.to, upgrade.from);
-        fit(&escape_control(&warning))
-    }))
+/// Asks for confirmation, unless `finalize` would be rejected anyway or has already started.
+pub fn finalize(status: &UpgradeStatus) -> Result<(), Failure> {
+    let Some(upgrade) = &status.transaction else { return Ok(()) };
+    if PhaseKind::of(&upgrade.phase) != PhaseKind::Upgraded {
+        return Ok(());
+    }
+    let warning =
+        format!("This makes {} final: you can no longer roll back to {}.", upgrade.to, upgrade.from);
+    ask(&fit(&escape_control(&warning)))
+}
+
+fn ask(consequence: &str) -> Result<(), Failure> {
+    print(consequence)?;
+    Prompts::new(true).confirm()
 }
 
 pub fn remarks_text(remarks: &Remarks) -> String {

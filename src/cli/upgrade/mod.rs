@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | this file | the subcommands |
-//! | `arguments` | command-line arguments |
+//! | `actions`, `arguments` | their arguments |
 //! | `confirm` | confirmation prompts before downtime and before `finalize` |
 //! | `settle` | waits for replicas to resync after the previous upgrade |
 //! | `render`, `plan` | text rendering of the status, its explanation and the plan |
@@ -16,9 +16,10 @@
 //! | `wait` | `--wait`: blocks until a target phase is reached, and reports the outcome in the exit code |
 //! | `tui` | the live terminal view |
 
+pub(super) mod actions;
 mod arguments;
 mod causes;
-pub(crate) mod confirm;
+mod confirm;
 mod event_lines;
 mod journal;
 mod plan;
@@ -36,14 +37,16 @@ use segue_api::{
     remarks::Remarked,
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
+use segue_core::Release;
 use segue_ops::client::{self, Sidecar, typed};
+use segue_upgrade::phase_kind::PhaseKind;
 use serde_json::{Value, json};
 
-use super::{Exit, Failure, Terminal, host_names::HostNames, print, print_prose, progress};
-pub use arguments::{
-    ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, UpgradeArgs, UpgradeCommand,
-    WaitArgs,
-};
+pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
+use super::{Exit, Failure, print, print_prose, progress};
+pub(super) use actions::{Action, Arguments, Request};
+use actions::{Manner, Start};
+pub use arguments::{ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, WaitArgs};
 pub(super) use problems::{lone_masters, rejects_login, unadopted_masters};
 pub(super) use render::{alarm, headline, planned_choice, problem_count};
 use view::View;
@@ -53,44 +56,33 @@ pub(super) use watch::{Caller, Until, fetch as fetch_status};
 #[doc(hidden)]
 pub use crate::legacy::cli_upgrade::*;
 
-/// Runs a `segue upgrade` subcommand. `user` is recorded as its author. `terminal` describes the terminal's capabilities, and is
-/// ignored unless stdout is a terminal.
-///
-/// # Errors
-/// Fails if the sidecar is unreachable or rejects the command.
-pub async fn run(args: &UpgradeArgs, user: Option<String>, terminal: Terminal) -> Result<(), Failure> {
-    run_for(args, Caller { user, terminal, until: Until::Over, hosts: HostNames::default() }).await
-}
-
-pub(super) async fn run_for(args: &UpgradeArgs, caller: Caller) -> Result<(), Failure> {
-    let caller = Caller { user: author(caller.user, args.reason.as_ref()), ..caller };
-    match &args.command {
-        UpgradeCommand::Plan(args) => show_plan(args).await,
-        UpgradeCommand::Start(args) => start(args, &caller).await,
-        UpgradeCommand::Status(args) if args.watch => {
+pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failure> {
+    match action {
+        Action::Plan(args) => show_plan(args).await,
+        Action::Start(Start { args, dry_run: true, .. }) => show_plan(&args.request).await,
+        Action::Start(args) => start(args, &caller).await,
+        Action::Status(args) if args.watch => {
             let caller = Caller { until: Until::Over, ..caller };
             watch::run(&args.admin.sidecar()?, args.json, View { details: args.details }, &caller, None).await
         }
-        UpgradeCommand::Status(args) => status(args, View::status).await,
-        UpgradeCommand::Explain(args) => explain(args).await,
-        UpgradeCommand::Report(args) if args.json => {
+        Action::Status(args) => status(args, View::status).await,
+        Action::Explain(args) => explain(args).await,
+        Action::Report(args) if args.json => {
             let response = client::get(&args.admin.sidecar()?, report::PATH).await?;
             print(&format!("{response:#}\n"))
         }
-        UpgradeCommand::Report(args) => {
+        Action::Report(args) => {
             print(&report::Record::fetch(&args.admin.sidecar()?).await?.markdown(&caller.hosts))
         }
-        UpgradeCommand::Pause(args) => {
+        Action::Pause(args) => {
             let done =
                 "paused: a node that has begun its restart completes it; continue with segue upgrade resume";
             run_action(args, "pause", &caller, done).await
         }
-        UpgradeCommand::Resume(args) => resume(args, &caller).await,
-        UpgradeCommand::Abort(args) => {
-            run_action(args, "abort", &caller, "aborted; no node was changed").await
-        }
-        UpgradeCommand::Finalize(args) => finalize(args, &caller).await,
-        UpgradeCommand::Rollback(args) => rollback(args, &caller).await,
+        Action::Resume { args, manner } => resume(args, *manner, caller).await,
+        Action::Abort(args) => run_action(args, "abort", &caller, "aborted; no node was changed").await,
+        Action::Finalize { args, manner } => finalize(args, *manner, caller).await,
+        Action::Rollback { args, manner } => rollback(args, *manner, caller).await,
     }
 }
 
@@ -102,19 +94,25 @@ pub(super) fn author(user: Option<String>, reason: Option<&String>) -> Option<St
     }
 }
 
-async fn finalize(args: &LongActionArgs, caller: &Caller) -> Result<(), Failure> {
+async fn finalize(args: &LongActionArgs, manner: Manner, caller: Caller) -> Result<(), Failure> {
     let before = watch::fetch(&args.action.admin.sidecar()?).await?;
     for notice in problems::reported(&before.nodes) {
         if notice.code == NodeProblem::OUTSIDE_REPLICA {
             progress::notify(&format!("warning: {}; {}", notice.problem, notice.remedy));
         }
     }
+    if caller.asks && !manner.yes && !args.action.json {
+        confirm::finalize(&before)?;
+    }
+    let phase = before.transaction.as_ref().map(|transaction| PhaseKind::of(&transaction.phase));
     let action = LongAction {
         name: "finalize",
+        body: json!({ "who": caller.user }),
+        is_under_way: phase == Some(PhaseKind::Finalizing),
         goal: Goal::DONE,
         begun: "finalizing: all links switch to the new release; see segue upgrade status --watch",
     };
-    action.run(args, &before, caller).await
+    action.run(args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }
 
 async fn show_plan(args: &RequestArgs) -> Result<(), Failure> {
@@ -130,8 +128,8 @@ async fn show_plan(args: &RequestArgs) -> Result<(), Failure> {
     print_prose(&(confirm::remarks_text(&remarks) + &view.plan(&plan) + &view.rehearsal(&status))).map(drop)
 }
 
-async fn start(args: &StartArgs, caller: &Caller) -> Result<(), Failure> {
-    let StartArgs { request: args, waiting } = args;
+async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
+    let StartArgs { request: args, waiting } = &start.args;
     if args.watch && waiting.wait {
         let message =
             "segue: --watch shows the upgrade until it is over, and --wait ends earlier: choose one of them";
@@ -139,6 +137,17 @@ async fn start(args: &StartArgs, caller: &Caller) -> Result<(), Failure> {
     }
     let admin = args.admin.sidecar()?;
     let before = settle::await_replicas(&admin).await?;
+    let view = View { details: args.details };
+    if (args.watch || waiting.wait) && is_heading_for(&before, &args.to) {
+        progress::notify("this upgrade has already started, and keeps its options");
+        return match Waiting::for_running(*waiting, &before, &caller.hosts) {
+            Some(waiting) => waiting.run(&admin, Goal::UPGRADED, args.json).await,
+            None => watch::run(&admin, args.json, view, caller, None).await,
+        };
+    }
+    if caller.asks && !start.yes && !args.json {
+        confirm::start(&admin, args).await?;
+    }
     if !args.json {
         print_prose(&render::rehearsal(&before)).map(drop)?;
     }
@@ -148,13 +157,22 @@ async fn start(args: &StartArgs, caller: &Caller) -> Result<(), Failure> {
         return waiting.run(&admin, Goal::UPGRADED, args.json).await;
     }
     if args.watch {
-        return watch::run(&admin, args.json, View { details: args.details }, caller, Some(&before)).await;
+        return watch::run(&admin, args.json, view, caller, Some(&before)).await;
     }
     print_answer(
         &response,
         args.json,
         &format!("the upgrade to {} has started; see segue upgrade status --watch", args.to),
     )
+}
+
+/// Returns whether an upgrade to a release is running, and hasn't turned back.
+fn is_heading_for(status: &UpgradeStatus, release: &Release) -> bool {
+    status.transaction.as_ref().is_some_and(|running| {
+        !running.over
+            && running.to == release.to_string()
+            && PhaseKind::of(&running.phase) != PhaseKind::RollingBack
+    })
 }
 
 async fn status(args: &ShowArgs, render: impl Fn(View, &UpgradeStatus) -> String) -> Result<(), Failure> {
@@ -183,52 +201,75 @@ async fn run_action(args: &ActionArgs, name: &str, caller: &Caller, done: &str) 
     print_answer(&response, args.json, done)
 }
 
-/// A command that completes asynchronously and supports `--wait`.
+/// A command that completes asynchronously, and supports `--wait` and `--watch`.
 struct LongAction {
     name: &'static str,
+    body: Value,
+    /// Whether an earlier call has had this effect, so that a repetition only needs to wait again.
+    is_under_way: bool,
     goal: Goal,
-    /// The message to print if `--wait` wasn't given.
+    /// The message to print if the command doesn't wait.
     begun: &'static str,
 }
 
 impl LongAction {
     async fn run(
-        &self,
+        self,
         args: &LongActionArgs,
+        manner: Manner,
         before: &UpgradeStatus,
-        caller: &Caller,
+        caller: Caller,
     ) -> Result<(), Failure> {
         let LongActionArgs { waiting, action } = args;
-        let Some(waiting) = Waiting::for_running(*waiting, before, &caller.hosts) else {
-            return run_action(action, self.name, caller, self.begun).await;
-        };
         let admin = action.admin.sidecar()?;
-        post_action(&admin, self.name, json!({ "who": caller.user })).await?;
-        waiting.run(&admin, self.goal, action.json).await
+        if !waiting.wait && !manner.watch {
+            return print_answer(&post_action(&admin, self.name, self.body).await?, action.json, self.begun);
+        }
+        if self.is_under_way {
+            progress::notify("that is already under way");
+        } else {
+            post_action(&admin, self.name, self.body).await?;
+        }
+        match Waiting::for_running(*waiting, before, &caller.hosts) {
+            Some(waiting) => waiting.run(&admin, self.goal, action.json).await,
+            None => watch::run(&admin, action.json, View::default(), &caller, Some(before)).await,
+        }
     }
 }
 
 /// Resumes a paused upgrade, rollback or `finalize`.
-async fn resume(args: &LongActionArgs, caller: &Caller) -> Result<(), Failure> {
+async fn resume(args: &LongActionArgs, manner: Manner, caller: Caller) -> Result<(), Failure> {
     let before = watch::fetch(&args.action.admin.sidecar()?).await?;
-    let goal = before.transaction.as_ref().map_or(Goal::UPGRADED, |transaction| Goal::of(&transaction.phase));
-    LongAction { name: "resume", goal, begun: "the upgrade continues" }.run(args, &before, caller).await
+    let transaction = before.transaction.as_ref();
+    let action = LongAction {
+        name: "resume",
+        body: json!({ "who": caller.user }),
+        is_under_way: transaction
+            .is_some_and(|running| running.paused.is_none() && !running.pending.is_empty()),
+        goal: transaction.map_or(Goal::UPGRADED, |running| Goal::of(&running.phase)),
+        begun: "the upgrade continues",
+    };
+    action.run(args, manner, &before, caller).await
 }
 
 /// Prints what data a rollback would lose, then requests the rollback.
-async fn rollback(args: &RollbackArgs, caller: &Caller) -> Result<(), Failure> {
-    let ActionArgs { admin, json } = &args.action;
-    let admin = admin.sidecar()?;
-    let before = watch::fetch(&admin).await?;
-    if !json && let Some(cost) = render::cost(&before) {
+async fn rollback(args: &RollbackArgs, manner: Manner, caller: Caller) -> Result<(), Failure> {
+    let before = watch::fetch(&args.action.admin.sidecar()?).await?;
+    if !args.action.json
+        && let Some(cost) = render::cost(&before)
+    {
         print_prose(&cost).map(drop)?;
     }
-    let body = json!({ "who": caller.user, "accept_losses": args.accept_losses });
-    let response = post_action(&admin, "rollback", body).await?;
-    if let Some(waiting) = Waiting::for_running(args.waiting, &before, &caller.hosts) {
-        return waiting.run(&admin, Goal::ROLLED_BACK, *json).await;
-    }
-    print_answer(&response, *json, "rolling back; see segue upgrade status --watch")
+    let action = LongAction {
+        name: "rollback",
+        body: json!({ "who": caller.user, "accept_losses": args.accept_losses }),
+        // The sidecars accept a repetition, which may add --accept-losses.
+        is_under_way: false,
+        goal: Goal::ROLLED_BACK,
+        begun: "rolling back; see segue upgrade status --watch",
+    };
+    let args = LongActionArgs { waiting: args.waiting, action: args.action.clone() };
+    action.run(&args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }
 
 async fn post_action(admin: &Sidecar, name: &str, body: Value) -> Result<Value, Failure> {

@@ -13,7 +13,7 @@ use segue_upgrade::{
 };
 
 use super::{
-    super::{Cli, Command, Exit, tests::DUMB},
+    super::{Cli, Command, Exit, host_names::HostNames, tests::DUMB},
     plan::{by_node, by_step},
     *,
 };
@@ -181,7 +181,10 @@ async fn waiting_ends_with_an_exit_code_for_each_outcome() {
     assert_eq!(exit("resume --wait --json", true).await, None);
     assert_eq!(exit("rollback --wait", true).await, None);
     assert_eq!(exit(&format!("{start} --timeout 1ms"), false).await, Some(Exit::TimedOut));
-    assert_eq!(exit(start, false).await, Some(Exit::Failed), "another upgrade runs");
+    for repeated in [start, "resume --wait"] {
+        assert_eq!(exit(&format!("{repeated} --timeout 1ms"), false).await, Some(Exit::TimedOut));
+    }
+    assert_eq!(exit("start --to redis-7.0 --wait", false).await, Some(Exit::Failed), "another upgrade runs");
     run_command(&server, "abort").await.unwrap();
     let aborted = async {
         while run_command(&server, "abort").await.is_err() {
@@ -190,6 +193,11 @@ async fn waiting_ends_with_an_exit_code_for_each_outcome() {
     };
     let (outcome, ()) = tokio::join!(exit(start, false), aborted);
     assert_eq!(outcome, Some(Exit::Missed));
+    assert_eq!(exit(start, true).await, None);
+    for _repeated in 0..2 {
+        assert_eq!(exit("finalize --wait --timeout 1ms", false).await, Some(Exit::TimedOut));
+    }
+    control.complete_all();
     assert_eq!(exit(start, true).await, None);
     assert_eq!(exit("finalize --wait", true).await, None);
     assert_eq!(exit(&format!("{start} --watch"), true).await, Some(Exit::Usage));

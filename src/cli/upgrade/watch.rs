@@ -45,6 +45,14 @@ pub(in crate::cli) struct Caller {
     pub terminal: Terminal,
     pub until: Until,
     pub hosts: HostNames,
+    /// Whether somebody can answer a prompt.
+    pub asks: bool,
+}
+
+impl Caller {
+    pub fn local(user: Option<String>, terminal: Terminal) -> Self {
+        Self { user, terminal, until: Until::Over, hosts: HostNames::default(), asks: false }
+    }
 }
 
 /// Shows the live view if stdout is a capable terminal, and otherwise prints one line per event. `before` is the status from just

@@ -44,6 +44,13 @@ pub fn parse_command(text: &str) -> Result<ScratchCommand, String> {
 }
 
 impl ScratchCommand {
+    /// Returns the command as a JSON array, which [`parse_command`] accepts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_json(&self) -> serde_json::Value {
+        std::iter::once(&self.program).chain(&self.arguments).cloned().collect()
+    }
+
     /// Builds the default command for running the binary `program`, optionally with the given number of databases.
     pub(super) fn of_program(program: &str, databases: Option<u64>) -> Self {
         let mut arguments = ["--port", PORT, "--dir", DIR, "--bind", "127.0.0.1"].map(str::to_owned).to_vec();
