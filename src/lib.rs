@@ -28,6 +28,7 @@
 
 pub mod admin;
 pub mod cli;
+mod diagnosis;
 mod failure;
 mod legacy;
 mod library;
@@ -36,6 +37,7 @@ mod program;
 mod reference;
 pub mod registry;
 pub mod sidecar;
+mod wording;
 mod wrapping;
 
 pub use bytes;

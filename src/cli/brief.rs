@@ -1,24 +1,13 @@
 //! Helpers that abbreviate output for large clusters.
 
-use super::table::{WIDTH_MAX, escape_control};
+use super::table::WIDTH_MAX;
+pub(super) use crate::wording::{NAMED_MAX, names};
 use crate::wrapping;
 
 /// Maximum cluster size for which every node is listed without `--details`.
 pub(super) const LISTED_MAX: usize = segue_upgrade::topology::SMALL_NODES_MAX;
-/// Maximum number of nodes or links shown in a single list within a summary.
-pub(super) const NAMED_MAX: usize = 8;
 /// Messages in a summary are truncated to this many characters, since a single message may list every node.
 const MESSAGE_CHARS_MAX: usize = 8 * WIDTH_MAX;
-
-/// Joins the first few names and summarizes the rest as a count: `n1, n2 and 5 more`.
-pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let mut names = names.into_iter();
-    let named: Vec<_> = names.by_ref().take(NAMED_MAX).map(|name| escape_control(name)).collect();
-    match names.count() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
 
 /// Wraps lines that exceed the terminal width, truncating very long ones.
 pub(super) fn fit(text: &str) -> String {

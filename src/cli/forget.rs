@@ -17,8 +17,9 @@ use super::{
     signals::interruptible,
     table::escape_control,
     target::Target,
-    upgrade::{actions::ForgetArgs, fetch_status, lone_masters},
+    upgrade::{actions::ForgetArgs, fetch_status},
 };
+use crate::diagnosis::problems::lone_masters;
 
 pub async fn run(
     args: ForgetArgs,

@@ -14,6 +14,7 @@ use super::{
     table::{Align, escape_control, table},
     upgrade,
 };
+use crate::{diagnosis::obstacles, diagnosis::problems};
 
 /// Maximum number of nodes listed, chosen so that the view fits in 24 lines.
 const ROWS_MAX: usize = 12;
@@ -36,7 +37,7 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
         text += &format!("{}\n", upgrade::headline(cluster));
     }
     // The table shows the roles that the servers have, even if the sidecars haven't adopted them.
-    let unadopted = upgrade::unadopted_masters(cluster);
+    let unadopted = problems::unadopted_masters(cluster);
     let role = |node: &UpgradeNode| if unadopted.contains(&*node.id) { NodeRole::Master } else { node.role };
     let mut listed: Vec<_> = nodes.iter().collect();
     if nodes.len() > ROWS_MAX {
@@ -60,7 +61,7 @@ pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64)
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
-    let problems = upgrade::problem_count(cluster);
+    let problems = obstacles::problem_count(cluster);
     match problems {
         0 => {}
         1 => text += "1 problem: see segue upgrade explain\n",
@@ -130,7 +131,7 @@ fn row(node: &UpgradeNode, role: NodeRole, is_mixed: bool) -> [String; 6] {
     let source = replication.and_then(|state| state.source.as_deref()).or(node.follows.as_deref());
     let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
     let state = match link(node) {
-        _ if !node.reachable && upgrade::rejects_login(node) => "rejects password".to_owned(),
+        _ if !node.reachable && problems::rejects_login(node) => "rejects password".to_owned(),
         _ if !node.reachable => "doesn't answer".to_owned(),
         None if role != NodeRole::Secondary => "-".to_owned(),
         Some(LinkState::Translated) => source + "translated",

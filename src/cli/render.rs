@@ -17,6 +17,7 @@ use super::{
     brief::{LISTED_MAX, NAMED_MAX, fit},
     table::{Align, escape_control, table},
 };
+pub(super) use crate::wording::seconds;
 
 /// Maximum number of recent losses listed individually.
 const LOSSES_SHOWN_MAX: usize = 20;
@@ -452,16 +453,6 @@ fn loss_report(losses: &LossesStatus, heading: &str, now_unix_s: u64) -> String 
         text.push_str(&format!("and {more} more: segue losses --json\n"));
     }
     text
-}
-
-/// Formats a duration in its two largest units.
-pub(super) fn seconds(s: u64) -> String {
-    match s {
-        0..60 => format!("{s}s"),
-        60..3600 => format!("{}m {}s", s / 60, s % 60),
-        3600..86400 => format!("{}h {}m", s / 3600, s % 3600 / 60),
-        _ => format!("{}d {}h", s / 86400, s % 86400 / 3600),
-    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::{
     render,
     view::View,
 };
+use crate::{diagnosis::obstacles, diagnosis::outcome, wording};
 
 /// Turns successive upgrade statuses into progress lines, tracking what has been printed so that each event appears only once.
 #[derive(Default)]
@@ -68,7 +69,7 @@ impl EventLines {
         }
         self.narrator.forget_reported();
         let overview =
-            [render::headline(status)].into_iter().chain(self.view.notes(status)).chain(render::end(status));
+            [render::headline(status)].into_iter().chain(self.view.notes(status)).chain(outcome::end(status));
         alarm + &stamped(status.at_ms, overview)
     }
 
@@ -111,7 +112,7 @@ impl EventLines {
         let mut lines = Vec::new();
         for pending in status.transaction.iter().flat_map(|transaction| &transaction.pending) {
             let PendingStatus { id, node, step, claimed, waits_for, deadline_ms, .. } = pending;
-            if !render::is_slow(pending, status) || !self.slow_steps.insert(id.clone()) {
+            if !obstacles::is_slow(pending, status) || !self.slow_steps.insert(id.clone()) {
                 continue;
             }
             let state = match waits_for {
@@ -119,7 +120,7 @@ impl EventLines {
                 None if *claimed => format!("{step} is still running"),
                 None => format!("its sidecar has not started {step} yet; see segue upgrade explain"),
             };
-            let left = render::since(status.at_ms, *deadline_ms);
+            let left = wording::since(status.at_ms, *deadline_ms);
             lines.push(format!(
                 "{}: {} (times out in {left})",
                 self.hosts.label(node),

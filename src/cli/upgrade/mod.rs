@@ -9,8 +9,6 @@
 //! | `render`, `plan` | text rendering of the status, its explanation and the plan |
 //! | `journal`, `event_lines` | turn the journal into events, and events into progress lines |
 //! | `view` | summarized output for large clusters |
-//! | `causes` | the cause codes that `explain` reports |
-//! | `problems` | explanations of the problems that nodes report |
 //! | `report` | the Markdown report of an upgrade |
 //! | `watch` | `--watch`: shows progress until the upgrade is over |
 //! | `wait` | `--wait`: blocks until a target phase is reached, and reports the outcome in the exit code |
@@ -18,12 +16,10 @@
 
 pub(super) mod actions;
 mod arguments;
-mod causes;
 mod confirm;
 mod event_lines;
 mod journal;
 mod plan;
-mod problems;
 mod render;
 pub(super) mod report;
 mod settle;
@@ -44,11 +40,12 @@ use serde_json::{Value, json};
 
 pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
 use super::{Exit, Failure, print, print_prose, progress};
+use crate::diagnosis::obstacles;
+use crate::diagnosis::problems;
 pub(super) use actions::{Action, Arguments, Request};
 use actions::{Manner, Start};
 pub use arguments::{ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, WaitArgs};
-pub(super) use problems::{lone_masters, rejects_login, unadopted_masters};
-pub(super) use render::{alarm, headline, planned_choice, problem_count};
+pub(super) use render::{alarm, headline, planned_choice};
 use view::View;
 use wait::{Goal, Waiting};
 pub(super) use watch::{Caller, Until, fetch as fetch_status};
@@ -191,7 +188,7 @@ async fn explain(args: &ShowArgs) -> Result<(), Failure> {
     let mut response = client::get(&args.admin.sidecar()?, "/v1/upgrade").await?;
     // The response of another version is printed even if it can't be explained.
     if let Ok(status) = typed::<UpgradeStatus>(response.clone()) {
-        response["causes"] = json!(render::obstacles(&status));
+        response["causes"] = json!(obstacles::obstacles(&status));
     }
     print(&format!("{response:#}\n"))
 }
@@ -281,4 +278,4 @@ fn print_answer(response: &Value, json: bool, text: &str) -> Result<(), Failure>
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;

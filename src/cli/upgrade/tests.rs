@@ -22,9 +22,10 @@ use crate::admin::{
     tests::{FakeBackend, FakeServer, start as start_server},
     upgrade_tests::FakeControl,
 };
+use crate::diagnosis::outcome;
 
 /// Returns the status of an upgrade that has just passed its preflight checks and is waiting for the first node's health gate.
-pub(in crate::cli) fn upgrading() -> UpgradeStatus {
+pub(crate) fn upgrading() -> UpgradeStatus {
     let control = started();
     control.complete(3);
     status_of(&control)
@@ -271,7 +272,7 @@ fn the_operators_choice_is_explained() {
     status.transaction.as_mut().unwrap().rollback_only = 1;
     let text = render::explain(&status);
     assert!(text.contains("clients use content that redis-6.0 can't hold: a rollback is possible"), "{text}");
-    let end = render::end(&finalized(&control)).unwrap();
+    let end = outcome::end(&finalized(&control)).unwrap();
     assert!(end.starts_with("Success: all nodes run redis-8.0, and all links use it. It took "), "{end}");
 }
 
@@ -287,9 +288,9 @@ fn a_rollback_claims_the_newest_writes_only_without_an_unplanned_failover() {
         action: None,
         text: format!("it has replaced n1 {}", JournalLine::UNPLANNED_FAILOVER),
     };
-    assert!(render::end(&status).unwrap().ends_with("with the newest writes."));
+    assert!(outcome::end(&status).unwrap().ends_with("with the newest writes."));
     status.journal.push(failover);
-    let end = render::end(&status).unwrap();
+    let end = outcome::end(&status).unwrap();
     assert!(end.contains("may have lost writes") && !end.contains("newest writes"), "{end}");
 }
 

@@ -22,6 +22,7 @@ use super::{
     render,
     view::{self, View, is_under_way},
 };
+use crate::{diagnosis::outcome, wording};
 
 /// Keyboard polling interval.
 const KEYS_INTERVAL: Duration = Duration::from_millis(100);
@@ -133,7 +134,7 @@ fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, pain
     }
     frame.render_widget(notes, notes_area);
     let describe = |event: &Event| {
-        let age = render::since(event.at_ms, status.at_ms);
+        let age = wording::since(event.at_ms, status.at_ms);
         Line::from(format!("{age:>7} ago  {}", event.describe(&HostNames::default())))
     };
     let events: Vec<_> = journal::latest_events(status).iter().map(describe).collect();
@@ -148,7 +149,7 @@ fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, pain
 
 fn notes(status: &UpgradeStatus, is_paused: bool, paint: Paint) -> Paragraph<'static> {
     let style = if is_paused { paint.in_color(Color::Yellow) } else { Style::new() };
-    let lines: Vec<_> = VIEW.notes(status).into_iter().chain(render::end(status)).map(Line::from).collect();
+    let lines: Vec<_> = VIEW.notes(status).into_iter().chain(outcome::end(status)).map(Line::from).collect();
     Paragraph::new(lines).wrap(Wrap { trim: false }).style(style).block(Block::bordered().title("now"))
 }
 

@@ -13,9 +13,10 @@ use super::{
         brief::{LISTED_MAX, cut, fit, names},
         table::{Align, escape_control, table},
     },
-    causes::Cause,
     plan, render,
 };
+use crate::diagnosis::causes::Cause;
+use crate::{diagnosis::obstacles, diagnosis::outcome};
 
 /// Maximum number of messages of the same kind in a summary.
 const ALIKE_MAX: usize = 3;
@@ -57,15 +58,15 @@ impl View {
             lines.push(format!("under way: {}", names(under_way)));
         }
         lines.extend(self.notes(status));
-        lines.extend(render::end(status));
+        lines.extend(outcome::end(status));
         fit(lines.join("\n").trim_end())
     }
 
     pub fn mesh(self, status: &UpgradeStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
-            return render::mesh(status);
+            return obstacles::mesh(status);
         }
-        render::mesh_with(status, |silent| names(silent))
+        obstacles::mesh_with(status, |silent| names(silent))
     }
 
     /// Lists the steps in progress, any blockers with their remedies, and the next step.
@@ -103,11 +104,11 @@ impl View {
         if !self.is_brief(status.nodes.len()) {
             return render::explain(status);
         }
-        let mut found = render::obstacles(status);
+        let mut found = obstacles::obstacles(status);
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         found.retain_mut(|Cause { code, problem, .. }| {
             if code == Code::SidecarSilent.label() {
-                *problem = render::silent_sidecars(&names(&render::unreachable(status)));
+                *problem = obstacles::silent_sidecars(&names(&obstacles::unreachable(status)));
             }
             let count = counts.entry(code.clone()).or_default();
             *count += 1;

@@ -6,17 +6,18 @@ use segue_api::{
     code::Code,
     upgrade::{NodeProblem, NodeRole, StepState, UpgradeNode, UpgradeStatus},
 };
+use segue_ops::escape_control;
 use segue_upgrade::steps::Step;
 
-use super::{
-    super::{advice, brief::names, table::escape_control},
-    causes::Cause,
-    render::capitalized,
+use super::causes::Cause;
+use crate::{
+    admin::advice,
+    wording::{capitalized, names},
 };
 
 /// Returns a single cause if the cluster has no working master, either because a sidecar reports so or because no master is
 /// reachable.
-pub(super) fn no_master(status: &UpgradeStatus) -> Option<Cause> {
+pub fn no_master(status: &UpgradeStatus) -> Option<Cause> {
     let mut cause = missing_master(status)?;
     let unqueried: Vec<_> =
         status.nodes.iter().filter(|node| rejects_login(node)).map(|node| &node.id).collect();
@@ -78,7 +79,7 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
 }
 
 /// Returns whether a node's server is running, but rejects its sidecar's login.
-pub(in crate::cli) fn rejects_login(node: &UpgradeNode) -> bool {
+pub fn rejects_login(node: &UpgradeNode) -> bool {
     node.problems.iter().any(|problem| problem.reason == NodeProblem::LOGIN_REJECTED)
 }
 
@@ -157,7 +158,7 @@ fn reports_master_role(node: &UpgradeNode) -> bool {
 }
 
 /// Returns the IDs of the nodes that report the master role in place of an unreachable master.
-pub(in crate::cli) fn unadopted_masters(status: &UpgradeStatus) -> BTreeSet<&str> {
+pub fn unadopted_masters(status: &UpgradeStatus) -> BTreeSet<&str> {
     let claimants = absent_masters(status).into_iter().flat_map(|absent| absent.claimants);
     claimants.map(|node| node.id.as_str()).collect()
 }
@@ -178,14 +179,14 @@ fn describe_vacancies(vacant: &[AbsentMaster<'_>]) -> String {
 }
 
 /// Returns the masters that have no replicas, and therefore can't be switched over.
-pub(in crate::cli) fn lone_masters(nodes: &[UpgradeNode]) -> impl Iterator<Item = &UpgradeNode> {
+pub fn lone_masters(nodes: &[UpgradeNode]) -> impl Iterator<Item = &UpgradeNode> {
     let replicas = nodes.iter().filter(|node| node.role == NodeRole::Secondary);
     let replicated: BTreeSet<_> = replicas.map(|node| node.shard).collect();
     nodes.iter().filter(move |node| node.role == NodeRole::Master && !replicated.contains(&node.shard))
 }
 
 /// Returns a cause for each pending switchover that can't start because the master has no replica.
-pub(super) fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
+pub fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
     let is_moving = |node: &&UpgradeNode| {
         let next =
             node.part.as_ref().and_then(|part| part.steps.iter().find(|step| step.state != StepState::Done));
@@ -203,7 +204,7 @@ pub(super) fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
 }
 
 /// Returns every reported problem with its remedy, except those that [`no_master`] covers.
-pub(super) fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
+pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
     let problems = nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (node, problem)));
     let cause = |(node, reported): (&UpgradeNode, &NodeProblem)| {
         let (problem, remedy) = explain(&escape_control(&node.id), reported);
@@ -270,7 +271,7 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
 
 /// Detects a replication loop that leaves the cluster without a master, and returns the problem and its remedy. Returns `None` if
 /// any reachable server has no upstream: that server is either a master or hasn't reported since the last switchover.
-pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
+pub fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
     if nodes.iter().any(|node| node.store.is_some() && node.reachable && node.follows.is_none()) {
         return None;
     }
@@ -304,7 +305,8 @@ pub(super) fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> 
 mod tests {
     use segue_api::upgrade::{LinkState, Replication};
 
-    use super::{super::tests::upgrading, *};
+    use super::*;
+    use crate::cli::upgrade::tests::upgrading;
 
     #[test]
     fn a_promotion_is_not_suggested_again_once_a_replica_has_taken_over() {

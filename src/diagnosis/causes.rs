@@ -56,7 +56,7 @@ const RELEASED_PHRASES: [(Code, &str); 45] = [
 
 /// A problem that is blocking an upgrade, along with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(in crate::cli) struct Cause {
+pub struct Cause {
     /// A stable identifier: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
     pub code: String,
     pub problem: String,
@@ -70,12 +70,12 @@ impl Cause {
 }
 
 /// Returns the cause code for a paused or failed transaction, deriving it from `reason` if none was stored.
-pub(super) fn of_halt(transaction: &TransactionStatus, reason: &str) -> Option<Code> {
+pub fn of_halt(transaction: &TransactionStatus, reason: &str) -> Option<Code> {
     transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.halt)
 }
 
 /// Returns the cause code for a waiting or blocked node, deriving it from `reason` if none was stored.
-pub(super) fn of_node(transaction: &TransactionStatus, node: &str, reason: &str) -> Option<Code> {
+pub fn of_node(transaction: &TransactionStatus, node: &str, reason: &str) -> Option<Code> {
     transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.nodes.get(node).copied())
 }
 
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn stored_codes_take_precedence_over_phrases() {
-        let mut transaction = super::super::tests::upgrading().transaction.unwrap();
+        let mut transaction = crate::cli::upgrade::tests::upgrading().transaction.unwrap();
         let reason = "my-hook: n3 does not answer";
         transaction.codes = None;
         assert_eq!(of_node(&transaction, "n2", reason), Some(Code::GateNode));
