@@ -9,6 +9,7 @@ use hyper::StatusCode;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     INHERIT, TranslationChange,
+    facts::FullStatus,
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
@@ -31,7 +32,7 @@ use super::{
     http::{Answer, ApiError, json, parse},
     translation::read_change,
 };
-use crate::registry;
+use crate::{diagnosis::diagnose, registry};
 
 /// How long to keep retrying a rejected request to plan or start an upgrade. Each retry uses fresh status reports from the nodes,
 /// in case a replica has only just caught up.
@@ -99,12 +100,14 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let control = control(sidecar)?;
     // The agreed state is shown even without the reports.
     control.fetch_reports().await;
-    let mut status =
-        status::status(&control.node(), &control.state(), &control.consensus_status(), control.now());
+    let state = control.state();
+    let mut status = status::status(&control.node(), &state, &control.consensus_status(), control.now());
     control.add_reported(&mut status.nodes);
     let managers = control.managers();
     let rehearsal = sidecar.rehearsal();
-    Ok(json(StatusCode::OK, &UpgradeStatus { managers, rehearsal, ..status }))
+    let main = UpgradeStatus { managers, rehearsal, ..status };
+    let facts = state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned());
+    Ok(json(StatusCode::OK, &diagnose(FullStatus { main, facts })))
 }
 
 /// Handles `GET /v1/upgrade/report`.

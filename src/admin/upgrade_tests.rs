@@ -376,3 +376,19 @@ async fn losses_are_not_refused_for_all_while_an_older_store_lacks_content() {
     let degrade = r#"{"mode":"auto","loss":"degrade"}"#;
     assert_eq!(send(&server, "PUT", "/v1/translation/all", degrade).await.status(), "200");
 }
+
+#[tokio::test]
+async fn the_status_includes_the_causes_and_the_outcome() {
+    let (server, control) = start_with_control().await;
+    let diagnosis = async || server.get("/v1/upgrade").await.body.parse::<serde_json::Value>().unwrap();
+    control.start("redis-8.0");
+    control.complete(3);
+    let cause = &diagnosis().await["causes"][0];
+    assert_eq!([&cause["code"], &cause["node"]], ["step-running", "n2"]);
+
+    control.report_losses(2);
+    assert_eq!(post(&server, "rollback", r#"{"accept_losses":true}"#).await.status(), "200");
+    control.complete_all();
+    let outcome = diagnosis().await["outcome"].to_string();
+    assert!(outcome.contains("except for the accepted losses"), "{outcome}");
+}

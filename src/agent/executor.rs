@@ -7,12 +7,13 @@ use std::{
 };
 
 use futures_util::future::select;
-use segue_api::code::Code;
+use segue_api::cause_code::CauseCode;
 use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
+    added::AddedEntry,
     format,
     state::{Entry, State},
-    steps::{Action, Outcome, Step},
+    steps::{Action, ActionId, Outcome, Step},
     topology::Topology,
     transaction::Transaction,
 };
@@ -153,26 +154,41 @@ impl Agent {
         &self,
         action: &Action,
         outcome: Outcome,
-        code: Option<Code>,
+        code: Option<CauseCode>,
         output: Vec<String>,
     ) {
         while self.is_pending(action) {
-            let at = self.now();
-            let id = action.id;
-            let outcome = outcome.clone();
-            let output = output.clone();
-            let entry = match code.filter(|_| self.state().format >= format::CODES) {
-                Some(code) => Entry::Obstructed { at, id, outcome, output, code },
-                None => Entry::Ended { at, id, outcome, output },
-            };
-            if self.propose(entry).await.is_ok() {
+            if let Ok(entry) = self.outcome_entry(action.id, outcome.clone(), code.clone(), output.clone())
+                && self.propose(entry).await.is_ok()
+            {
                 return;
             }
             self.clock.sleep(PERIOD).await;
         }
     }
 
-    async fn try_step(&self, run: &mut StepRun<'_>) -> (Outcome, Option<Code>) {
+    /// Returns the entry for an outcome, with its code if the mesh's format level can store that.
+    fn outcome_entry(
+        &self,
+        id: ActionId,
+        outcome: Outcome,
+        code: Option<CauseCode>,
+        output: Vec<String>,
+    ) -> serde_json::Result<Entry> {
+        let at = self.now();
+        let level = self.state().format;
+        match (code.as_ref().and_then(CauseCode::released), code) {
+            (Some(code), _) if level >= format::CODES => {
+                Ok(Entry::Obstructed { at, id, outcome, output, code })
+            }
+            (_, Some(code)) if level >= format::FACTS => {
+                AddedEntry::Obstructed { id, outcome, output, code }.wrap(at)
+            }
+            _ => Ok(Entry::Ended { at, id, outcome, output }),
+        }
+    }
+
+    async fn try_step(&self, run: &mut StepRun<'_>) -> (Outcome, Option<CauseCode>) {
         let tried = async {
             let context = self.step_context()?;
             self.repeat_undone_steps(&context, run).await?;
@@ -186,9 +202,9 @@ impl Agent {
         let is_late = self.time_left(run.action).is_some_and(|left| left < reserve);
         // After a failure, the old release starts with data from before the new one. What clients have written since would be lost.
         if (has_failed || is_late) && !self.serves_for_good(run.action).await {
-            (Outcome::Failed(why), cause.code())
+            (Outcome::Failed(why), cause.any_code())
         } else {
-            (Outcome::NotYet(why), cause.code())
+            (Outcome::NotYet(why), cause.any_code())
         }
     }
 

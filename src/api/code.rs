@@ -1,4 +1,4 @@
-//! Cause codes, which identify what is blocking an upgrade. `docs/troubleshooting.md` is generated from this table.
+//! The released cause codes, which identify what is blocking an upgrade. New ones go into [`cause_code`](crate::cause_code).
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,9 @@
 )]
 
 pub mod agreement;
+pub mod cause_code;
 pub mod code;
+pub mod facts;
 #[doc(hidden)]
 pub mod remarks;
 pub mod report;

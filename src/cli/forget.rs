@@ -1,7 +1,7 @@
 //! `segue upgrade forget`: removes a permanently lost node from the cluster.
 
 use hyper::Method;
-use segue_api::upgrade::UpgradeStatus;
+use segue_api::{facts::FullStatus, upgrade::UpgradeStatus};
 use segue_ops::{
     client::{self, Sidecar},
     deploy::{self, Inventory},
@@ -74,7 +74,7 @@ pub async fn run(
 }
 
 /// Sends the request to forget `node`, and returns the updated upgrade status.
-async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<UpgradeStatus, Failure> {
+async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<FullStatus, Failure> {
     let body = json!({ "who": who, "node": node }).to_string();
     client::request(sidecar, Method::POST, "/v1/upgrade/forget", body.into()).await?;
     fetch_status(sidecar).await

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use indicatif::BinaryBytes;
 use segue_api::{
     RefusalStatus, Status,
-    upgrade::{LinkState, NodeRole, UpgradeNode, UpgradeStatus},
+    facts::FullStatus,
+    upgrade::{LinkState, NodeRole, UpgradeNode},
 };
 
 use super::{
@@ -14,7 +15,7 @@ use super::{
     table::{Align, escape_control, table},
     upgrade,
 };
-use crate::{diagnosis::obstacles, diagnosis::problems};
+use crate::diagnosis::{obstacles, problems};
 
 /// Maximum number of nodes listed, chosen so that the view fits in 24 lines.
 const ROWS_MAX: usize = 12;
@@ -24,7 +25,7 @@ const NOTICES_MAX: usize = 2;
 const REFUSALS_MAX: usize = 2;
 const REFUSAL_AGE_S_MAX: u64 = 60;
 
-pub(super) fn of_cluster(cluster: &UpgradeStatus, own: &Status, now_unix_s: u64) -> String {
+pub(super) fn of_cluster(cluster: &FullStatus, own: &Status, now_unix_s: u64) -> String {
     let nodes = &cluster.nodes;
     let members = &cluster.mesh.members;
     let releases: BTreeSet<_> = nodes.iter().filter_map(|node| node.release.as_ref()).collect();

@@ -167,7 +167,7 @@ async fn finalize_with_sentinels(
         return finalize.await;
     }
     let final_release = async || {
-        let status = upgrade::fetch_status(sidecar).await?;
+        let status = upgrade::fetch_status(sidecar).await?.main;
         let done =
             status.transaction.filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Done);
         Ok::<_, Failure>(

@@ -1,6 +1,7 @@
 //! The causes that `segue upgrade explain` lists, and a fallback that derives a cause code from a plain-text reason.
 
-use segue_api::{code::Code, upgrade::TransactionStatus};
+use segue_api::{cause_code::CauseCode, code::Code, facts::FullStatus};
+use segue_ops::escape_control;
 use serde::Serialize;
 
 /// Maps phrases in a free-text reason to cause codes, for sidecars up to format level 8, which don't store codes. The first match
@@ -57,26 +58,40 @@ const RELEASED_PHRASES: [(Code, &str); 45] = [
 /// A problem that is blocking an upgrade, along with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Cause {
-    /// A stable identifier: the label of a [`Code`], the `cause` of a pause, or the `reason` of a refused link.
+    /// A stable identifier: the label of a [`CauseCode`], the `cause` of a pause, or the `reason` of a refused link.
     pub code: String,
+    /// The node that has the problem, unless it concerns the whole cluster.
+    pub node: Option<String>,
     pub problem: String,
     pub remedy: String,
 }
 
 impl Cause {
     pub fn new(code: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { code: code.to_owned(), problem: problem.into(), remedy: remedy.into() }
+        Self { code: escape_control(code), node: None, problem: problem.into(), remedy: remedy.into() }
+    }
+
+    pub fn on(self, node: &str) -> Self {
+        Self { node: Some(node.to_owned()), ..self }
     }
 }
 
 /// Returns the cause code for a paused or failed transaction, deriving it from `reason` if none was stored.
-pub fn of_halt(transaction: &TransactionStatus, reason: &str) -> Option<Code> {
-    transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.halt)
+pub fn of_halt(status: &FullStatus, reason: &str) -> Option<CauseCode> {
+    match (&status.facts, &status.transaction.as_ref()?.codes) {
+        (Some(facts), _) => facts.halt.clone(),
+        (None, Some(codes)) => codes.halt.map(CauseCode::from),
+        (None, None) => of_released(reason).map(CauseCode::from),
+    }
 }
 
 /// Returns the cause code for a waiting or blocked node, deriving it from `reason` if none was stored.
-pub fn of_node(transaction: &TransactionStatus, node: &str, reason: &str) -> Option<Code> {
-    transaction.codes.as_ref().map_or_else(|| of_released(reason), |codes| codes.nodes.get(node).copied())
+pub fn of_node(status: &FullStatus, node: &str, reason: &str) -> Option<CauseCode> {
+    match (&status.facts, &status.transaction.as_ref()?.codes) {
+        (Some(facts), _) => facts.nodes.get(node).cloned(),
+        (None, Some(codes)) => codes.nodes.get(node).copied().map(CauseCode::from),
+        (None, None) => of_released(reason).map(CauseCode::from),
+    }
 }
 
 fn of_released(reason: &str) -> Option<Code> {
@@ -133,16 +148,13 @@ mod tests {
 
     #[test]
     fn stored_codes_take_precedence_over_phrases() {
-        let mut transaction = crate::cli::upgrade::tests::upgrading().transaction.unwrap();
+        let mut status = crate::cli::upgrade::tests::upgrading();
         let reason = "my-hook: n3 does not answer";
-        transaction.codes = None;
-        assert_eq!(of_node(&transaction, "n2", reason), Some(Code::GateNode));
-        transaction.codes =
+        assert_eq!(of_node(&status, "n2", reason), Some(Code::GateNode.into()));
+        status.transaction.as_mut().unwrap().codes =
             Some(segue_api::code::Codes { halt: None, nodes: [("n2".into(), Code::HookFailed)].into() });
-        assert_eq!(
-            (of_node(&transaction, "n2", reason), of_halt(&transaction, reason)),
-            (Some(Code::HookFailed), None)
-        );
+        assert_eq!(of_node(&status, "n2", reason), Some(Code::HookFailed.into()));
+        assert_eq!(of_halt(&status, reason), None);
     }
 
     #[test]

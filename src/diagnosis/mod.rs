@@ -1,7 +1,34 @@
 //! Turns the status of an upgrade into its problems and its outcome, without any I/O.
+//!
+//! The admin API returns the result, which the status page displays. The command line calls the same functions itself, because an
+//! older sidecar returns only the status.
 
 pub mod causes;
 pub mod line;
 pub mod obstacles;
 pub mod outcome;
 pub mod problems;
+
+use segue_api::facts::FullStatus;
+use serde::Serialize;
+
+use crate::wording::capitalized;
+
+/// The response of `GET /v1/upgrade`.
+#[derive(Serialize)]
+pub struct Diagnosed {
+    #[serde(flatten)]
+    status: FullStatus,
+    causes: Vec<causes::Cause>,
+    /// What the upgrade has achieved, once it is over or awaits the operator's decision.
+    outcome: Option<String>,
+}
+
+pub fn diagnose(status: FullStatus) -> Diagnosed {
+    let awaited = outcome::decision(&status).map(|(state, _)| format!("{}.", capitalized(&state)));
+    Diagnosed {
+        causes: obstacles::obstacles(&status),
+        outcome: awaited.or_else(|| outcome::end(&status)),
+        status,
+    }
+}

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use segue_api::upgrade::{JournalLine, TransactionStatus, UpgradeStatus};
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
+};
 use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::phase_kind::PhaseKind;
 
+use super::line::{Line, latest_lines};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
-pub fn decision(status: &UpgradeStatus) -> Option<(String, String)> {
+pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     let transaction = status
         .transaction
         .as_ref()
@@ -44,40 +48,19 @@ pub const fn rollback_command(transaction: &TransactionStatus) -> &'static str {
 }
 
 /// Describes the outcome of a finished upgrade.
-pub fn end(status: &UpgradeStatus) -> Option<String> {
+pub fn end(status: &FullStatus) -> Option<String> {
     let transaction = status.transaction.as_ref()?;
     let from = escape_control(&transaction.from);
     let to = escape_control(&transaction.to);
-    // The journal notes each change of the phase in a line that ends with its label.
-    let is_end = |line: &&JournalLine| {
-        line.transaction == transaction.id && line.node.is_none() && line.text.ends_with(&transaction.phase)
-    };
-    let took = status.journal.iter().find(is_end).map(|line| since(transaction.started_at_ms, line.at_ms));
-    let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let phase = PhaseKind::of(&transaction.phase);
+    let last_change = latest_lines(status).find(|line| Line::parse(line) == Line::Phase(phase));
+    let took = last_change.map(|line| since(transaction.started_at_ms, line.at_ms));
+    let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
-    let is_failover = |line: &JournalLine| {
-        line.transaction == transaction.id && line.text.ends_with(JournalLine::UNPLANNED_FAILOVER)
-    };
-    let has_failed_over = status.journal.iter().any(is_failover);
     Some(match (phase, other_releases(status, expected)) {
         (PhaseKind::Done, None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
         (PhaseKind::Done, Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
-        (PhaseKind::RolledBack, running) if has_failed_over => {
-            let running = running.unwrap_or_else(|| format!("all nodes run {from} as before"));
-            format!(
-                "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
-            )
-        }
-        (PhaseKind::RolledBack, None) if transaction.losses > 0 => {
-            format!(
-                "Rolled back: all nodes run {from} as before, with the newest writes except for the accepted losses."
-            )
-        }
-        (PhaseKind::RolledBack, None) => {
-            format!("Rolled back: all nodes run {from} as before, with the newest writes.")
-        }
-        (PhaseKind::RolledBack, Some(running)) => format!("Rolled back, with the newest writes: {running}."),
+        (PhaseKind::RolledBack, running) => rolled_back(status, transaction, running),
         (PhaseKind::Failed, running) => {
             let running = running.unwrap_or_else(|| format!("all nodes run {from}"));
             format!("Nothing was changed: {running}. Try again with segue upgrade start.")
@@ -86,9 +69,37 @@ pub fn end(status: &UpgradeStatus) -> Option<String> {
     })
 }
 
+/// Describes a completed rollback. `other` lists the servers' releases unless all of them run the old one.
+fn rolled_back(status: &FullStatus, transaction: &TransactionStatus, other: Option<String>) -> String {
+    let is_uniform = other.is_none();
+    let running =
+        other.unwrap_or_else(|| format!("all nodes run {} as before", escape_control(&transaction.from)));
+    let exception = if transaction.losses > 0 { " except for the accepted losses" } else { "" };
+    match has_failed_over(status) {
+        Some(false) if is_uniform => format!("Rolled back: {running}, with the newest writes{exception}."),
+        Some(false) => format!("Rolled back, with the newest writes{exception}: {running}."),
+        Some(true) => format!(
+            "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
+        ),
+        None => format!("Rolled back: {running}. See segue upgrade report for losses and failovers."),
+    }
+}
+
+/// Returns whether a master was replaced without a switchover. Older sidecars only note that in the journal, so it is unknown if
+/// the status doesn't include all lines of the upgrade.
+fn has_failed_over(status: &FullStatus) -> Option<bool> {
+    if let Some(facts) = &status.facts {
+        return Some(facts.failovers > 0);
+    }
+    if latest_lines(status).any(|line| Line::parse(line) == Line::FailedOver) {
+        return Some(true);
+    }
+    (latest_lines(status).count() < JOURNAL_SHOWN_MAX).then_some(false)
+}
+
 /// Describes which release each server runs, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if they all run
 /// `expected`.
-fn other_releases(status: &UpgradeStatus, expected: &str) -> Option<String> {
+fn other_releases(status: &FullStatus, expected: &str) -> Option<String> {
     let short = |name: &str| {
         name.parse::<Release>().map_or_else(|_| name.to_owned(), |release| release.short().to_string())
     };

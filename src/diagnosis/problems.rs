@@ -199,6 +199,7 @@ pub fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
             format!("{id} can't be restarted, because it has no replica that could take over"),
             format!("start a replica of {id} on another host, and add it with segue deploy"),
         )
+        .on(&node.id)
     };
     lone_masters(&status.nodes).filter(is_moving).map(cause).collect()
 }
@@ -208,7 +209,7 @@ pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
     let problems = nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (node, problem)));
     let cause = |(node, reported): (&UpgradeNode, &NodeProblem)| {
         let (problem, remedy) = explain(&escape_control(&node.id), reported);
-        Cause::new(&escape_control(&reported.reason), problem, remedy)
+        Cause::new(&reported.reason, problem, remedy).on(&node.id)
     };
     problems.filter(|(_, problem)| problem.reason != NodeProblem::NO_MASTER).map(cause).collect()
 }
@@ -343,7 +344,7 @@ mod tests {
 
     #[test]
     fn refused_links_and_missing_addresses_of_other_nodes_are_explained() {
-        let mut nodes = upgrading().nodes;
+        let mut nodes = upgrading().main.nodes;
         let problem = |reason: &str, detail: &str| NodeProblem {
             reason: reason.to_owned(),
             peer: Some("n2".to_owned()),
@@ -387,7 +388,7 @@ mod tests {
 
     #[test]
     fn stores_that_follow_each_other_are_found() {
-        let mut nodes = upgrading().nodes;
+        let mut nodes = upgrading().main.nodes;
         let mut found = |follows: [Option<&str>; 3]| {
             for (node, follows) in nodes.iter_mut().zip(follows) {
                 node.follows = follows.map(str::to_owned);

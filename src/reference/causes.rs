@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use segue_api::code::Code;
+use segue_api::cause_code::CauseCode;
 use segue_upgrade::transaction::PauseCause;
 
 use super::{code, path, table};
@@ -25,10 +25,9 @@ fn advice(entries: &[Advice]) -> String {
 }
 
 fn upgrades() -> String {
-    let codes = Code::ALL.iter().map(|cause| {
-        let (meaning, remedy) = cause.explanation();
-        [code([cause.label()]), meaning.into(), remedy.into()]
-    });
+    let codes = CauseCode::table()
+        .into_iter()
+        .map(|row| [code([row.code.label()]), row.meaning.into(), row.remedy.into()]);
     let pauses = PauseCause::ALL.map(|cause| {
         let meaning = match cause {
             PauseCause::Operator => "An operator paused the upgrade.",

@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-use segue_api::code::Code;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::process::Fault;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
@@ -117,11 +117,24 @@ pub enum Cause {
     },
     /// A cause specific to a server family, with a message supplied by that family.
     Family(Code, String),
+    /// A cause whose code was added after [`Code`] was frozen, with its message.
+    #[doc(hidden)]
+    Coded(CauseCode, String),
     /// A free-form reason that has no cause code.
     Other(String),
 }
 
 impl Cause {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn any_code(&self) -> Option<CauseCode> {
+        match self {
+            Self::Coded(code, _) => Some(code.clone()),
+            released => released.code().map(CauseCode::from),
+        }
+    }
+
+    /// Returns the code if it is a released one.
     #[must_use]
     pub const fn code(&self) -> Option<Code> {
         Some(match self {
@@ -154,7 +167,7 @@ impl Cause {
             Self::Losses { .. } => Code::GateLosses,
             Self::LinkRefused { .. } => Code::GateRefused,
             Self::Family(code, _) => *code,
-            Self::Other(_) => return None,
+            Self::Coded(..) | Self::Other(_) => return None,
         })
     }
 
@@ -256,7 +269,9 @@ impl Cause {
             Self::LinkRefused { peer, reason, detail } => {
                 format!("a link of {} was refused ({reason}): {detail}", peer.as_deref().unwrap_or("a peer"))
             }
-            Self::Hook { why, .. } | Self::Family(_, why) | Self::Other(why) => why.clone(),
+            Self::Hook { why, .. } | Self::Family(_, why) | Self::Coded(_, why) | Self::Other(why) => {
+                why.clone()
+            }
         }
     }
 

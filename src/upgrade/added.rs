@@ -5,12 +5,13 @@
 //! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
 //! no older sidecar is still a member.
 
+use segue_api::cause_code::CauseCode;
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{
     state::{Entry, EntryResponse, State},
-    steps::{ActionId, Timestamp},
+    steps::{ActionId, Outcome, Timestamp},
 };
 
 /// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`AddedEntry`]. No real action has this ID,
@@ -27,6 +28,8 @@ pub enum AddedEntry {
     /// Cancels a pending stop step that has not affected the server yet, so that the node repeats its pre-upgrade health gate.
     /// Requires format level 10.
     RepeatGate { stop: ActionId },
+    /// Like [`Entry::Obstructed`], but with any cause code. Requires format level 11.
+    Obstructed { id: ActionId, outcome: Outcome, output: Vec<String>, code: CauseCode },
 }
 
 impl AddedEntry {
@@ -52,6 +55,9 @@ impl AddedEntry {
             Self::Forget { who, node } => state.forget(&who, &node, at),
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
+            Self::Obstructed { id, outcome, output, code } => {
+                state.end_action(id, outcome, Some(code), output, at)
+            }
         }
     }
 }

@@ -15,6 +15,7 @@
 //! | 8 | 0.3.0 | storing a large cluster's state as a log in etcd; omitting a large cluster's offsets while their master is reachable ([`Topology::level_offsets`]) |
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
+//! | 11 | 0.5.0 | the facts of a transaction ([`Facts`](segue_api::facts::Facts)) |
 //!
 //! A release adds at most one level.
 //!
@@ -33,7 +34,7 @@ use super::{
 /// The level assumed for a state that doesn't specify one.
 pub const FIRST: u32 = 1;
 /// The highest format level that this sidecar supports.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 11;
 
 /// First level at which [`Entry::Observe`] replaces [`Entry::Seen`].
 pub const OBSERVE: u32 = 2;
@@ -94,6 +95,9 @@ pub const REQUIRED: u32 = 9;
 
 /// First level at which a transaction tracks the releases that the servers actually run, and at which nodes can be dropped.
 pub const OBSERVED: u32 = 10;
+
+/// First level at which a transaction has [`Facts`](segue_api::facts::Facts).
+pub const FACTS: u32 = 11;
 
 const SUFFIX: &str = "+format.";
 

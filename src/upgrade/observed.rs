@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::{code::Code, upgrade::JournalLine};
+use segue_api::{code::Code, facts::Facts, upgrade::JournalLine};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,9 @@ pub(super) struct Observed {
     silent_since: Option<Timestamp>,
     /// The wall-clock time minus the agreed time. The two drift apart because the agreed clock stops while no sidecar is running.
     pub clock_lag_ms: i64,
+    /// Present from format level 11 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    facts: Option<Facts>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
     /// applied.
     #[serde(skip)]
@@ -113,6 +116,23 @@ impl Transaction {
         self.observed.is_some()
     }
 
+    /// Returns `None` for a transaction that began below format level 11.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn facts(&self) -> Option<&Facts> {
+        self.observed.as_ref()?.facts.as_ref()
+    }
+
+    pub(super) fn facts_mut(&mut self) -> Option<&mut Facts> {
+        self.observed.as_mut()?.facts.as_mut()
+    }
+
+    pub(super) fn begin_facts(&mut self) {
+        if let Some(observed) = &mut self.observed {
+            observed.facts = Some(Facts::default());
+        }
+    }
+
     /// If a node's release was changed outside Segue, returns the release that the latest such change installed.
     #[doc(hidden)]
     #[must_use]
@@ -176,6 +196,9 @@ impl Transaction {
             if master != *old && !is_planned {
                 let text = format!("it has replaced {old} {}", JournalLine::UNPLANNED_FAILOVER);
                 observed.news.push((master.clone(), text));
+                if let Some(facts) = &mut observed.facts {
+                    facts.failovers = facts.failovers.saturating_add(1);
+                }
             }
         }
     }
@@ -252,7 +275,7 @@ impl Transaction {
             }
             _ => {}
         }
-        self.note_code(name, Some(Code::WrongRelease));
+        self.note_code(name, Some(Code::WrongRelease.into()));
         self.pause(Some(name.clone()), PauseCause::Failed, why);
     }
 
@@ -295,7 +318,7 @@ impl Transaction {
             observed.silent_since = None;
         } else if observed.silent_since.get_or_insert(now).after(self.strategy.gate_time_max) <= now {
             observed.silent_since = None;
-            self.note_code(&silent, Some(Code::GateNode));
+            self.note_code(&silent, Some(Code::GateNode.into()));
             let why = format!("{silent} does not answer, so its release can't be confirmed");
             self.pause(Some(silent), PauseCause::Gate, why);
         }

@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use segue_api::code::Code;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -295,11 +295,16 @@ impl Transaction {
     }
 
     /// Records the cause code for why a node most recently had to wait or failed.
-    pub(super) fn note_code(&mut self, node: &PeerName, code: Option<Code>) {
+    pub(super) fn note_code(&mut self, node: &PeerName, code: Option<CauseCode>) {
         let Some(codes) = &mut self.codes else { return };
-        match code {
+        match code.as_ref().and_then(CauseCode::released) {
             Some(code) => codes.nodes.insert(node.clone(), code),
             None => codes.nodes.remove(node),
+        };
+        let Some(facts) = self.facts_mut() else { return };
+        match code {
+            Some(code) => facts.nodes.insert(node.clone(), code),
+            None => facts.nodes.remove(node),
         };
     }
 
@@ -307,6 +312,9 @@ impl Transaction {
     fn note_halt(&mut self, node: Option<&PeerName>) {
         if let Some(codes) = &mut self.codes {
             codes.halt = node.and_then(|node| codes.nodes.get(node)).copied();
+        }
+        if let Some(facts) = self.facts_mut() {
+            facts.halt = node.and_then(|node| facts.nodes.get(node)).cloned();
         }
     }
 
@@ -481,7 +489,7 @@ impl Transaction {
         if let Some(node) = self.nodes.get_mut(&name) {
             node.blocked = Some(why.clone());
         }
-        self.note_code(&name, Some(Code::GateReplica));
+        self.note_code(&name, Some(Code::GateReplica.into()));
         self.pause(Some(name), PauseCause::Gate, why);
     }
 

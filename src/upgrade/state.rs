@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use segue_api::{
     TranslationAuditEntry, TranslationChange,
     agreement::StateMachine,
+    cause_code::CauseCode,
     code::{Code, Codes},
 };
 use segue_core::{PeerName, Release};
@@ -251,7 +252,7 @@ impl StateMachine for State {
             Entry::Claim { at, id } => self.claim(id, at),
             Entry::Ended { at, id, outcome, output } => self.end_action(id, outcome, None, output, at),
             Entry::Obstructed { at, id, outcome, output, code } => {
-                self.end_action(id, outcome, Some(code), output, at)
+                self.end_action(id, outcome, Some(code.into()), output, at)
             }
             Entry::Role { at, transaction, term, change } => self.change_role(transaction, term, change, at),
             Entry::Command { at, who, command } => self.command(&who, command, at),
@@ -368,6 +369,9 @@ impl State {
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
                 transaction.codes = (self.format >= format::CODES).then(Codes::default);
+                if self.format >= format::FACTS {
+                    transaction.begin_facts();
+                }
                 // A server stays held after its transaction.
                 let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());
                 let is_fenced = self.format >= format::FENCING && !transaction.topology.has_shards();
@@ -444,11 +448,11 @@ impl State {
         EntryResponse::Done
     }
 
-    fn end_action(
+    pub(super) fn end_action(
         &mut self,
         id: ActionId,
         outcome: Outcome,
-        code: Option<Code>,
+        code: Option<CauseCode>,
         output: Vec<String>,
         at: Timestamp,
     ) -> EntryResponse {

@@ -79,7 +79,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     browser.await_text("#upgrade", &["All nodes run redis-8.0, but still send each other only"])?;
 
     answer_by_keyboard(&browser, "Roll back…", "Roll the upgrade back")?;
-    browser.await_text("#upgrade", &["All nodes run redis-6.0 as before, with the newest writes"])?;
+    browser.await_text("#upgrade", &["all nodes run redis-6.0 as before, with the newest writes"])?;
     assert_readable(&browser, "rolled-back")?;
     browser.click_button("Start an upgrade…")?;
     browser.write("[name=to]", "redis-8.0")?;
@@ -88,7 +88,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
 
     change_the_translation_of_a_peer(&browser)?;
     answer_by_keyboard(&browser, "Finalize…", "Finalize the upgrade")?;
-    browser.await_text("#upgrade", &["All nodes run redis-8.0, and all links use it"])?;
+    browser.await_text("#upgrade", &["all nodes run redis-8.0, and all links use it"])?;
     browser.await_text("#steps .timeline", &["n1", "n2", "n3"])?;
     browser.await_text("#cluster", &["passed through", "Write rate", "B/s"])?;
     let text = browser.text("main");

@@ -7,14 +7,8 @@ import { bytes, counted, h, title } from "/page/view.js";
 const MANY = 8;
 /** Age up to which a refused link counts as refused now. The sidecars report problems to each other for as long. */
 const REFUSED_MS = 60_000;
-/** Reasons of problems that are no refused links. */
-const NO_REFUSAL = {
-  "missing-dial": "has no dial for",
-  "foreign-orders": "receives REPLICAOF from elsewhere",
-  "no-master": "sees no master",
-  "changed-outside": "was changed by somebody else",
-  "outside-replica": "has a replica outside the deployment",
-};
+/** Problems that concern a peer, but are no refused links. */
+const NO_REFUSAL = ["missing-dial", "no-master", "outside-replica"];
 /** Verdict and text for each state of a link that the sidecars report. */
 const LINKS = {
   translated: { verdict: "rewrite", text: "translated" },
@@ -123,7 +117,7 @@ function link(replica, master, { links }) {
     [master, replica],
     [replica, master],
   ].flatMap(([node, peer]) =>
-    node.problems.filter((problem) => problem.peer === peer.id && !(problem.reason in NO_REFUSAL)),
+    node.problems.filter((problem) => problem.peer === peer.id && !NO_REFUSAL.includes(problem.reason)),
   )[0];
   if (refused) {
     return { verdict: "refused", text: `refused: ${refused.reason}`, detail: refused.detail };
@@ -183,24 +177,18 @@ function box(node, { known, releases }) {
     ),
     node.role === "secondary" && lag(node.id),
     node.part?.blocked && h("p", { class: "bad" }, `blocked: ${node.part.blocked}`),
-    node.problems.map((problem) => h("p", { class: "bad" }, describe(problem))),
+    problems(node, known).map((problem) => h("p", { class: "bad" }, problem)),
   );
 }
 
-function describe({ reason, peer, detail }) {
-  if (reason === "missing-dial") {
-    return `Its config has no dial for ${peer}: while ${peer} is master, this server would bypass the sidecars. Add dial to [[peer]] ${peer}.`;
+/** Describes the problems that a node reports. A sidecar without a mesh reports only its refusals. */
+function problems(node, { mesh }) {
+  if (!mesh?.causes) {
+    return node.problems.map(({ peer, reason }) => `Refuses ${peer ?? "a peer"}: ${reason}`);
   }
-  if (reason === "foreign-orders") {
-    return `Something keeps changing this server's master (${detail}). Pause that for the upgrade.`;
-  }
-  if (reason === "no-master") {
-    return "Sees no master that accepts writes.";
-  }
-  if (reason === "clients-misled") {
-    return `Clients may not find this new master: ${detail}.`;
-  }
-  return `Refuses ${peer ?? "a peer"}: ${reason}`;
+  return [...new Set(node.problems.map(({ reason }) => reason))]
+    .flatMap((reason) => mesh.causes.filter((cause) => cause.node === node.id && cause.code === reason))
+    .map((cause) => `${cause.problem}.`);
 }
 
 /** Returns the colour of a release: old or new in an upgrade, else by its place among those that run. */

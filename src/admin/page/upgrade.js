@@ -64,24 +64,9 @@ export function upgrade(known) {
   ];
 }
 
-/** Returns an alarm if a sidecar reports that there is no master, or if a shard has none that answers. */
-function noMaster({ nodes, mesh }) {
-  const reports = nodes.flatMap((node) => node.problems).filter(({ reason }) => reason === "no-master");
-  const masters = mesh.failed ? [] : nodes.filter((node) => node.role === "master");
-  const served = new Set(masters.filter((node) => node.reachable).map((node) => node.shard));
-  const away = masters.filter((node) => !served.has(node.shard)).map((node) => node.id);
-  const why =
-    (reports.find(({ peer }) => peer) ?? reports[0])?.detail ??
-    (away.length > 0 && `the server or the sidecar of ${away.join(", ")} does not answer`);
-  return (
-    why &&
-    h(
-      "div",
-      { class: "alarm" },
-      h("p", null, h("b", null, "No master is known to accept writes: "), why, "."),
-      h("p", null, "For the remedy, run ", h("code", null, "segue upgrade explain"), "."),
-    )
-  );
+function noMaster({ causes = [] }) {
+  const cause = causes.find(({ code }) => code === "no-master");
+  return cause && h("div", { class: "alarm" }, h("p", null, h("b", null, cause.problem), "."), remedy(cause.remedy));
 }
 
 function state(transaction, mesh) {
@@ -100,25 +85,6 @@ function state(transaction, mesh) {
       ),
     ),
   );
-  const meanings = {
-    done: `All nodes run ${transaction.to}, and all links use it.`,
-    "rolled-back": `All nodes run ${transaction.from} as before, with the newest writes.`,
-    failed: `Nothing was changed: all nodes run ${transaction.from}.`,
-    upgraded:
-      transaction.rollback_only > 0
-        ? `All nodes run ${transaction.to}, and clients use content that ${transaction.from} can't hold. A rollback would lose it.`
-        : `All nodes run ${transaction.to}, but still send each other only what ${transaction.from} understands. A rollback is possible.`,
-  };
-  const isFailover = (line) => line.transaction === transaction.id && line.text.includes("without a planned switchover");
-  if (mesh.journal?.some(isFailover)) {
-    meanings["rolled-back"] = `All nodes run ${transaction.from} as before. An unplanned failover may have lost writes.`;
-  }
-  const short = (release) => release.split(".").slice(0, 2).join(".");
-  const expected = short(BACK.includes(phase) || phase === "failed" ? transaction.from : transaction.to);
-  const others = mesh.nodes.filter((node) => node.release && short(node.release) !== expected);
-  if (meanings[phase] && others.length > 0) {
-    meanings[phase] = `Not all nodes run ${expected}: ${others[0].id} runs ${others[0].release}.`;
-  }
   const left =
     transaction.left_ms > 0 &&
     `${transaction.left_is_at_least ? "at least" : "about"} ${duration(transaction.left_ms + 999)} left`;
@@ -136,7 +102,7 @@ function state(transaction, mesh) {
     !over &&
       h("progress", { max: Math.max(all, 1), value: transaction.steps_done, "aria-label": "Steps done" }),
     reason && h("p", { class: phase === "failed" && "bad" }, "Reason: ", prose(reason), "."),
-    meanings[phase] && h("p", null, meanings[phase]),
+    mesh.outcome && h("p", null, prose(mesh.outcome)),
     phase === "upgraded" &&
       transaction.until_ms &&
       h("p", null, `Without a command, it is finalized in ${duration(transaction.until_ms - mesh.at_ms)}.`),

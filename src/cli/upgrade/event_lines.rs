@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use segue_api::upgrade::{JournalLine, PauseStatus, PendingStatus, TransactionStatus, UpgradeStatus};
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{JournalLine, PauseStatus, PendingStatus, TransactionStatus},
+};
 
 use super::{
     super::{Failure, host_names::HostNames, table::escape_control},
@@ -10,7 +13,10 @@ use super::{
     render,
     view::View,
 };
-use crate::{diagnosis::obstacles, diagnosis::outcome, wording};
+use crate::{
+    diagnosis::{obstacles, outcome},
+    wording,
+};
 
 /// Turns successive upgrade statuses into progress lines, tracking what has been printed so that each event appears only once.
 #[derive(Default)]
@@ -41,7 +47,7 @@ impl EventLines {
     }
 
     /// Uses `status` as the baseline, so that only later events are printed.
-    pub fn after(mut self, status: &UpgradeStatus) -> Self {
+    pub fn after(mut self, status: &FullStatus) -> Self {
         self.update(status);
         // These still apply, and the operator hasn't seen them.
         self.alarm.clear();
@@ -55,7 +61,7 @@ impl EventLines {
     }
 
     /// Returns lines for everything that has happened since the last call.
-    pub fn update(&mut self, status: &UpgradeStatus) -> String {
+    pub fn update(&mut self, status: &FullStatus) -> String {
         self.is_silent = false;
         let alarm = stamped(status.at_ms, self.alarm_change(status));
         let events = self.journal_events(status);
@@ -86,7 +92,7 @@ impl EventLines {
         self.narrator.abbreviate(message)
     }
 
-    fn alarm_change(&mut self, status: &UpgradeStatus) -> Vec<String> {
+    fn alarm_change(&mut self, status: &FullStatus) -> Vec<String> {
         let alarm = render::alarm(status);
         if alarm == self.alarm {
             return Vec::new();
@@ -95,7 +101,7 @@ impl EventLines {
         if alarm.is_empty() { vec!["a master is available again".to_owned()] } else { alarm }
     }
 
-    fn journal_events(&mut self, status: &UpgradeStatus) -> String {
+    fn journal_events(&mut self, status: &FullStatus) -> String {
         let unseen: Vec<_> =
             status.journal.iter().take_while(|line| Some(*line) != self.newest.as_ref()).collect();
         let mut text = String::new();
@@ -108,7 +114,7 @@ impl EventLines {
         text
     }
 
-    fn slow_steps(&mut self, status: &UpgradeStatus) -> Vec<String> {
+    fn slow_steps(&mut self, status: &FullStatus) -> Vec<String> {
         let mut lines = Vec::new();
         for pending in status.transaction.iter().flat_map(|transaction| &transaction.pending) {
             let PendingStatus { id, node, step, claimed, waits_for, deadline_ms, .. } = pending;
@@ -130,14 +136,14 @@ impl EventLines {
         lines
     }
 
-    fn new_notices(&mut self, status: &UpgradeStatus) -> Vec<String> {
+    fn new_notices(&mut self, status: &FullStatus) -> Vec<String> {
         let notices = render::notices(status);
         let new = notices.iter().filter(|notice| !self.notices.contains(notice)).cloned().collect();
         self.notices = notices;
         new
     }
 
-    fn state_change(&mut self, status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
+    fn state_change(&mut self, status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
         let mut lines = Vec::new();
         let phase = Some((transaction.id, transaction.phase.clone()));
         if phase != self.phase {

@@ -1,8 +1,5 @@
 use super::{
-    super::{
-        journal::{NORMAL_WAIT_MS_MAX, tests::of_step},
-        tests::upgrading,
-    },
+    super::{journal::tests::of_step, tests::upgrading},
     *,
 };
 
@@ -51,7 +48,7 @@ fn a_wait_is_reported_once_and_only_when_it_is_long() {
     let mut events = EventLines::default().after(&status);
     let pending = &mut status.transaction.as_mut().unwrap().pending[0];
     pending.waits_for = Some("n3 is not in sync".to_owned());
-    status.at_ms = pending.asked_at_ms + NORMAL_WAIT_MS_MAX;
+    status.at_ms = pending.asked_at_ms + obstacles::NORMAL_WAIT_MS_MAX;
     assert_eq!(events.update(&status), "");
     status.at_ms += 1;
     let line = events.update(&status);

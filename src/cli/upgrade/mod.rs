@@ -30,8 +30,9 @@ mod watch;
 
 use hyper::Method;
 use segue_api::{
+    facts::FullStatus,
     remarks::Remarked,
-    upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
+    upgrade::{NodeProblem, PlanStatus},
 };
 use segue_core::Release;
 use segue_ops::client::{self, Sidecar, typed};
@@ -40,8 +41,7 @@ use serde_json::{Value, json};
 
 pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
 use super::{Exit, Failure, print, print_prose, progress};
-use crate::diagnosis::obstacles;
-use crate::diagnosis::problems;
+use crate::diagnosis::{obstacles, problems};
 pub(super) use actions::{Action, Arguments, Request};
 use actions::{Manner, Start};
 pub use arguments::{ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, WaitArgs};
@@ -164,7 +164,7 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
 }
 
 /// Returns whether an upgrade to a release is running, and hasn't turned back.
-fn is_heading_for(status: &UpgradeStatus, release: &Release) -> bool {
+fn is_heading_for(status: &FullStatus, release: &Release) -> bool {
     status.transaction.as_ref().is_some_and(|running| {
         !running.over
             && running.to == release.to_string()
@@ -172,7 +172,7 @@ fn is_heading_for(status: &UpgradeStatus, release: &Release) -> bool {
     })
 }
 
-async fn status(args: &ShowArgs, render: impl Fn(View, &UpgradeStatus) -> String) -> Result<(), Failure> {
+async fn status(args: &ShowArgs, render: impl Fn(View, &FullStatus) -> String) -> Result<(), Failure> {
     let response = client::get(&args.admin.sidecar()?, "/v1/upgrade").await?;
     if args.json {
         return print(&format!("{response:#}\n"));
@@ -187,7 +187,7 @@ async fn explain(args: &ShowArgs) -> Result<(), Failure> {
     }
     let mut response = client::get(&args.admin.sidecar()?, "/v1/upgrade").await?;
     // The response of another version is printed even if it can't be explained.
-    if let Ok(status) = typed::<UpgradeStatus>(response.clone()) {
+    if let Ok(status) = typed::<FullStatus>(response.clone()) {
         response["causes"] = json!(obstacles::obstacles(&status));
     }
     print(&format!("{response:#}\n"))
@@ -214,7 +214,7 @@ impl LongAction {
         self,
         args: &LongActionArgs,
         manner: Manner,
-        before: &UpgradeStatus,
+        before: &FullStatus,
         caller: Caller,
     ) -> Result<(), Failure> {
         let LongActionArgs { waiting, action } = args;

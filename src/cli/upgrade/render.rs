@@ -3,9 +3,11 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use indicatif::BinaryBytes;
-use segue_api::upgrade::{
-    NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus, UpgradeNode,
-    UpgradeStatus,
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{
+        NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus, UpgradeNode,
+    },
 };
 use segue_upgrade::{phase_kind::PhaseKind, transaction::PauseCause};
 
@@ -31,12 +33,12 @@ const JOURNAL_SHOWN_MAX: usize = 8;
 /// The latest timestamp that can be formatted, at the end of year 9999. Later values are invalid and get clamped.
 const TIME_MAX: Duration = Duration::from_secs(253_402_300_799);
 
-pub(super) fn status(status: &UpgradeStatus) -> String {
+pub(super) fn status(status: &FullStatus) -> String {
     summary(status) + &records(status)
 }
 
 /// Renders the cluster-wide translation setting and the recent journal events.
-pub(super) fn records(status: &UpgradeStatus) -> String {
+pub(super) fn records(status: &FullStatus) -> String {
     let now = status.at_ms;
     let mut text = String::new();
     if let Some(change) = status.translations.first() {
@@ -63,7 +65,7 @@ pub(super) fn records(status: &UpgradeStatus) -> String {
 }
 
 /// Renders the status without the journal.
-pub(super) fn summary(status: &UpgradeStatus) -> String {
+pub(super) fn summary(status: &FullStatus) -> String {
     let mut lines = managers(status);
     lines.extend(notes(status));
     lines.extend(status.transaction.as_ref().and_then(progress));
@@ -77,17 +79,17 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
 }
 
 /// Returns the warning that is shown above all other output while the cluster has no master.
-pub(in crate::cli) fn alarm(status: &UpgradeStatus) -> Vec<String> {
-    let Some(Cause { code, problem, remedy }) = problems::no_master(status) else { return Vec::new() };
+pub(in crate::cli) fn alarm(status: &FullStatus) -> Vec<String> {
+    let Some(Cause { code, problem, remedy, .. }) = problems::no_master(status) else { return Vec::new() };
     vec![format!("[{code}] {problem}"), format!("what to do: {remedy}")]
 }
 
-pub(super) fn managers(status: &UpgradeStatus) -> Vec<String> {
+pub(super) fn managers(status: &FullStatus) -> Vec<String> {
     status.managers.iter().map(|manager| format!("watched by {}", escape_control(manager))).collect()
 }
 
 /// Describes the upgrade in one line.
-pub(in crate::cli) fn headline(status: &UpgradeStatus) -> String {
+pub(in crate::cli) fn headline(status: &FullStatus) -> String {
     let Some(transaction) = &status.transaction else {
         return "no upgrade was started yet; list the steps of one with segue upgrade plan --to RELEASE"
             .to_owned();
@@ -174,7 +176,7 @@ fn steps(progress: &NodeProgressStatus) -> String {
 }
 
 /// Lists the steps in progress, any blockers with their remedies, and the next step.
-pub(super) fn notes(status: &UpgradeStatus) -> Vec<String> {
+pub(super) fn notes(status: &FullStatus) -> Vec<String> {
     let Some(transaction) = &status.transaction else { return Vec::new() };
     let mut lines = Vec::new();
     for step in &transaction.pending {
@@ -208,10 +210,10 @@ pub(super) fn pause(transaction: &TransactionStatus) -> Vec<String> {
 }
 
 /// Lists the reported problems that won't resolve on their own. Transient problems appear only in `explain`.
-pub(super) fn notices(status: &UpgradeStatus) -> Vec<String> {
+pub(super) fn notices(status: &FullStatus) -> Vec<String> {
     let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
     let mut lines = Vec::new();
-    for Cause { code, problem, remedy } in problems::reported(&status.nodes) {
+    for Cause { code, problem, remedy, .. } in problems::reported(&status.nodes) {
         if lasting.contains(&&*code) {
             lines.push(format!("[{code}] {problem}"));
             lines.push(format!("what to do: {remedy}"));
@@ -234,7 +236,7 @@ fn impact(transaction: &TransactionStatus) -> Vec<String> {
 
 /// Returns the lines to print when the upgrade enters a new phase. The result is empty unless the upgrade is now waiting, for a
 /// timer or the operator, or has finished.
-pub(super) fn arrival(status: &UpgradeStatus, transaction: &TransactionStatus) -> Vec<String> {
+pub(super) fn arrival(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some((state, remedy)) = decision(status) {
         return [impact(transaction), vec![state, format!("what to do: {remedy}")]].concat();
     }
@@ -268,7 +270,7 @@ pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
 }
 
 /// Describes what data a rollback would lose, or returns `None` if a rollback isn't possible.
-pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
+pub(super) fn cost(status: &FullStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
     if PhaseKind::of(&transaction.phase) == PhaseKind::Finalizing {
         return None;
@@ -287,14 +289,14 @@ pub(super) fn cost(status: &UpgradeStatus) -> Option<String> {
 }
 
 /// Renders `segue upgrade explain`: what is blocking the upgrade, and how to fix it.
-pub(super) fn explain(status: &UpgradeStatus) -> String {
+pub(super) fn explain(status: &FullStatus) -> String {
     format!("{}\n{}", headline(status), explanation(status, &obstacles(status)))
 }
 
 /// Renders the given causes with their remedies, followed by the upgrade's outcome or next step.
-pub(super) fn explanation(status: &UpgradeStatus, found: &[Cause]) -> String {
+pub(super) fn explanation(status: &FullStatus, found: &[Cause]) -> String {
     let mut text = String::new();
-    for Cause { code, problem, remedy } in found {
+    for Cause { code, problem, remedy, .. } in found {
         text += &format!("\n[{code}] {problem}.\n  what to do: {remedy}\n");
     }
     let running = status.transaction.as_ref().filter(|transaction| !transaction.over);
@@ -323,7 +325,7 @@ pub(in crate::cli) fn planned_choice(transaction: &TransactionStatus) -> Option<
 }
 
 /// Describes the most recent rehearsal and the node that it ran on. The queried sidecar may not know about every rehearsal.
-pub(super) fn rehearsal(status: &UpgradeStatus) -> String {
+pub(super) fn rehearsal(status: &FullStatus) -> String {
     let own = status.rehearsal.iter().map(|found| (&status.node, found));
     let reported = status.nodes.iter().filter_map(|node| Some((&node.id, node.rehearsal.as_ref()?)));
     let Some((node, last)) = own.chain(reported).max_by_key(|(_, found)| found.at_ms) else {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use segue_api::{
+    facts::FullStatus,
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
-    upgrade::UpgradeStatus,
 };
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::{phase_kind::PhaseKind, state::FORGET, steps::Step};
@@ -31,7 +31,7 @@ const AWAY: [Step; 5] = [Step::Stop, Step::SetAside, Step::Install, Step::Start,
 pub(in crate::cli) struct Record {
     pub report: Report,
     remarks: Remarks,
-    status: UpgradeStatus,
+    status: FullStatus,
 }
 
 impl Record {
@@ -40,7 +40,7 @@ impl Record {
     }
 
     /// Like [`Self::fetch`], for a caller that already has the status.
-    pub async fn fetch_for(admin: &Sidecar, status: UpgradeStatus) -> Result<Self, Failure> {
+    pub async fn fetch_for(admin: &Sidecar, status: FullStatus) -> Result<Self, Failure> {
         let Remarked { main: report, remarks } = typed(client::get(admin, PATH).await?)?;
         Ok(Self { report, remarks, status })
     }
@@ -91,7 +91,8 @@ impl Record {
             ("Started", clock(report.started_at_ms)),
             ("Ended", ended),
         ];
-        match events.iter().filter(|event| event.topic == Topic::Failover).count() {
+        let journalled = events.iter().filter(|event| event.topic == Topic::Failover).count();
+        match self.status.facts.as_ref().map_or(journalled, |facts| facts.failovers) {
             0 => rows.push(("Longest pause of writes", pause)),
             failovers => rows.extend([
                 (

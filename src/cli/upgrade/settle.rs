@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use segue_api::upgrade::{NodeRole, UpgradeStatus};
+use segue_api::{facts::FullStatus, upgrade::NodeRole};
 use segue_ops::client::Sidecar;
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +16,7 @@ use super::{
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Waits up to `SETTLE_TIME_MAX` for replicas to resync after the previous upgrade, then returns the current status.
-pub(super) async fn await_replicas(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
+pub(super) async fn await_replicas(admin: &Sidecar) -> Result<FullStatus, Failure> {
     let deadline = Instant::now() + SETTLE_TIME_MAX;
     let mut status = fetch(admin).await?;
     if !recovering(&status).is_empty() {
@@ -32,7 +32,7 @@ pub(super) async fn await_replicas(admin: &Sidecar) -> Result<UpgradeStatus, Fai
     Ok(status)
 }
 
-fn recovering(status: &UpgradeStatus) -> Vec<&String> {
+fn recovering(status: &FullStatus) -> Vec<&String> {
     let is_over = status.transaction.as_ref().is_some_and(|transaction| transaction.over);
     let age = |at_ms: u64| Duration::from_millis(status.at_ms.saturating_sub(at_ms));
     let is_recent = status.journal.first().is_some_and(|line| age(line.at_ms) <= SETTLE_TIME_MAX);

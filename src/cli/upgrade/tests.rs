@@ -25,7 +25,7 @@ use crate::admin::{
 use crate::diagnosis::outcome;
 
 /// Returns the status of an upgrade that has just passed its preflight checks and is waiting for the first node's health gate.
-pub(crate) fn upgrading() -> UpgradeStatus {
+pub(crate) fn upgrading() -> FullStatus {
     let control = started();
     control.complete(3);
     status_of(&control)
@@ -37,11 +37,12 @@ fn started() -> std::sync::Arc<FakeControl> {
     control
 }
 
-fn status_of(control: &FakeControl) -> UpgradeStatus {
-    status::status(&control.node(), &control.state(), &control.consensus_status(), control.now())
+fn status_of(control: &FakeControl) -> FullStatus {
+    let main = status::status(&control.node(), &control.state(), &control.consensus_status(), control.now());
+    FullStatus { main, facts: None }
 }
 
-fn finalized(control: &FakeControl) -> UpgradeStatus {
+fn finalized(control: &FakeControl) -> FullStatus {
     control.apply(Entry::Command {
         at: control.now(),
         who: "operator".to_owned(),
@@ -224,8 +225,8 @@ fn the_status_lists_nodes_steps_and_the_next_step() {
 #[test]
 fn the_status_names_the_sentinels_also_without_an_upgrade() {
     let control = FakeControl::new();
-    let status =
-        UpgradeStatus { managers: vec!["3 Sentinels of \"cache\"".to_owned()], ..status_of(&control) };
+    let mut status = status_of(&control);
+    status.managers = vec!["3 Sentinels of \"cache\"".to_owned()];
     let text = render::status(&status);
     assert!(text.contains("\nwatched by 3 Sentinels of \"cache\"\n"), "{text}");
 }
@@ -292,6 +293,14 @@ fn a_rollback_claims_the_newest_writes_only_without_an_unplanned_failover() {
     status.journal.push(failover);
     let end = outcome::end(&status).unwrap();
     assert!(end.contains("may have lost writes") && !end.contains("newest writes"), "{end}");
+
+    // A chatty hook pushes that line out of the status.
+    status.journal = vec![journal::tests::of_step(0, "n2", "output"); segue_api::upgrade::JOURNAL_SHOWN_MAX];
+    assert!(!outcome::end(&status).unwrap().contains("newest writes"));
+    for (failovers, claim) in [(0, "with the newest writes"), (1, "may have lost writes")] {
+        status.facts = Some(segue_api::facts::Facts { failovers, ..Default::default() });
+        assert!(outcome::end(&status).unwrap().contains(claim));
+    }
 }
 
 #[test]

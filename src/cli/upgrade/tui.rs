@@ -14,7 +14,10 @@ use ratatui::{
     text::Line,
     widgets::{Block, Gauge, Paragraph, Row, Table, Wrap},
 };
-use segue_api::upgrade::{StepState, TransactionStatus, UpgradeNode, UpgradeStatus};
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{StepState, TransactionStatus, UpgradeNode},
+};
 
 use super::{
     super::{host_names::HostNames, table::escape_control},
@@ -71,7 +74,7 @@ impl Screen {
     }
 
     /// Draws `status`. If the last refresh failed, `error` is shown to explain why the view is stale.
-    pub fn draw(&mut self, status: &UpgradeStatus, error: Option<&str>) -> io::Result<()> {
+    pub fn draw(&mut self, status: &FullStatus, error: Option<&str>) -> io::Result<()> {
         let paint = self.paint;
         self.terminal.draw(|frame| draw(frame, status, error, paint)).map(drop)
     }
@@ -102,7 +105,7 @@ impl Drop for Screen {
     }
 }
 
-fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, paint: Paint) {
+fn draw(frame: &mut Frame<'_>, status: &FullStatus, error: Option<&str>, paint: Paint) {
     let alarm: Vec<_> = render::alarm(status).into_iter().map(Line::from).collect();
     let alarm = Paragraph::new(alarm).wrap(Wrap { trim: false }).style(paint.alarm());
     let alarm_height = u16::try_from(alarm.line_count(frame.area().width)).unwrap_or(u16::MAX);
@@ -147,7 +150,7 @@ fn draw(frame: &mut Frame<'_>, status: &UpgradeStatus, error: Option<&str>, pain
     frame.render_widget(foot_line, foot);
 }
 
-fn notes(status: &UpgradeStatus, is_paused: bool, paint: Paint) -> Paragraph<'static> {
+fn notes(status: &FullStatus, is_paused: bool, paint: Paint) -> Paragraph<'static> {
     let style = if is_paused { paint.in_color(Color::Yellow) } else { Style::new() };
     let lines: Vec<_> = VIEW.notes(status).into_iter().chain(outcome::end(status)).map(Line::from).collect();
     Paragraph::new(lines).wrap(Wrap { trim: false }).style(style).block(Block::bordered().title("now"))
@@ -308,7 +311,7 @@ mod tests {
     #[test]
     fn a_missing_master_is_the_first_line() {
         let mut status = upgrading();
-        let first_line = |status: &UpgradeStatus| {
+        let first_line = |status: &FullStatus| {
             let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
             terminal.draw(|frame| draw(frame, status, None, PAINT)).unwrap();
             terminal.backend().to_string().lines().next().unwrap().to_owned()

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::{
     code::Code,
-    upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode, UpgradeStatus},
+    facts::FullStatus,
+    upgrade::{NodeProblem, NodeRole, PlanStatus, PlannedStep, UpgradeNode},
 };
 use segue_upgrade::steps::Step;
 
@@ -15,8 +16,7 @@ use super::{
     },
     plan, render,
 };
-use crate::diagnosis::causes::Cause;
-use crate::{diagnosis::obstacles, diagnosis::outcome};
+use crate::diagnosis::{causes::Cause, obstacles, outcome};
 
 /// Maximum number of messages of the same kind in a summary.
 const ALIKE_MAX: usize = 3;
@@ -32,7 +32,7 @@ impl View {
         !self.details && nodes > LISTED_MAX
     }
 
-    pub fn status(self, status: &UpgradeStatus) -> String {
+    pub fn status(self, status: &FullStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
             return render::status(status);
         }
@@ -41,7 +41,7 @@ impl View {
     }
 
     /// Renders the status without the journal.
-    pub fn summary(self, status: &UpgradeStatus) -> String {
+    pub fn summary(self, status: &FullStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
             return render::summary(status);
         }
@@ -62,7 +62,7 @@ impl View {
         fit(lines.join("\n").trim_end())
     }
 
-    pub fn mesh(self, status: &UpgradeStatus) -> String {
+    pub fn mesh(self, status: &FullStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
             return obstacles::mesh(status);
         }
@@ -70,12 +70,12 @@ impl View {
     }
 
     /// Lists the steps in progress, any blockers with their remedies, and the next step.
-    pub fn notes(self, status: &UpgradeStatus) -> Vec<String> {
+    pub fn notes(self, status: &FullStatus) -> Vec<String> {
         if !self.is_brief(status.nodes.len()) {
             return render::notes(status);
         }
         let mut few = status.clone();
-        let Some(transaction) = &mut few.transaction else { return Vec::new() };
+        let Some(transaction) = &mut few.main.transaction else { return Vec::new() };
         // Steps that have failed or wait come first, then the oldest.
         transaction
             .pending
@@ -83,11 +83,11 @@ impl View {
         let misleads = |node: &UpgradeNode| {
             node.problems.iter().any(|problem| problem.reason == NodeProblem::CLIENTS_MISLED)
         };
-        few.nodes.retain(|node| is_blocked(node) || misleads(node));
-        few.nodes.sort_by_key(|node| !misleads(node));
+        few.main.nodes.retain(|node| is_blocked(node) || misleads(node));
+        few.main.nodes.sort_by_key(|node| !misleads(node));
         let omitted = [
             shorten(&mut transaction.pending, "pending steps"),
-            shorten(&mut few.nodes, "obstacles"),
+            shorten(&mut few.main.nodes, "obstacles"),
             shorten(&mut transaction.snapshots, "snapshots"),
         ];
         let omitted: Vec<_> = omitted.into_iter().flatten().collect();
@@ -100,7 +100,7 @@ impl View {
 
     /// Explains what is blocking the upgrade, with remedies. For a large cluster, only the first few causes of each code are
     /// shown.
-    pub fn explain(self, status: &UpgradeStatus) -> String {
+    pub fn explain(self, status: &FullStatus) -> String {
         if !self.is_brief(status.nodes.len()) {
             return render::explain(status);
         }
@@ -125,7 +125,7 @@ impl View {
         fit(&(text + &render::explanation(status, &found)))
     }
 
-    pub fn rehearsal(self, status: &UpgradeStatus) -> String {
+    pub fn rehearsal(self, status: &FullStatus) -> String {
         let text = render::rehearsal(status);
         if self.is_brief(status.nodes.len()) { fit(&text) } else { text }
     }

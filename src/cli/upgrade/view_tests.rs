@@ -10,8 +10,8 @@ const BRIEF: View = View { details: false };
 const DETAILS: View = View { details: true };
 
 /// Returns the upgrade status of a 1000-node cluster in which some nodes are unreachable, out of sync or waiting.
-pub(in crate::cli::upgrade) fn troubled() -> UpgradeStatus {
-    let mut status = upgrading();
+pub(in crate::cli::upgrade) fn troubled() -> FullStatus {
+    let mut status = upgrading().main;
     let transaction = status.transaction.as_mut().unwrap();
     for number in 4..=1000 {
         let (id, reachable) = (format!("n{number}"), !(500..700).contains(&number));
@@ -23,7 +23,7 @@ pub(in crate::cli::upgrade) fn troubled() -> UpgradeStatus {
         status.nodes.push(UpgradeNode { id, reachable, in_sync: number != 42, ..status.nodes[2].clone() });
     }
     status.nodes[998].part.as_mut().unwrap().blocked = Some("no space".to_owned());
-    status
+    FullStatus { main: status, facts: None }
 }
 
 #[track_caller]
@@ -100,7 +100,7 @@ fn the_plan_of_a_large_cluster_counts_its_steps() {
 
 /// Asserts that `status` and `explain` list the `no-master` cause first and only once, with the given `problem` and `remedy`.
 #[track_caller]
-fn assert_no_master_first(status: &UpgradeStatus, problem: &str, remedy: &str) {
+fn assert_no_master_first(status: &FullStatus, problem: &str, remedy: &str) {
     for (text, place) in [(BRIEF.status(status), "status"), (BRIEF.explain(status), "explain")] {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         let (before, first) = text.split_once('[').unwrap();
@@ -118,7 +118,9 @@ fn reports_of_a_missing_master_come_first_and_once() {
         peer: peer.map(str::to_owned),
         detail: detail.to_owned(),
     };
-    for mut status in [upgrading(), UpgradeStatus { transaction: None, ..upgrading() }, troubled()] {
+    let mut idle = upgrading();
+    idle.transaction = None;
+    for mut status in [upgrading(), idle, troubled()] {
         assert!(!(BRIEF.status(&status) + &BRIEF.explain(&status)).contains("no-master"));
         for node in &mut status.nodes {
             node.problems =

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use segue_api::upgrade::{TransactionStatus, UpgradeStatus};
+use segue_api::{facts::FullStatus, upgrade::TransactionStatus};
 use segue_ops::client::Sidecar;
 use segue_upgrade::phase_kind::PhaseKind;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -46,7 +46,7 @@ pub(super) struct Waiting {
 impl Waiting {
     /// Prepares to wait for the current upgrade. `before` is its status before the command was sent. Returns `None` without
     /// `--wait`.
-    pub fn for_running(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
+    pub fn for_running(args: WaitArgs, before: &FullStatus, hosts: &HostNames) -> Option<Self> {
         if !args.wait {
             return None;
         }
@@ -55,7 +55,7 @@ impl Waiting {
     }
 
     /// Like [`Self::for_running`], but waits for an upgrade that is about to start.
-    pub fn for_new(args: WaitArgs, before: &UpgradeStatus, hosts: &HostNames) -> Option<Self> {
+    pub fn for_new(args: WaitArgs, before: &FullStatus, hosts: &HostNames) -> Option<Self> {
         let after = before.transaction.as_ref().map(|transaction| transaction.id);
         Some(Self { after, ..Self::for_running(args, before, hosts)? })
     }
@@ -99,7 +99,7 @@ impl Waiting {
         admin: &Sidecar,
         goal: Goal,
         json: bool,
-        last: &mut Option<UpgradeStatus>,
+        last: &mut Option<FullStatus>,
     ) -> Result<(), Failure> {
         loop {
             let lines = match fetch(admin).await {
@@ -122,7 +122,7 @@ impl Waiting {
     }
 
     /// Returns the command's result, or `None` while the upgrade is still in progress.
-    fn outcome(&self, status: &UpgradeStatus, goal: Goal) -> Option<Result<(), Failure>> {
+    fn outcome(&self, status: &FullStatus, goal: Goal) -> Option<Result<(), Failure>> {
         let is_new = |transaction: &&TransactionStatus| self.after.is_none_or(|after| transaction.id > after);
         let transaction = status.transaction.as_ref().filter(is_new)?;
         let TransactionStatus { phase, reason, paused, over, .. } = transaction;

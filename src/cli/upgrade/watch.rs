@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_api::upgrade::UpgradeStatus;
+use segue_api::facts::FullStatus;
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::phase_kind::PhaseKind;
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ pub(super) async fn run(
     json: bool,
     view: View,
     caller: &Caller,
-    before: Option<&UpgradeStatus>,
+    before: Option<&FullStatus>,
 ) -> Result<(), Failure> {
     let &Caller { terminal, until, ref hosts, .. } = caller;
     let first = client::get(admin, "/v1/upgrade").await?;
@@ -75,7 +75,7 @@ pub(super) async fn run(
         if json {
             return print_json(admin, first, end).await;
         }
-        let first: UpgradeStatus = typed(first)?;
+        let first: FullStatus = typed(first)?;
         let draws = terminal.draws && io::stdout().is_terminal();
         let screen = if draws { Screen::open(terminal.colors).ok() } else { None };
         match screen {
@@ -129,7 +129,7 @@ async fn print_json(admin: &Sidecar, mut response: Value, end: End) -> Result<()
 async fn print_events(
     admin: &Sidecar,
     mut events: EventLines,
-    mut status: UpgradeStatus,
+    mut status: FullStatus,
     end: End,
 ) -> Result<(), Failure> {
     loop {
@@ -155,7 +155,7 @@ async fn show_view(
     admin: &Sidecar,
     view: View,
     hosts: &HostNames,
-    mut status: UpgradeStatus,
+    mut status: FullStatus,
     end: End,
 ) -> Result<(), Failure> {
     let mut error: Option<String> = None;
@@ -188,12 +188,12 @@ async fn show_view(
     outcome.unwrap_or(Ok(()))
 }
 
-pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<UpgradeStatus, Failure> {
+pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<FullStatus, Failure> {
     Ok(typed(client::get(admin, "/v1/upgrade").await?)?)
 }
 
 /// Returns the command's result once the upgrade is over.
-fn outcome(status: &UpgradeStatus, end: End) -> Option<Result<(), Failure>> {
+fn outcome(status: &FullStatus, end: End) -> Option<Result<(), Failure>> {
     let Some(transaction) = &status.transaction else {
         let vanished = "the sidecar has no record of the upgrade any more; see segue status";
         return Some(if end.had_upgrade { Err(Failure::failed(vanished)) } else { Ok(()) });
@@ -218,7 +218,8 @@ mod tests {
 
     #[test]
     fn an_upgrade_that_disappears_is_not_a_success() {
-        let status = UpgradeStatus { transaction: None, ..upgrading() };
+        let mut status = upgrading();
+        status.transaction = None;
         let result = |had_upgrade| outcome(&status, End { until: Until::Over, had_upgrade }).unwrap();
         assert!(result(false).is_ok());
         assert!(result(true).unwrap_err().message.contains("no record of the upgrade"));

@@ -1,0 +1,95 @@
+//! The open table of cause codes. A new code is one row here, because [`Code`] is frozen.
+
+use std::{borrow::Cow, fmt};
+
+use serde::{Deserialize, Serialize};
+
+use crate::code::Code;
+
+/// Any cause code. It is stored as its label, so a sidecar preserves the codes of later releases, and a new one needs no format
+/// level.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct CauseCode(Cow<'static, str>);
+
+/// A code's meaning and general remedy, in Markdown.
+pub struct Explained {
+    pub code: CauseCode,
+    pub meaning: &'static str,
+    pub remedy: &'static str,
+}
+
+macro_rules! added {
+    ($($name:ident = $label:literal: $meaning:literal => $remedy:literal,)*) => {
+        impl CauseCode {
+            $(#[doc = $meaning] pub const $name: Self = Self(Cow::Borrowed($label));)*
+
+            fn added() -> Vec<Explained> {
+                vec![$(Explained { code: Self::$name, meaning: $meaning, remedy: $remedy }),*]
+            }
+        }
+    };
+}
+
+added! {
+    CHANGED_OUTSIDE = "changed-outside": "Something other than Segue has changed a server's release." => "Make sure that it doesn't happen again.",
+    LOGIN_REJECTED = "login-rejected": "The server is running, but rejects its sidecar's password." => "Run `segue deploy` again, or update `password_file` on every node and reload.",
+    OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",
+}
+
+impl CauseCode {
+    /// Returns the released and the added codes, sorted by label.
+    #[must_use]
+    pub fn table() -> Vec<Explained> {
+        let mut table = Self::added();
+        for &code in Code::ALL {
+            let (meaning, remedy) = code.explanation();
+            table.push(Explained { code: code.into(), meaning, remedy });
+        }
+        table.sort_by(|one, other| one.code.cmp(&other.code));
+        table
+    }
+
+    #[must_use]
+    pub fn label(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the equivalent that sidecars before format level 11 know, if there is one.
+    #[must_use]
+    pub fn released(&self) -> Option<Code> {
+        Code::ALL.iter().copied().find(|code| code.label() == self.label())
+    }
+
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        match Self::added().iter().find(|row| row.code == *self) {
+            Some(row) => row.remedy,
+            None => self.released().unwrap_or(Code::Unknown).explanation().1,
+        }
+    }
+}
+
+impl From<Code> for CauseCode {
+    fn from(code: Code) -> Self {
+        Self(code.label().into())
+    }
+}
+
+impl fmt::Display for CauseCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.label())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_unique_and_a_later_one_is_preserved() {
+        assert!(CauseCode::table().is_sorted_by(|one, next| one.code < next.code));
+        let later: CauseCode = serde_json::from_str("\"gate-moon\"").unwrap();
+        assert_eq!(serde_json::to_value(&later).unwrap(), "gate-moon");
+        assert_eq!(later.remedy(), "Update Segue.");
+    }
+}
