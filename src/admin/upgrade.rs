@@ -1,6 +1,7 @@
 //! Handlers for the mesh-wide routes `/v1/upgrade` and `PUT /v1/translation/all`.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,6 +10,7 @@ use hyper::StatusCode;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     INHERIT, TranslationChange,
+    cause_code::CauseCode,
     facts::FullStatus,
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
@@ -23,7 +25,7 @@ use segue_upgrade::{
     steps::Step,
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     access::{Client, author},
@@ -50,6 +52,7 @@ pub(super) enum UpgradeAction {
     Rollback,
     Finalize,
     Forget,
+    Waive,
 }
 
 /// The request body of an upgrade command. An empty body selects the defaults.
@@ -67,6 +70,13 @@ struct ForgetBody {
     node: String,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a JSON object")]
+struct WaiveBody {
+    who: Option<String>,
+    waive: Vec<String>,
+}
+
 impl UpgradeAction {
     pub fn named(name: &str) -> Option<Self> {
         Some(match name {
@@ -78,14 +88,15 @@ impl UpgradeAction {
             "rollback" => Self::Rollback,
             "finalize" => Self::Finalize,
             "forget" => Self::Forget,
+            "waive" => Self::Waive,
             _ => return None,
         })
     }
 
-    /// Converts the action to a command. Returns `None` for plan, start and forget, which have their own request bodies.
+    /// Converts the action to a command. Returns `None` for those that have their own request bodies.
     fn command(self, accept_losses: bool) -> Option<Command> {
         Some(match self {
-            Self::Plan | Self::Start | Self::Forget => return None,
+            Self::Plan | Self::Start | Self::Forget | Self::Waive => return None,
             Self::Pause => Command::Pause,
             Self::Resume => Command::Resume,
             Self::Abort => Command::Abort,
@@ -133,7 +144,7 @@ pub(super) async fn run_action(
 ) -> Result<Answer, ApiError> {
     let control = control(sidecar)?;
     if matches!(action, UpgradeAction::Plan | UpgradeAction::Start) {
-        let request: UpgradeRequest = parse(body, "an upgrade request")?;
+        let (request, waivers) = read_request(body)?;
         check_target(&request, &sidecar.status().node.protocol)?;
         let until = Instant::now() + REPORTED_TIME_MAX;
         let (validated, options, transaction) = loop {
@@ -174,13 +185,20 @@ pub(super) async fn run_action(
                 if request.force {
                     who += BY_FORCE;
                 }
-                let entry = match (validated.entry(who, control.now()), options) {
+                let entry = match (validated.entry(who.clone(), control.now()), options) {
                     (start, Some(options)) => Entry::StartWith { start: Box::new(start), options },
                     (start, None) => start,
                 };
-                propose(&*control, entry).await
+                if waivers.is_empty() {
+                    return propose(&*control, entry).await;
+                }
+                answer(control.waive(who, waivers, Some(entry)).await)
             }
         };
+    }
+    if action == UpgradeAction::Waive {
+        let WaiveBody { who, waive } = parse(body, "a list of checks")?;
+        return answer(control.waive(author(who, client), waivers(&waive)?, None).await);
     }
     if action == UpgradeAction::Forget {
         let ForgetBody { who, node } = parse(body, "the name of a node")?;
@@ -193,6 +211,22 @@ pub(super) async fn run_action(
         Some(command) => propose(&*control, Entry::Command { at, who: author(who, client), command }).await,
         None => Err(ApiError(StatusCode::NOT_FOUND, "no such command".to_owned())),
     }
+}
+
+/// Reads the body of `plan` or `start`: an [`UpgradeRequest`], which can't gain a field, and the checks to waive.
+fn read_request(body: &[u8]) -> Result<(UpgradeRequest, Vec<CauseCode>), ApiError> {
+    let what = "an upgrade request";
+    let mut fields: Value = parse(body, what)?;
+    let Some(labels) = fields.as_object_mut().and_then(|fields| fields.remove("waive")) else {
+        return Ok((parse(body, what)?, Vec::new()));
+    };
+    let labels: Vec<String> = parse(labels.to_string().as_bytes(), what)?;
+    Ok((parse(fields.to_string().as_bytes(), what)?, waivers(&labels)?))
+}
+
+fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
+    let checks: Result<BTreeSet<_>, _> = labels.iter().map(|label| CauseCode::waiver(label)).collect();
+    checks.map(Vec::from_iter).map_err(|why| ApiError(StatusCode::BAD_REQUEST, why))
 }
 
 /// Handles `PUT /v1/translation/all`.

@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use segue_api::{report::Tally, upgrade::UpgradeNode};
+use segue_api::{cause_code::CauseCode, report::Tally, upgrade::UpgradeNode};
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::{
@@ -16,6 +16,7 @@ use segue_store::{
     driver::{ClusterNode, JOIN_REMEDY},
 };
 use segue_upgrade::{
+    added::AddedEntry,
     format,
     options::Options,
     plan::Command,
@@ -118,6 +119,20 @@ pub trait UpgradeControl: Send + Sync + 'static {
     #[doc(hidden)]
     async fn forget(&self, _who: String, _node: PeerName) -> Result<EntryResponse, ProposeError> {
         Err(ProposeError::Failed("this sidecar can't drop nodes".to_owned()))
+    }
+
+    /// Waives checks for the running upgrade, or proposes `start` with those waivers.
+    ///
+    /// # Errors
+    /// Same as [`Self::propose`].
+    #[doc(hidden)]
+    async fn waive(
+        &self,
+        _who: String,
+        _checks: Vec<CauseCode>,
+        _start: Option<Entry>,
+    ) -> Result<EntryResponse, ProposeError> {
+        Err(ProposeError::Failed("this sidecar can't waive checks".to_owned()))
     }
 
     /// Proposes a change to the agreed state.
@@ -250,6 +265,26 @@ impl UpgradeControl for Agent {
 
     async fn forget(&self, who: String, node: PeerName) -> Result<EntryResponse, ProposeError> {
         self.forget_node(who, node).await
+    }
+
+    async fn waive(
+        &self,
+        who: String,
+        checks: Vec<CauseCode>,
+        start: Option<Entry>,
+    ) -> Result<EntryResponse, ProposeError> {
+        let state = Agent::state(self);
+        if start.is_none() && state.running().is_none() {
+            return Ok(EntryResponse::Rejected(
+                "no upgrade is running: add --waive to segue upgrade start".to_owned(),
+            ));
+        }
+        let level = if start.is_some() { self.raise_format(None).await } else { state.format };
+        if level < format::FACTS {
+            return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_WAIVERS.to_owned()));
+        }
+        let entry = AddedEntry::Waive { who, checks, start: start.map(Box::new) }.wrap(Agent::now(self));
+        UpgradeControl::propose(self, entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
     }
 
     async fn propose(&self, mut entry: Entry) -> Result<EntryResponse, ProposeError> {

@@ -3,17 +3,17 @@
 use std::{io, path::Path, time::Duration};
 
 use rustix::fs::statvfs;
-use segue_api::{RefusalStatus, code::Code};
+use segue_api::{RefusalStatus, cause_code::CauseCode, code::Code};
 use segue_config::Upgrade;
 use segue_consensus::ConsensusStatus;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
 };
-use segue_upgrade::{added::AddedEntry, steps::Step, topology::Topology, transaction::Transaction};
+use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
 use super::{
-    Agent,
+    Agent, guard,
     steps::{StepContext, StepRun},
 };
 
@@ -34,11 +34,14 @@ impl Agent {
         let (StepContext { driver, upgrade, transaction }, gate) = (context, run.action.step);
         let consensus = self.consensus.status().borrow().clone();
         let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
-        pass(cluster_obstacle(transaction, &consensus, upgrade.losses_max, &refused))?;
+        let losses_max = if transaction.waives(Code::GateLosses) { u64::MAX } else { upgrade.losses_max };
+        pass(cluster_obstacle(transaction, &consensus, losses_max, &refused))?;
         pass(self.full_disk(upgrade))?;
-        // The parts of a manager are often upgraded with the servers, and only a majority could replace a master that dies.
+        // Sentinels often restart with their host's server, and a failover needs a majority of them.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
-        pass(driver.managers().silent(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
+        if !transaction.waives(Code::GateManager) {
+            pass(driver.managers().silent(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
+        }
         self.check_shards(context, gate).await?;
         let master = transaction.topology.master_of(&self.node);
         let is_master = master == Some(&self.node);
@@ -53,6 +56,13 @@ impl Agent {
             return Ok(());
         }
         self.check_lag(context, &own).await?;
+        if gate == Step::GateBefore
+            && !transaction.waives(CauseCode::MIN_REPLICAS)
+            && let Some(master) = master
+        {
+            let quorum = self.quorum_without_batch(context, master).await;
+            pass(guard::shortfall(master, &quorum).map(|why| Cause::Coded(CauseCode::MIN_REPLICAS, why)))?;
+        }
         if let Some(master) = master.and_then(|master| self.store_of(master))
             && upgrade.sample_keys > 0
         {
@@ -60,23 +70,6 @@ impl Agent {
             pass(keys_obstacle(&differing, gate))?;
         }
         Ok(())
-    }
-
-    /// Repeats the pre-upgrade health gate if another node has become unreachable since it passed and this node's server is still
-    /// running. Stopping the server at that point could leave the master without a replica.
-    pub(super) async fn repeat_outdated_gate(
-        &self,
-        context: &StepContext,
-        run: &StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let is_outdated = self.state().running().is_some_and(|running| running.is_gate_outdated(run.action));
-        if !is_outdated || run.hook_done || context.driver.status().await.is_err() {
-            return Ok(());
-        }
-        if let Ok(entry) = (AddedEntry::RepeatGate { stop: run.action.id }).wrap(self.now()) {
-            let _logged = self.propose(entry).await;
-        }
-        Err(StepError::not_yet("another node has stopped answering, so the health checks are repeated"))
     }
 
     /// Returns the reason to hold up the upgrade if the state directory or the server's data directory is low on disk space.

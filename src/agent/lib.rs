@@ -19,7 +19,7 @@
 //! | `problems` | diagnostics that sidecars exchange for `segue upgrade explain` |
 //! | `leader` | builds a topology from the reports and proposes it |
 //! | `roles` | corrects server roles as decided by `segue_upgrade::roles` |
-//! | `followers` | delays stopping a server until the other replicas receive the master's stream |
+//! | `stop`, [`guard`] | the stop step, and the decision whether the cluster will still serve afterwards |
 //! | `members` | removes a permanently lost node |
 //! | `outside_replicas` | discovers replicas outside the deployment, so that their streams are translated too |
 //! | `events` | delivers upgrade events to the operator's hook |
@@ -47,8 +47,8 @@ mod events;
 mod executor;
 mod finalize;
 pub mod fixed_address;
-mod followers;
 pub mod gates;
+pub mod guard;
 mod leader;
 mod legacy;
 pub mod loss_counter;
@@ -68,6 +68,7 @@ mod roles;
 mod shards;
 mod start_check;
 mod steps;
+mod stop;
 mod switchover;
 mod switchover_record;
 mod traffic;

@@ -16,24 +16,18 @@ use segue_api::upgrade::NodeProblem;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
-    cause::{Cause, StepError},
+    cause::Cause,
     driver::{RoleListener, StoreStatus},
     switchover::reachable_from,
 };
-use segue_upgrade::transaction::Phase;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::{
-    Agent, PERIOD,
-    steps::{StepContext, StepRun},
-};
+use super::{Agent, PERIOD, steps::StepContext};
 
 const FILE: &str = "master-moved.json";
 /// Delay before retrying the hook after a failure.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
-/// How long a rollback waits for the hook before stopping a server anyway. This leaves time for two attempts.
-const ROLLBACK_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Tracks the latest promotion of this node's server, in memory and in the state directory.
 pub struct NewMasterRecord {
@@ -181,24 +175,9 @@ impl Agent {
         failure
     }
 
-    /// Waits until the `master_moved` hook has succeeded on the master's node, because clients may be routed to this node's
-    /// server until then. A rollback must not fail because of a hook, so it proceeds after a timeout.
-    pub(super) async fn await_master_moved(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let Some(why) = self.master_hook_obstacle(context).await else { return Ok(()) };
-        if !matches!(context.transaction.phase, Phase::RollingBack { .. }) {
-            return Err(StepError::NotYet(why));
-        }
-        let time_max = ROLLBACK_WAIT_MAX.min(context.transaction.strategy.step_time_max / 2);
-        self.delay_stop(why, time_max, context, run)
-    }
-
     /// Checks the master's status report to see whether its `master_moved` hook has succeeded. If it hasn't, returns the reason
     /// to keep waiting.
-    async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
+    pub(super) async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
         if !self.consensus.fetch_reports(Some(master)).await {

@@ -1,12 +1,13 @@
 //! The preflight step, which checks that this node can be upgraded before anything is changed.
 
-use segue_api::code::Code;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_config::{Config, ReleaseSetting, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release};
 use segue_intercept::{Plan, watch};
 use segue_store::{
     cause::{Cause, DriverError, StepError},
-    control::Store,
+    control::{Store, WriteQuorum},
+    driver::StoreStatus,
     upkeep::{Obstacle, Readiness, Roles, Source},
 };
 use segue_upgrade::{
@@ -18,8 +19,11 @@ use segue_upgrade::{
 };
 
 use super::{
-    Agent, is_release,
+    Agent,
+    guard::{self, Quorum},
+    is_release,
     steps::{StepContext, StepRun},
+    stop::direct_replicas,
 };
 
 #[doc(hidden)]
@@ -104,6 +108,7 @@ impl Agent {
             return failed(Cause::RoleChanged { is_master: own.is_master });
         }
         self.check_readiness(context, master, run).await?;
+        self.check_quorum(context, master, &own).await?;
         if let Some(store) = &self.config().node.store
             && let Some(Obstacle { problem, remedy }) =
                 comparison_obstacle(&self.config(), &*context.driver, store).await?
@@ -150,6 +155,31 @@ impl Agent {
         }
     }
 
+    /// Checks that this node's server, if it can become master, would accept writes while any batch of the plan restarts.
+    async fn check_quorum(
+        &self,
+        context: &StepContext,
+        master: &PeerName,
+        own: &StoreStatus,
+    ) -> Result<(), StepError> {
+        let StepContext { driver, transaction, .. } = context;
+        let replicas: Vec<_> = direct_replicas(transaction, master).collect();
+        let may_succeed =
+            replicas.contains(&&self.node) && !own.is_reserve && !transaction.keeps_role(master);
+        if transaction.waives(CauseCode::MIN_REPLICAS) || !(own.is_master || may_succeed) {
+            return Ok(());
+        }
+        let in_batch =
+            |batch: &Vec<PeerName>| batch.iter().filter(|node| replicas.binary_search(node).is_ok()).count();
+        let leaving = transaction.batches.iter().map(in_batch).max().unwrap_or_default();
+        match quorum_obstacle(&self.node, &**driver, replicas.len(), leaving).await {
+            Some(Obstacle { problem, remedy }) => {
+                Err(StepError::Failed(Cause::Coded(CauseCode::MIN_REPLICAS, format!("{problem}; {remedy}"))))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// Checks that this node's server could replicate from every other node, since any of them may become master.
     async fn check_dials(&self, context: &StepContext) -> Result<(), StepError> {
         for node in context.transaction.topology.members.keys().filter(|node| **node != self.node) {
@@ -186,6 +216,28 @@ pub fn rules_obstacle(config: &Config) -> Option<Obstacle> {
         problem: "the interception rules are not installed, so replication would bypass Segue".to_owned(),
         remedy: "run segue deploy again, or segue intercept install as root on this node".to_owned(),
     })
+}
+
+/// Returns an obstacle if this node's server, as the master of `replicas`, would refuse writes while some of them are `leaving`.
+pub async fn quorum_obstacle(
+    node: &PeerName,
+    driver: &dyn Store,
+    replicas: usize,
+    leaving: usize,
+) -> Option<Obstacle> {
+    if leaving == 0 {
+        return None;
+    }
+    // The current master also counts replicas outside the deployment.
+    let planned =
+        |own: WriteQuorum| Quorum::without(WriteQuorum { good: own.good.max(replicas), ..own }, leaving);
+    let problem = guard::shortfall(node, &driver.write_quorum(None).await.map(planned))?;
+    let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
+    let remedy = format!(
+        "{smaller_batch}add a replica, lower that setting on all servers, or accept the outage with segue upgrade start --waive {}",
+        CauseCode::MIN_REPLICAS
+    );
+    Some(Obstacle { problem, remedy })
 }
 
 /// Returns an obstacle if the gates are configured to compare keys but the sidecar's user lacks permission to read them on

@@ -53,9 +53,9 @@ pub struct StepRun<'a> {
     /// True once the step's hook has succeeded.
     pub hook_done: bool,
     /// True once [`Agent::prepare_stop`] has succeeded.
-    stop_prepared: bool,
+    pub stop_prepared: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
-    stopped_run: Option<String>,
+    pub stopped_run: Option<String>,
     /// Set once the restarted server's settings have been restored.
     has_settings: bool,
     /// When the server stopped answering, or when it was last restarted because of that.
@@ -96,78 +96,6 @@ pub struct StepContext {
 }
 
 impl Agent {
-    pub(super) async fn stop_store(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        self.yield_leadership().await;
-        self.repeat_outdated_gate(context, run).await?;
-        if !run.stop_prepared
-            && let Ok(own) = context.driver.status().await
-        {
-            // Preparing restores the size of the backlog, which empties it before 7.0. Nobody may depend on it then.
-            self.await_followers(context, run).await?;
-            self.prepare_stop(context, &own, run).await?;
-            run.stop_prepared = true;
-            run.stopped_run = own.run_id;
-        }
-        if !run.hook_done && context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
-            return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
-        }
-        match context.driver.status().await {
-            Ok(own) if own.is_saving && self.is_early(run.action, context) => {
-                return Err(StepError::not_yet("the server has to write its data out before it can stop"));
-            }
-            Ok(_) if !run.hook_done => {
-                // Without its server, the manager would have to find out by itself where clients can write.
-                if let Some(manager) = context.driver.managers().known().iter().find(|m| m.names_own_store) {
-                    return Err(StepError::NotYet(Cause::ManagerBehind {
-                        manager: manager.description.clone(),
-                    }));
-                }
-                // On the way up, a gate waits for all of them.
-                if self.target_generation(&context.transaction) == Generation::Old
-                    && let Some(why) = context.driver.managers().needed()
-                {
-                    return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
-                }
-                self.check_shards(context, run.step).await?;
-                if self.keeps_role(context)
-                    && context.driver.cluster().is_some_and(|cluster| {
-                        context.transaction.topology.has_shards()
-                            && !cluster.empty_masters().contains(&self.node)
-                    })
-                {
-                    return Err(StepError::failed(
-                        "this master has got slots since the upgrade began: move them away again",
-                    ));
-                }
-                self.await_master_moved(context, run).await?;
-                // The roles are checked last, because the hook must not run on outdated ones.
-                let observed_at = self.clock.uptime();
-                self.await_followers(context, run).await?;
-                if context.driver.status().await?.is_master && !self.keeps_role(context) {
-                    return Err(StepError::NotYet(Cause::UnagreedMaster));
-                }
-                self.check_lease(observed_at)?;
-            }
-            Err(_) if !run.hook_done && self.is_early(run.action, context) => {
-                self.await_return(context).await?
-            }
-            // An error is expected where the server is down already.
-            Ok(_) | Err(_) => {}
-        }
-        self.run_once(&context.upgrade.hooks.stop, context, run).await?;
-        match context.driver.status().await {
-            Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
-                Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
-            }
-            Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
-            Err(_) => Ok(()),
-        }
-    }
-
     pub(super) async fn set_aside(
         &self,
         context: &StepContext,
@@ -545,33 +473,15 @@ impl Agent {
     }
 
     /// Returns whether this node's server is a master that is upgraded in place, without a switchover.
-    fn keeps_role(&self, context: &StepContext) -> bool {
+    pub(super) fn keeps_role(&self, context: &StepContext) -> bool {
         let StepContext { transaction, .. } = context;
         transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)
     }
 
     /// Returns the time elapsed since the action was requested. This is derived from `step_time_max`, so it is not valid for
     /// health gates, which have a different timeout.
-    fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
+    pub(super) fn time_waited(&self, action: &Action, context: &StepContext) -> Duration {
         context.transaction.strategy.step_time_max.saturating_sub(self.time_left(action).unwrap_or_default())
-    }
-
-    /// Delays stopping the server, giving `why` as the reason, until the step has been running for `time_max`. After that, the
-    /// stop is allowed, and the reason is noted in the upgrade journal.
-    pub(super) fn delay_stop(
-        &self,
-        why: Cause,
-        time_max: Duration,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        if self.time_waited(run.action, context) < time_max {
-            return Err(StepError::NotYet(why));
-        }
-        let line = format!("stopping the server although {why}");
-        run.output.retain(|earlier| *earlier != line);
-        run.output.push(line);
-        Ok(())
     }
 
     /// Returns whether at least half of the action's time limit remains.

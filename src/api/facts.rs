@@ -1,7 +1,7 @@
 //! What is recorded about an upgrade from format level 11 on. Unlike the released types, these can gain fields.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::{Deref, DerefMut},
 };
 
@@ -15,6 +15,8 @@ use crate::{cause_code::CauseCode, upgrade::UpgradeStatus};
 pub struct Facts {
     /// Number of times that a master was replaced without a switchover.
     pub failovers: usize,
+    /// The checks that the operator has waived.
+    pub waived: BTreeSet<CauseCode>,
     /// Why the upgrade was last paused, or why it failed.
     pub halt: Option<CauseCode>,
     /// The cause of each node that is waiting or blocked.

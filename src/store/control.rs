@@ -53,6 +53,12 @@ pub trait Store: Send + Sync {
     /// Returns the reason why the server, a master, is rejecting writes, or `None` if it isn't known to be.
     async fn write_refusal(&self) -> Result<Option<String>, DriverError>;
 
+    /// Queries how many replicas a server needs to accept writes as a master. A `store` of `None` selects the local server.
+    #[doc(hidden)]
+    async fn write_quorum(&self, _store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
+        Ok(WriteQuorum::default())
+    }
+
     /// Waits until the running server goes down. Never completes if the driver can't detect that immediately.
     async fn wait_until_down(&self);
 
@@ -95,6 +101,13 @@ pub trait Store: Send + Sync {
 
     /// Returns the driver for sharded clusters, or `None` if this kind of server can't form one.
     fn cluster(&self) -> Option<&dyn ClusterDriver>;
+}
+
+/// The numbers of replicas that a master needs in order to accept writes, and that currently count towards that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteQuorum {
+    pub needed: usize,
+    pub good: usize,
 }
 
 /// What happens to a node's data files when its release changes.

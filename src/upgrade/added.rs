@@ -30,6 +30,8 @@ pub enum AddedEntry {
     RepeatGate { stop: ActionId },
     /// Like [`Entry::Obstructed`], but with any cause code. Requires format level 11.
     Obstructed { id: ActionId, outcome: Outcome, output: Vec<String>, code: CauseCode },
+    /// Waives checks for the running transaction, or for the one that `start` begins. Requires format level 11.
+    Waive { who: String, checks: Vec<CauseCode>, start: Option<Box<Entry>> },
 }
 
 impl AddedEntry {
@@ -53,6 +55,7 @@ impl AddedEntry {
     pub(crate) fn apply(self, state: &mut State, at: Timestamp) -> EntryResponse {
         match self {
             Self::Forget { who, node } => state.forget(&who, &node, at),
+            Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Obstructed { id, outcome, output, code } => {

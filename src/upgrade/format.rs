@@ -15,7 +15,7 @@
 //! | 8 | 0.3.0 | storing a large cluster's state as a log in etcd; omitting a large cluster's offsets while their master is reachable ([`Topology::level_offsets`]) |
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
-//! | 11 | 0.5.0 | the facts of a transaction ([`Facts`](segue_api::facts::Facts)) |
+//! | 11 | 0.5.0 | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); waived checks; repeating a gate for any reason |
 //!
 //! A release adds at most one level.
 //!
@@ -98,6 +98,10 @@ pub const OBSERVED: u32 = 10;
 
 /// First level at which a transaction has [`Facts`](segue_api::facts::Facts).
 pub const FACTS: u32 = 11;
+
+/// The error message for a waiver below [`FACTS`].
+pub const TOO_OLD_FOR_WAIVERS: &str =
+    "a check can be waived only if all sidecars run Segue 0.5 or later when the upgrade starts";
 
 const SUFFIX: &str = "+format.";
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::{code::Code, facts::Facts, upgrade::JournalLine};
+use segue_api::{cause_code::CauseCode, code::Code, facts::Facts, upgrade::JournalLine};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -121,6 +121,11 @@ impl Transaction {
     #[must_use]
     pub fn facts(&self) -> Option<&Facts> {
         self.observed.as_ref()?.facts.as_ref()
+    }
+
+    #[doc(hidden)]
+    pub fn waives(&self, check: impl Into<CauseCode>) -> bool {
+        self.facts().is_some_and(|facts| facts.waived.contains(&check.into()))
     }
 
     pub(super) fn facts_mut(&mut self) -> Option<&mut Facts> {

@@ -213,6 +213,7 @@ fn a_lost_master_is_dropped_once_the_others_follow_another_one() {
     let failovers =
         cluster.state.journal.iter().filter(|line| line.text.contains("without a planned switchover"));
     assert_eq!(failovers.map(|line| line.node.as_deref()).collect::<Vec<_>>(), [Some("n1")]);
+    assert_eq!(cluster.transaction().facts().unwrap().failovers, 1);
 }
 
 #[test]
@@ -291,6 +292,7 @@ fn the_journal_has_the_time_of_day_and_deadlines_stay() {
 #[test]
 fn a_stop_returns_to_its_gate_if_another_node_is_lost() {
     let mut cluster = Cluster::running(&[OLD; 3]);
+    cluster.state.format = format::OBSERVED;
     cluster.start(NEW, UpgradeStrategy::default()).unwrap();
     let stop = cluster.run_until_stop();
     assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
@@ -315,4 +317,26 @@ fn a_lost_node_does_not_hold_up_the_stops_of_a_rollback() {
         cluster.set_reachable(node, false);
     }
     assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
+}
+
+#[test]
+fn waivers_and_repeating_any_gate_need_format_level_11() {
+    for (level, is_supported) in [(format::OBSERVED, false), (format::FACTS, true)] {
+        let mut cluster = Cluster::running(&[OLD; 3]);
+        cluster.state.format = level;
+        cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+        let stop = cluster.run_until_stop();
+        assert_eq!(cluster.repeat_gate(stop) == EntryResponse::Done, is_supported);
+
+        let check = segue_api::cause_code::CauseCode::MIN_REPLICAS;
+        let waive =
+            AddedEntry::Waive { who: "operator".to_owned(), checks: vec![check.clone()], start: None };
+        cluster.state.apply(waive.wrap(cluster.now).unwrap());
+        let stored = serde_json::to_string(&cluster.state).unwrap();
+        assert_eq!(stored.contains("facts"), is_supported);
+        assert_eq!(
+            serde_json::from_str::<State>(&stored).unwrap().running().unwrap().waives(check),
+            is_supported
+        );
+    }
 }

@@ -144,21 +144,32 @@ impl Transaction {
     #[doc(hidden)]
     #[must_use]
     pub fn is_gate_outdated(&self, action: &Action) -> bool {
+        let mut members = self.topology.members.iter();
+        self.follows_gate(action)
+            && members.any(|(name, member)| !member.reachable && !self.is_changing(name))
+    }
+
+    /// Returns whether a node may give up `action`, and repeat its health gate. From format level 11 on, it may do so for reasons
+    /// that only it can see.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_repeat_gate(&self, action: &Action) -> bool {
+        if self.facts().is_some() { self.follows_gate(action) } else { self.is_gate_outdated(action) }
+    }
+
+    fn follows_gate(&self, action: &Action) -> bool {
         let Some(progress) = self.nodes.get(&action.node).and_then(|node| node.progress) else {
             return false;
         };
-        let follows_gate =
+        let has_gate =
             action.step == Step::Stop && progress.to == Generation::New && !self.is_stranded(&action.node);
-        if !follows_gate || !self.follows_servers() || self.topology.has_shards() || progress.is_away() {
-            return false;
-        }
-        self.topology.members.iter().any(|(name, member)| !member.reachable && !self.is_changing(name))
+        has_gate && self.follows_servers() && !self.topology.has_shards() && !progress.is_away()
     }
 
-    /// Cancels the pending action `stop` if its preceding health gate must be repeated, and restarts the node's upgrade from that
+    /// Cancels the pending action `stop` if its preceding health gate may be repeated, and restarts the node's upgrade from that
     /// gate. Returns whether the action was cancelled.
     pub(super) fn return_to_gate(&mut self, stop: ActionId) -> bool {
-        let action = self.unfinished().find(|action| action.id == stop && self.is_gate_outdated(action));
+        let action = self.unfinished().find(|action| action.id == stop && self.may_repeat_gate(action));
         let Some(name) = action.map(|action| action.node.clone()) else { return false };
         self.take_pending(stop);
         if let Some(node) = self.nodes.get_mut(&name) {

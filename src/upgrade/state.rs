@@ -49,6 +49,8 @@ pub const CHANGES_MAX: usize = 256;
 
 /// The text that precedes the node's name in the journal line for [`AddedEntry::Forget`].
 pub const FORGET: &str = "forget ";
+/// The text that precedes the code in the journal line for [`AddedEntry::Waive`].
+const WAIVE: &str = "waive ";
 
 /// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,7 +134,9 @@ impl JournalEntry {
             return None;
         }
         let start = self.text.find(" starts the upgrade from ").map(|at| self.text.split_at(at));
-        let is_command = |text: &str| Command::LABELS.contains(&text) || text.starts_with(FORGET);
+        let is_command = |text: &str| {
+            Command::LABELS.contains(&text) || text.starts_with(FORGET) || text.starts_with(WAIVE)
+        };
         let other = || self.text.rsplit_once(": ").filter(|(_, command)| is_command(command));
         start.map(|(who, what)| (who, what.trim_start())).or_else(other)
     }
@@ -530,6 +534,32 @@ impl State {
             EntryResponse::Done
         });
         EntryResponse::Done
+    }
+
+    pub(super) fn waive(
+        &mut self,
+        who: &str,
+        checks: Vec<CauseCode>,
+        start: Option<Box<Entry>>,
+        at: Timestamp,
+    ) -> EntryResponse {
+        let started = start.map_or(EntryResponse::Done, |start| self.apply(*start));
+        if started != EntryResponse::Done {
+            return started;
+        }
+        let response = self.change(at, |transaction| {
+            let Some(facts) = transaction.facts_mut() else {
+                return EntryResponse::Rejected(format::TOO_OLD_FOR_WAIVERS.to_owned());
+            };
+            facts.waived.extend(checks.iter().cloned());
+            EntryResponse::Done
+        });
+        if response == EntryResponse::Done {
+            for check in checks {
+                self.journal(at, None, None, &format!("{who}: {WAIVE}{check}"));
+            }
+        }
+        response
     }
 
     pub(super) fn repeat_gate(&mut self, stop: ActionId, at: Timestamp) -> EntryResponse {

@@ -20,6 +20,9 @@ const ACCEPTED_AFTER: Ms = 15_000;
 /// Maximum time between opening a session and sending the promotion that it was opened for.
 const FENCED_FOR: Ms = 5000;
 
+/// Maximum time from the observation that allows a stop to the end of its hook.
+const STOP_TIME_MAX: Ms = 2300;
+
 /// Situations that the seeds are expected to cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Seen {
@@ -359,6 +362,36 @@ impl World {
             && self.faults.delayed_until <= self.now
             && self.sentinels.as_ref().is_none_or(|sentinels| !sentinels.is_busy() && !self.is_isolated(from))
             && (0..self.servers.len()).any(is_able)
+    }
+
+    /// Returns the replicas that count towards a master's `min-replicas-to-write`.
+    pub fn good_replicas(&self, master: usize) -> impl Iterator<Item = usize> {
+        (0..self.servers.len()).filter(move |at| {
+            let server = &self.servers[*at];
+            server.role == Role::ReplicaOf(master)
+                && server.is_linked
+                && server.answers(self.now)
+                && self.connects(*at, master)
+        })
+    }
+
+    /// Checks that a stop leaves the master enough replicas, unless something has happened since the sidecar could last observe them.
+    pub fn check_quorum(&mut self, stopped: usize) {
+        let master = self.ledger.master(self.servers[stopped].shard);
+        let good: Vec<_> = self.good_replicas(master).collect();
+        let changed_at =
+            self.servers.iter().map(|server| server.role_since).fold(self.faults.armed_at, Ms::max);
+        let was_observable = self.now > changed_at + STOP_TIME_MAX;
+        if was_observable
+            && self.servers[master].is_writable(self.now)
+            && good.contains(&stopped)
+            && good.len() == self.setup.replicas_min
+        {
+            self.fail(format!(
+                "{} is stopped although its master needs it to accept writes",
+                self.names[stopped]
+            ));
+        }
     }
 
     /// Checks that the upgrade stops no more servers at once than the strategy allows.

@@ -163,7 +163,8 @@ impl Fault {
 
 pub struct Faults {
     left: VecDeque<Fault>,
-    armed_at: Ms,
+    /// When the latest fault struck, or else when the upgrade began.
+    pub armed_at: Ms,
     /// Number of operations since the next fault was armed, or `None` if counting hasn't started.
     operations: Option<u32>,
     pub healed_at: Ms,

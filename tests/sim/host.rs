@@ -43,6 +43,7 @@ impl World {
         match (&*arguments[0], arguments.get(1).map_or("", String::as_str)) {
             ("stop", _) => {
                 self.check_stop(at);
+                self.check_quorum(at);
                 self.stop(at);
             }
             ("start", _) if server.is_running => {}

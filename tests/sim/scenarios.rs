@@ -234,3 +234,16 @@ fn a_host_that_is_rebuilt_just_before_an_automatic_finalize_is_upgraded_again() 
     setup.strategy.finalize = Finalize::After(Duration::from_secs(1));
     run(&Setup { has_outsider: true, ..setup }, Seen::ChangedOutside);
 }
+
+#[test]
+fn the_last_replica_that_a_master_needs_keeps_running() {
+    let setup = faults! { Soak => Nothing Actor, 0; At(Hook) => FreezeServer Node(2), 30; };
+    let strategy = UpgradeStrategy { soak: Duration::from_secs(3), ..setup.strategy.clone() };
+    run(&Setup { replicas_min: 1, rolls_back: true, strategy, ..setup }, Seen::RolledBack);
+    run(&Setup { replicas_min: 1, ..faults! { At(Announce) => FreezeServer Node(2), 30; } }, Seen::Done);
+}
+
+#[test]
+fn a_plan_that_needs_every_replica_fails_its_preflight() {
+    run(&Setup { replicas_min: 2, ..faults! {} }, Seen::Failed);
+}

@@ -39,6 +39,8 @@ pub struct Setup {
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
     pub config_writer: ConfigWriter,
+    /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
+    pub replicas_min: usize,
     pub rolls_back: bool,
     /// True if hooks fail, step timeouts are short, and the operator interferes. Only then may the upgrade need a `resume`.
     pub is_troubled: bool,
@@ -63,6 +65,7 @@ impl Setup {
             saves_often: true,
             can_hold: true,
             config_writer: ConfigWriter::Sidecar,
+            replicas_min: 0,
             rolls_back: false,
             is_troubled: false,
             has_outsider: false,
@@ -104,6 +107,7 @@ impl Setup {
                 1 => ConfigWriter::Server,
                 _ => ConfigWriter::Sidecar,
             },
+            replicas_min: usize::from(shards == 1 && servers > strategy.batch + 1),
             rolls_back: rng.u8(..8) == 0,
             is_troubled,
             has_outsider: false,
@@ -127,7 +131,7 @@ impl Setup {
         }
         let limit = Duration::from_secs(25);
         (self.strategy.step_time_max, self.strategy.gate_time_max) = (limit, limit);
-        Self { has_outsider: true, is_durable: false, rolls_back: rng.u8(..3) == 0, ..self }
+        Self { replicas_min: 0, has_outsider: true, is_durable: false, rolls_back: rng.u8(..3) == 0, ..self }
     }
 
     pub fn original(&self, server: usize) -> Generation {

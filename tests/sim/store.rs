@@ -7,7 +7,7 @@ use segue_config::StoreAddress;
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::StepError,
-    control::{DataPlan, Managers, Setup, Store, Unknown},
+    control::{DataPlan, Managers, Setup, Store, Unknown, WriteQuorum},
     driver::{
         ClusterDriver, ClusterLimits, ClusterNode, Demoted, DriverError, Moved, Shard, StoreStatus,
         Switchover, SwitchoverControl,
@@ -326,6 +326,12 @@ impl Store for Handle {
             |world: &mut World| world.servers[server].lacks_offset && world.servers[server].data.offset > 0;
         let has_data_from_log = self.query(server, Operation::Read, is_from_log).await.unwrap_or(false);
         Origin { has_data_from_log, ..Origin::default() }
+    }
+
+    async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
+        let world = self.lock();
+        let server = store.map_or(self.node, |store| at_port(store.port()));
+        Ok(WriteQuorum { needed: world.setup.replicas_min, good: world.good_replicas(server).count() })
     }
 
     async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {

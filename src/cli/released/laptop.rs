@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, FromArgMatches, Subcommand, parser::ValueSource};
 
-use super::upgrade::UpgradeArgs;
+use super::upgrade::{UpgradeArgs, UpgradeCommand};
 use crate::cli::{
     Failure, on_hosts,
     routing::SidecarCommand,
@@ -43,7 +43,9 @@ impl Target {
             Some(("tap", own)) => SidecarCommand::Tap(placed(own)?),
             Some(("audit", own)) => SidecarCommand::Audit(placed(own)?),
             Some(("translate", own)) => SidecarCommand::Translate(placed(own)?),
-            Some(("upgrade", own)) if has(innermost(own), "yes") => SidecarCommand::Upgrade(placed(own)?),
+            Some(("upgrade", own)) if has(innermost(own), "yes") || !is_released(own) => {
+                SidecarCommand::Upgrade(placed(own)?)
+            }
             Some(("upgrade", own)) => {
                 SidecarCommand::Upgrade(upgrade::Arguments::from(read::<UpgradeArgs>(own)?).into())
             }
@@ -51,6 +53,10 @@ impl Target {
         };
         command.run_at(Some(&self), operator).await
     }
+}
+
+fn is_released(upgrade: &ArgMatches) -> bool {
+    upgrade.subcommand_name().is_some_and(UpgradeCommand::has_subcommand)
 }
 
 fn innermost(given: &ArgMatches) -> &ArgMatches {

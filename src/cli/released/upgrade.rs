@@ -51,7 +51,9 @@ impl From<UpgradeCommand> for Action {
         let manner = Manner { watch: false, yes: true };
         match command {
             UpgradeCommand::Plan(args) => Self::Plan(args),
-            UpgradeCommand::Start(args) => Self::Start(Start { args, yes: true, dry_run: false }),
+            UpgradeCommand::Start(args) => {
+                Self::Start(Start { args, yes: true, dry_run: false, waive: Vec::new() })
+            }
             UpgradeCommand::Status(args) => Self::Status(args),
             UpgradeCommand::Pause(args) => Self::Pause(args),
             UpgradeCommand::Resume(args) => Self::Resume { args, manner },

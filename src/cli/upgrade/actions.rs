@@ -1,6 +1,7 @@
 //! The subcommands of `segue upgrade`. Each embeds its released arguments, beside those that were added later.
 
 use clap::{Args, Subcommand};
+use segue_api::cause_code::CauseCode;
 use segue_ops::deploy::Cluster;
 
 use super::{
@@ -75,6 +76,14 @@ pub enum Action {
     Explain(ShowArgs),
     /// Print the record of the latest upgrade in Markdown, for a change ticket.
     Report(ActionArgs),
+    /// Skip a check for the rest of the running upgrade and its rollback. The report records this.
+    Waive {
+        /// Code of the check, as shown by `explain`.
+        #[arg(value_name = "CODE", required = true, value_parser = CauseCode::waiver, value_delimiter = ',')]
+        checks: Vec<CauseCode>,
+        #[command(flatten)]
+        args: ActionArgs,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
@@ -87,6 +96,9 @@ pub struct Start {
     /// Show the plan, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
+    /// Checks to skip in this upgrade and its rollback, such as min-replicas. The report records them.
+    #[arg(long, value_name = "CODE,…", value_parser = CauseCode::waiver, value_delimiter = ',')]
+    pub waive: Vec<CauseCode>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -123,7 +135,9 @@ impl Action {
             Self::Plan(args) => &mut args.admin,
             Self::Start(start) => &mut start.args.request.admin,
             Self::Status(args) | Self::Explain(args) => &mut args.admin,
-            Self::Pause(args) | Self::Abort(args) | Self::Report(args) => &mut args.admin,
+            Self::Pause(args) | Self::Abort(args) | Self::Report(args) | Self::Waive { args, .. } => {
+                &mut args.admin
+            }
             Self::Resume { args, .. } | Self::Finalize { args, .. } => &mut args.action.admin,
             Self::Rollback { args, .. } => &mut args.action.admin,
         }

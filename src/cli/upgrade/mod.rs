@@ -63,6 +63,15 @@ pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failu
             watch::run(&args.admin.sidecar()?, args.json, View { details: args.details }, &caller, None).await
         }
         Action::Status(args) => status(args, View::status).await,
+        Action::Waive { checks, args } => {
+            let body = json!({ "who": caller.user, "waive": checks });
+            let response = post_action(&args.admin.sidecar()?, "waive", body).await?;
+            print_answer(
+                &response,
+                args.json,
+                "waived; if the upgrade is paused, continue with segue upgrade resume",
+            )
+        }
         Action::Explain(args) => explain(args).await,
         Action::Report(args) if args.json => {
             let response = client::get(&args.admin.sidecar()?, report::PATH).await?;
@@ -148,8 +157,12 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
     if !args.json {
         print_prose(&render::rehearsal(&before)).map(drop)?;
     }
-    let body = serde_json::to_vec(&args.request(caller.user.clone())).map_err(Failure::failed)?;
-    let response = client::request(&admin, Method::POST, "/v1/upgrade/start", body).await?;
+    let mut body = json!(args.request(caller.user.clone()));
+    // Older sidecars reject the field.
+    if !start.waive.is_empty() {
+        body["waive"] = json!(start.waive);
+    }
+    let response = post_action(&admin, "start", body).await?;
     if let Some(waiting) = Waiting::for_new(*waiting, &before, &caller.hosts) {
         return waiting.run(&admin, Goal::UPGRADED, args.json).await;
     }

@@ -110,6 +110,11 @@ impl Record {
         if !dropped.is_empty() {
             rows.push(("Dropped nodes", dropped.join(", ")));
         }
+        let waived: Vec<_> =
+            self.status.facts.iter().flat_map(|facts| &facts.waived).map(|code| code.label()).collect();
+        if !waived.is_empty() {
+            rows.push(("Waived checks", waived.join(", ")));
+        }
         let omitted = report.losses.saturating_sub(report.rollback_only);
         rows.push(("Content omitted for older nodes", loss_count(omitted)));
         rows.push(("Content that only a rollback loses", loss_count(report.rollback_only)));

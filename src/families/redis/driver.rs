@@ -14,7 +14,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
-    control::{DataPlan, ManagerProcess, Managers, Setup, Store},
+    control::{DataPlan, ManagerProcess, Managers, Setup, Store, WriteQuorum},
     directory::{DriverOptions, NodeDirectory},
     driver::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
@@ -219,6 +219,14 @@ impl Store for RedisDriver {
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
         let Some(options) = self.options_of(store).await else { return Origin::default() };
         origin::query(&options).await
+    }
+
+    async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
+        let options = match store {
+            Some(store) => self.directory.connect_options(store).await,
+            None => self.directory.own_options().await?,
+        };
+        write_refusal::quorum(&options).await.map_err(not_yet(&options))
     }
 
     async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {

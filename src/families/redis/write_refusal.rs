@@ -1,11 +1,13 @@
 //! Detects when a reachable master is rejecting client writes, or a replica is rejecting writes from its master's scripts.
 
-use segue_store::driver::ConnectOptions;
+use segue_store::{control::WriteQuorum, driver::ConnectOptions};
 
 use super::{
     connection::{Connection, StoreError},
+    effective::config_command,
     info::Info,
     pool,
+    settings::REPLICAS,
 };
 
 /// If a replica is rejecting writes from its master's scripts, returns the reason and the remedy. All other replicated commands
@@ -66,6 +68,23 @@ pub async fn reason(options: &ConnectOptions) -> Result<Option<Refusal>, StoreEr
         }
     }
     Ok(reason_in(&info, settings.each_ref().map(Option::as_deref)))
+}
+
+/// Reads `min-replicas-to-write`, and the number of replicas that count towards it.
+///
+/// # Errors
+/// Fails if the server doesn't respond, or if the setting is in effect and can't be read.
+pub async fn quorum(options: &ConnectOptions) -> Result<WriteQuorum, StoreError> {
+    let info = pool::info(options, "replication").await?;
+    // The server reports this field only while the setting is in effect.
+    let Some(good) = info.get("min_slaves_good_slaves").and_then(|good| good.parse().ok()) else {
+        return Ok(WriteQuorum::default());
+    };
+    let mut server = Connection::open(options).await?;
+    let config = config_command(&mut server).await?;
+    let (_name, needed): (String, usize) =
+        server.ask(redis::Cmd::new().arg(&*config).arg("GET").arg(REPLICAS)).await?;
+    Ok(WriteQuorum { needed, good })
 }
 
 const SETTINGS: [&str; 3] = ["stop-writes-on-bgsave-error", "save", "min-replicas-to-write"];

@@ -31,6 +31,11 @@ pub async fn check(
             .follows
             .and_then(|source| config.peer_at(&source))
             .is_some_and(|source| Some(&source.id) != master.as_ref());
+        let may_succeed = !is_chained && !own.is_reserve && upgrade.strategy.master_restart.is_none();
+        if own.is_master || may_succeed {
+            let replicas = shard.iter().filter(|node| Some(*node) != master.as_ref()).count();
+            check_quorum(&config.node.id, &*driver, replicas, to.is_some(), findings).await;
+        }
         match upkeep
             .readiness(&preflight::roles(
                 config,
@@ -90,6 +95,24 @@ pub async fn check(
         None => findings.result("start", node, problem, &fine, "correct that before the upgrade"),
     }
     Ok(())
+}
+
+/// Checks that the server would accept writes as a master while one replica restarts. The finding is only a note unless an upgrade
+/// `is_planned`, so that Segue can still be deployed.
+async fn check_quorum(
+    node: &PeerName,
+    driver: &dyn Store,
+    replicas: usize,
+    is_planned: bool,
+    findings: &mut Findings,
+) {
+    match preflight::quorum_obstacle(node, driver, replicas, replicas.min(1)).await {
+        Some(obstacle) if is_planned => {
+            findings.failed("min-replicas", node, obstacle.problem, obstacle.remedy)
+        }
+        Some(obstacle) => findings.note("min-replicas", node, obstacle.problem, &obstacle.remedy),
+        None => {}
+    }
 }
 
 /// Adds a note if this node is a master and all its replicas run on the same host, which then holds every copy of the data.

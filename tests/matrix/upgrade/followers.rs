@@ -44,3 +44,31 @@ fn a_store_that_can_not_follow_the_new_master_holds_up_the_stop_only_for_a_while
     ensure!(journal.contains(GIVEN_UP), "the journal does not name the missing replica: {journal}");
     Ok(())
 }
+
+#[test]
+fn a_replica_that_the_master_needs_is_stopped_only_with_a_waiver() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    let require = |replicas: usize| -> Result<()> {
+        Ok(command!("CONFIG", "SET", "min-replicas-to-write", replicas)
+            .exec(&mut client::connect(lab.stores[0].port)?)?)
+    };
+    require(2)?;
+    let (exit, found) = super::leave::segue(&lab, 0, &["check", "--live", "--to", "redis-8.0"])?;
+    ensure!(exit == 1 && found.contains("FAILED  min-replicas"), "{found}");
+    lab.start_upgrade(0, "redis-8.0")?;
+    assert_eq!(lab.await_phase("failed")?["facts"]["halt"], "min-replicas");
+
+    require(1)?;
+    lab.command(0, &["start", "--to", "redis-8.0", "--hold-before-master", "--waive", "gate-losses"])?;
+    lab.await_status("the master is next", |status| status["transaction"]["paused"].is_object())?;
+    require(2)?;
+    lab.command(0, &["rollback"])?;
+    lab.await_status("the stop waits", |status| status["causes"][0]["code"] == "min-replicas")?;
+    command!("SET", "key", "value").exec(&mut client::connect(lab.stores[0].port)?)?;
+
+    lab.command(1, &["waive", "min-replicas"])?;
+    lab.await_phase("rolled-back")?;
+    let report = lab.command(0, &["report"])?;
+    ensure!(report.contains("| Waived checks | gate-losses, min-replicas |"), "{report}");
+    Ok(())
+}

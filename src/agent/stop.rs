@@ -1,0 +1,220 @@
+//! The stop step. Immediately before it stops the server, it observes the cluster and consults the [`guard`].
+
+use futures_util::future::join_all;
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_core::PeerName;
+use segue_store::{
+    cause::{Cause, DriverError, StepError},
+    driver::StoreStatus,
+};
+use segue_upgrade::{
+    added::AddedEntry,
+    transaction::{Phase, Transaction},
+};
+
+use super::{
+    Agent,
+    guard::{self, Master, Objection, Observation, Quorum},
+    steps::{StepContext, StepRun},
+};
+
+impl Agent {
+    pub(super) async fn stop_store(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        self.yield_leadership().await;
+        let own = context.driver.status().await;
+        if !run.hook_done {
+            self.check_role_has_moved(context)?;
+            match own {
+                Ok(own) => self.await_clearance(context, own, run).await?,
+                Err(_) if self.is_early(run.action, context) => self.await_return(context).await?,
+                Err(_) => {}
+            }
+        }
+        self.run_once(&context.upgrade.hooks.stop, context, run).await?;
+        match context.driver.status().await {
+            Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
+                Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
+            }
+            Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
+            Err(_) => Ok(()),
+        }
+    }
+
+    fn check_role_has_moved(&self, context: &StepContext) -> Result<(), StepError> {
+        if context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
+            return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
+        }
+        Ok(())
+    }
+
+    /// Prepares to stop the running server, and succeeds once nothing objects.
+    async fn await_clearance(
+        &self,
+        context: &StepContext,
+        own: StoreStatus,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        if self.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
+            self.repeat_gate(run).await;
+            return Err(StepError::not_yet(
+                "another node has stopped answering, so the health checks are repeated",
+            ));
+        }
+        if !run.stop_prepared {
+            // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
+            self.consult_guard(context, run).await?;
+            self.prepare_stop(context, &own, run).await?;
+            run.stop_prepared = true;
+            run.stopped_run = own.run_id;
+        }
+        self.check_shards(context, run.step).await?;
+        if self.has_gained_slots(context) {
+            return Err(StepError::failed(
+                "this master has got slots since the upgrade began: move them away again",
+            ));
+        }
+        self.consult_guard(context, run).await
+    }
+
+    /// Returns whether the server was to be restarted in place as a master without slots, and now has some.
+    fn has_gained_slots(&self, context: &StepContext) -> bool {
+        self.keeps_role(context)
+            && context.transaction.topology.has_shards()
+            && context.driver.cluster().is_some_and(|cluster| !cluster.empty_masters().contains(&self.node))
+    }
+
+    async fn consult_guard(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let StepContext { driver, transaction, .. } = context;
+        // The servers are observed last, because the hook must run within the lease.
+        let misled_clients = self.master_hook_obstacle(context).await;
+        let observed_at = self.clock.uptime();
+        let own = driver.status().await?;
+        let outdated_manager = driver.managers().known().into_iter().find(|manager| manager.names_own_store);
+        let seen = Observation {
+            is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
+            is_unexpected_master: own.is_master && !self.keeps_role(context),
+            is_saving: own.is_saving,
+            outdated_manager: outdated_manager.map(|manager| manager.description),
+            needed_manager: driver.managers().needed(),
+            misled_clients,
+            master: self.observe_master(context, &own).await,
+        };
+        let objections = guard::objections(seen, transaction.strategy.step_time_max);
+        let waited = self.time_waited(run.action, context);
+        let is_waived = |cause: &Cause| cause.any_code().is_some_and(|code| transaction.waives(code));
+        let stands = |objection: &&Objection| waited < objection.patience && !is_waived(&objection.cause);
+        if let Some(Objection { cause, .. }) = objections.iter().find(stands) {
+            self.leave_to_gate(cause, context, run).await;
+            return Err(StepError::NotYet(cause.clone()));
+        }
+        self.check_lease(observed_at)?;
+
+        for Objection { cause, .. } in objections {
+            let line = format!("stopping the server although {cause}");
+            run.output.retain(|earlier| *earlier != line);
+            run.output.push(line);
+        }
+        Ok(())
+    }
+
+    /// Returns to the node's gate if a cause persists that the gate checks too. A stop that times out would take the node back,
+    /// whereas a gate pauses the upgrade.
+    async fn leave_to_gate(&self, cause: &Cause, context: &StepContext, run: &StepRun<'_>) {
+        let gated = [CauseCode::MIN_REPLICAS, Code::GateManager.into()];
+        if cause.any_code().is_some_and(|code| gated.contains(&code))
+            && !self.is_early(run.action, context)
+            && context.transaction.may_repeat_gate(run.action)
+        {
+            self.repeat_gate(run).await;
+        }
+    }
+
+    async fn repeat_gate(&self, run: &StepRun<'_>) {
+        if let Ok(entry) = (AddedEntry::RepeatGate { stop: run.action.id }).wrap(self.now()) {
+            let _logged = self.propose(entry).await;
+        }
+    }
+
+    async fn observe_master(&self, context: &StepContext, own: &StoreStatus) -> Option<Master> {
+        let StepContext { driver, transaction, .. } = context;
+        let node =
+            transaction.topology.master_of(&self.node).filter(|master| self.store_of(master).is_some())?;
+        let status =
+            self.probe(&**driver, node).await.filter(|status| status.is_master && !transaction.is_held(node));
+        let quorum = if status.is_some() {
+            self.quorum_without_batch(context, node).await
+        } else {
+            Ok(Quorum::default())
+        };
+        let mut master =
+            Master { node: node.clone(), is_missing: false, followers: None, quorum, is_linked: own.link_up };
+        // A master that is restarted in place is never replaced, so no replica has to stay available for that.
+        if transaction.strategy.master_restart.is_none() {
+            master.is_missing = status.is_none();
+            master.followers =
+                status.and_then(|status| status.followers).zip(self.expected_followers(transaction, node));
+        }
+        Some(master)
+    }
+
+    /// Returns how many replicas should receive the master's stream, or `None` if all of them are being restarted.
+    fn expected_followers(&self, transaction: &Transaction, master: &PeerName) -> Option<usize> {
+        let is_reachable =
+            |node: &PeerName| transaction.topology.members.get(node).is_some_and(|member| member.reachable);
+        let stays = |node: &&PeerName| is_reachable(node) && !transaction.is_changing(node);
+        let staying = direct_replicas(transaction, master).filter(stays).count();
+        // The master's count includes this server.
+        let own = usize::from(transaction.upstream_of(&self.node) == Some(master));
+        (staying > 0).then_some(staying + own)
+    }
+
+    /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment.
+    pub(super) async fn quorum_without_batch(
+        &self,
+        context: &StepContext,
+        master: &PeerName,
+    ) -> Result<Quorum, DriverError> {
+        let StepContext { driver, transaction, .. } = context;
+        let quorum = driver.write_quorum(self.store_of(master).as_ref()).await?;
+        if quorum.needed == 0 {
+            return Ok(Quorum::default());
+        }
+        // A replica that is being stopped may have been counted just before it went silent.
+        let may_be_counted = async |node: &PeerName| match self.probe(&**driver, node).await {
+            Some(status) => status.link_up,
+            None => !transaction.keeps_down(node),
+        };
+        let batch: Vec<_> =
+            direct_replicas(transaction, master).filter(|node| transaction.is_changing(node)).collect();
+        let counted = join_all(batch.into_iter().map(&may_be_counted)).await;
+        Ok(Quorum::without(quorum, counted.into_iter().map(usize::from).sum()))
+    }
+
+    /// Makes the step wait if this node's server is down and the node recorded as master has become a replica. This node's server
+    /// may have been promoted before it crashed, in which case it holds the latest writes.
+    async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
+        let master = context.transaction.topology.master_of(&self.node);
+        let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
+        match self.probe(&*context.driver, master).await {
+            Some(status) if !status.is_master => Err(StepError::not_yet(format!(
+                "the server is down and may have the latest writes, because {master} is no longer master"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(super) fn direct_replicas<'a>(
+    transaction: &'a Transaction,
+    master: &'a PeerName,
+) -> impl Iterator<Item = &'a PeerName> {
+    let shard = transaction.topology.shard_of(master);
+    let members = transaction.topology.members.iter().filter(move |(_, member)| member.shard == shard);
+    members
+        .map(|(node, _)| node)
+        .filter(move |node| *node != master && transaction.upstream_of(node) == Some(master))
+}
