@@ -6,6 +6,7 @@
 //! | [`clock`], [`environment`] | time, the relay and the hooks, all of which the simulation replaces |
 //! | `executor` | claims, runs and reports the steps that are pending for this node |
 //! | `steps` | steps that run a hook or wait for the server to be in sync |
+//! | [`placeholders`] | the releases that a hook's command line can refer to |
 //! | `converge` | repeats earlier steps whose effect has been undone |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the remaining steps |
 //! | `start_check` | verifies that a release can start before the server is stopped |
@@ -58,6 +59,7 @@ pub mod metrics;
 mod node_report;
 mod old_store;
 mod outside_replicas;
+pub mod placeholders;
 pub mod preflight;
 mod problems;
 mod progress;

@@ -27,7 +27,7 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{Agent, is_release};
+use super::{Agent, is_release, placeholders::ReleaseValues};
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -452,18 +452,18 @@ impl Agent {
         generation: Generation,
     ) -> String {
         let StepContext { driver, transaction, .. } = context;
-        if let Some(value) = self.config().own_value(placeholder) {
+        let releases = ReleaseValues {
+            release: &self.exact_release(context, generation),
+            from: &self.exact_release(context, Generation::Old),
+            to: &transaction.to,
+            data: data_action(&**driver, self.environment.protocol(), transaction, generation),
+        };
+        if let Some(value) = self.config().own_value(placeholder).or_else(|| releases.get(placeholder)) {
             return value;
         }
         let dial = self.upstream(transaction);
         let master = |part: fn(&StoreAddress) -> String| dial.as_ref().map_or_else(String::new, part);
         match placeholder {
-            Placeholder::Release => self.exact_release(context, generation).to_string(),
-            Placeholder::From => self.exact_release(context, Generation::Old).to_string(),
-            Placeholder::To => transaction.to.to_string(),
-            Placeholder::Data => {
-                data_action(&**driver, self.environment.protocol(), transaction, generation).to_owned()
-            }
             Placeholder::Master => master(ToString::to_string),
             Placeholder::MasterHost => master(|master| master.host().to_owned()),
             Placeholder::MasterPort => master(|master| master.port().to_string()),
@@ -503,20 +503,16 @@ fn is_restart_due(silence: Duration, time_left: Duration) -> bool {
     silence >= SILENCE_MAX.min(time_left) && time_left >= REPORT_TIME
 }
 
-/// Returns the value of the hooks' `{data}` placeholder, which specifies whether the server's existing data files are kept or
-/// moved aside when it switches to the `target` release.
+/// Returns whether the server's data files are kept or moved aside when it switches to the `target` release.
 fn data_action(
     driver: &dyn Store,
     protocol: &dyn Protocol,
     transaction: &Transaction,
     target: Generation,
-) -> &'static str {
+) -> DataPlan {
     let reader = release_of(transaction, target);
     let writer = if target == Generation::New { &transaction.from } else { &transaction.to };
-    match driver.data_plan(protocol, writer, reader) {
-        DataPlan::Keep => Placeholder::KEEP,
-        DataPlan::SetAside => Placeholder::MOVE,
-    }
+    driver.data_plan(protocol, writer, reader)
 }
 
 pub const fn release_of(transaction: &Transaction, generation: Generation) -> &Release {
@@ -551,11 +547,11 @@ mod tests {
     #[test]
     fn data_that_the_other_release_can_read_is_kept() {
         for (from, to, upgrade, rollback) in [
-            ("redis-6.0", "redis-8.0", "keep", "move"),
-            ("redis-7.0", "valkey-8.1", "keep", "move"),
-            ("redis-8.0", "valkey-9.1", "move", "move"),
-            ("valkey-9.1", "redis-8.0", "move", "move"),
-            ("redis-8.0", "redis-99.0", "keep", "move"),
+            ("redis-6.0", "redis-8.0", DataPlan::Keep, DataPlan::SetAside),
+            ("redis-7.0", "valkey-8.1", DataPlan::Keep, DataPlan::SetAside),
+            ("redis-8.0", "valkey-9.1", DataPlan::SetAside, DataPlan::SetAside),
+            ("valkey-9.1", "redis-8.0", DataPlan::SetAside, DataPlan::SetAside),
+            ("redis-8.0", "redis-99.0", DataPlan::Keep, DataPlan::SetAside),
         ] {
             let releases = (from.parse().unwrap(), to.parse().unwrap());
             let transaction = Transaction::begin(

@@ -58,7 +58,7 @@ fn check_programs(config: &Config, upgrade: &Upgrade, search_path: Option<&OsStr
     }
     if upgrade.hooks.save_snapshot.is_none() {
         let text = "there is no hook save_snapshot, so nothing keeps a snapshot from before the upgrade";
-        findings.note("hook", node, text, "see save_snapshot in docs/hooks.md");
+        findings.note("hook", node, text, "see save_snapshot in docs/configuration.md");
     }
     let DriverKind::Exec(commands) = &upgrade.driver else { return };
     let commands = [

@@ -1,9 +1,12 @@
 //! Runs this node's upgrade preflight checks: that the server can take on each role, and that both releases start.
 
-use segue_agent::preflight;
-use segue_config::Config;
+use segue_agent::{placeholders::ReleaseValues, preflight};
+use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
-use segue_hosts::helper::{Event, Request, Task};
+use segue_hosts::{
+    helper::{Event, Request, Task},
+    hooks,
+};
 use segue_store::{control::Store, upkeep::Readiness};
 
 use super::findings::Findings;
@@ -29,7 +32,8 @@ pub async fn check(
         note_shared_host(config, &shard, master.as_ref(), findings);
         let is_chained = own
             .follows
-            .and_then(|source| config.peer_at(&source))
+            .as_ref()
+            .and_then(|source| config.peer_at(source))
             .is_some_and(|source| Some(&source.id) != master.as_ref());
         let may_succeed = !is_chained && !own.is_reserve && upgrade.strategy.master_restart.is_none();
         if own.is_master || may_succeed {
@@ -63,14 +67,25 @@ pub async fn check(
             Err(error) => findings.failed("roles", node, error, "correct that before the upgrade"),
         }
     }
+    if let Some(to) = to
+        && let Some(protocol) = servers.protocol.as_deref()
+        && let Some(from) = protocol.recognize(&own.store, &own.version)
+        && !from.belongs_to(to)
+    {
+        // As in an upgrade, the old release includes its patch level only if that is what changes.
+        let from = if from.short() == to.short() { from } else { from.short() };
+        for (release, writer) in [(to, &from), (&from, to)] {
+            let values =
+                ReleaseValues { release, from: &from, to, data: driver.data_plan(protocol, writer, release) };
+            try_start_hook(config, upgrade, &values, findings).await?;
+        }
+    }
     let Some(host) = &upgrade.host else {
-        if let Some(to) = to {
-            findings.note(
-                "start",
-                node,
-                format_args!("{to} was not tried, because hooks install it"),
-                "the hook check_start tries it in the preflight",
-            );
+        if let Some(to) = to
+            && upgrade.hooks.check_start.is_none()
+        {
+            let text = format!("{to} was not tried, because hooks install it");
+            findings.note("start", node, text, "add the hook check_start");
         }
         return Ok(());
     };
@@ -94,6 +109,29 @@ pub async fn check(
         }
         None => findings.result("start", node, problem, &fine, "correct that before the upgrade"),
     }
+    Ok(())
+}
+
+/// Runs the operator's `check_start` hook, if there is one.
+async fn try_start_hook(
+    config: &Config,
+    upgrade: &Upgrade,
+    values: &ReleaseValues<'_>,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let Some(hook) = upgrade.hooks.check_start.as_ref().filter(|hook| !hook.is_built_in()) else {
+        return Ok(());
+    };
+    // In the state directory, this would stop a hook that the sidecar is running.
+    let notes = tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir()))?;
+    let value =
+        |placeholder| config.own_value(placeholder).or_else(|| values.get(placeholder)).unwrap_or_default();
+    let (_output, ended) = hooks::run("check", hook, value, notes.path(), &|| upgrade.hooks.time_max).await;
+
+    let release = values.release;
+    let problem = ended.err().map(|why| config.hide_secrets(&format!("{release} would not start: {why}")));
+    let fine = format!("the hook check_start accepts {release}");
+    findings.result("start", &config.node.id, problem, &fine, "correct that before the upgrade");
     Ok(())
 }
 

@@ -211,6 +211,13 @@ fn the_hook_check_start_refuses_an_upgrade_and_a_rollback() -> Result<()> {
     }
     let refuse = "case $0 in redis-6*) echo 'bad line 7'; exit 1 ;; esac; exit 0";
     lab.override_hook(2, "check_start", refuse)?;
+    for (number, problem) in
+        [(1, None), (2, Some("redis-6.0 would not start: sh ended with exit status: 1: bad line 7"))]
+    {
+        let (exit, found) =
+            super::leave::segue(&lab, number, &["check", "--live", "--to", "redis-8.0", "--json"])?;
+        ensure!(problem.map_or(exit == 0, |problem| exit == 1 && found.contains(problem)), "{found}");
+    }
     lab.start_upgrade(0, "redis-8.0")?;
     let expected = "redis-6.0 would not start on n3: sh ended with exit status: 1: bad line 7";
     let reason = lab.await_phase("failed")?["transaction"]["reason"].to_string();
