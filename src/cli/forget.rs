@@ -5,6 +5,7 @@ use segue_api::{facts::FullStatus, upgrade::UpgradeStatus};
 use segue_ops::{
     client::{self, Sidecar},
     deploy::{self, Inventory},
+    leave,
 };
 use serde_json::json;
 
@@ -75,6 +76,12 @@ pub async fn run(
 
 /// Sends the request to forget `node`, and returns the updated upgrade status.
 async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<FullStatus, Failure> {
+    if leave::lost_partner(&fetch_status(sidecar).await?.main) == Some(node) {
+        let way_out = leave::way_out_without(&escape_control(node));
+        return Err(Failure::failed(format_args!(
+            "one of two sidecars has no majority to drop the other. {way_out}"
+        )));
+    }
     let body = json!({ "who": who, "node": node }).to_string();
     client::request(sidecar, Method::POST, "/v1/upgrade/forget", body.into()).await?;
     fetch_status(sidecar).await

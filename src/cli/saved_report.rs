@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use segue_base::atomic_file;
-use segue_ops::{Error, deploy::Cluster};
+use segue_ops::{Error, deploy::Cluster, leave};
 
 use super::{
     Failure,
@@ -31,7 +31,7 @@ impl Saved {
     }
 }
 
-/// Fetches the record of the latest upgrade, or returns `None` if no upgrade has finished. A failure only causes a warning, because
+/// Fetches the record of the latest upgrade, or returns `None` if none has finished or is being abandoned. A failure only causes a warning, because
 /// a broken sidecar must remain removable. Call this before the confirmation, so that the operator can still decline.
 pub async fn fetch(cluster: &Cluster, operator: &Operator) -> Option<Record> {
     try_fetch(cluster, operator).await.unwrap_or_else(|failure| {
@@ -45,8 +45,14 @@ async fn try_fetch(cluster: &Cluster, operator: &Operator) -> Result<Option<Reco
     let connection = Connection::open(cluster, None, Access::Read, operator).await?;
     let sidecar = connection.sidecar();
     let status = fetch_status(&sidecar).await?;
-    if status.transaction.as_ref().is_none_or(|transaction| !transaction.over) {
-        return Ok(None);
+    let Some(transaction) = &status.transaction else { return Ok(None) };
+    if !transaction.over {
+        if leave::lost_partner(&status).is_none() || cluster.hosts.len() > 1 {
+            return Ok(None);
+        }
+        progress::notify(
+            "warning: this abandons the open upgrade. The server keeps its current release, and can't be rolled back",
+        );
     }
     Record::fetch_for(&sidecar, status).await.map(Some)
 }

@@ -7,7 +7,7 @@ use segue_api::{
     facts::FullStatus,
     upgrade::{NodeRole, PendingStatus, TransactionStatus, UpgradeNode},
 };
-use segue_ops::escape_control;
+use segue_ops::{escape_control, leave};
 use segue_upgrade::{
     phase_kind::PhaseKind,
     steps::{Generation, Step},
@@ -91,7 +91,10 @@ fn missing_sidecars(status: &FullStatus) -> Option<Cause> {
     if unreachable.is_empty() {
         return None;
     }
-    let if_lost = "Drop a node that is gone for good with segue upgrade forget NODE";
+    let if_lost = match leave::lost_partner(status) {
+        Some(partner) => leave::way_out_without(&escape_control(partner)),
+        None => "Drop a node that is gone for good with segue upgrade forget NODE".to_owned(),
+    };
     let remedy = format!("start them; they then continue with the steps of their nodes. {if_lost}");
     Some(Cause::new(Code::SidecarSilent.label(), silent_sidecars(&unreachable.join(", ")), remedy))
 }

@@ -15,7 +15,7 @@ use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
 use segue_store::{control::Store, driver::StoreStatus};
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -140,7 +140,14 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
         Error::failed(format_args!("{error}; {hint}"))
     })?;
     let status: UpgradeStatus = typed(response)?;
-    let Some(open) = status.transaction.filter(|transaction| !transaction.over) else { return Ok(()) };
+    let Some(open) = status.transaction.as_ref().filter(|transaction| !transaction.over) else {
+        return Ok(());
+    };
+    // By removing the peer from the config, the operator has declared it lost. A switchover could leave this server paused.
+    let is_switching = open.pending.iter().any(|pending| pending.step == Step::MoveMaster.label());
+    if lost_partner(&status).is_some() && config.peers.is_empty() && !is_switching {
+        return Ok(());
+    }
     let remedy = match PhaseKind::of(&open.phase) {
         _ if open.paused.is_some() => "it is paused, and segue upgrade explain shows how to continue",
         _ if status.nodes.iter().any(|node| !node.reachable) => {
@@ -157,6 +164,24 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
         open.id,
         escape_control(&open.phase)
     )))
+}
+
+/// Returns the other member of a mesh of two, if it doesn't answer. Nothing can be agreed without it, not even to drop it.
+#[must_use]
+pub fn lost_partner(status: &UpgradeStatus) -> Option<&str> {
+    let pair @ [_, _] = &*status.mesh.members else { return None };
+    pair.iter()
+        .find(|member| member.votes && !member.reachable && member.id != status.node)
+        .map(|member| &*member.id)
+}
+
+/// Explains how to get out of a mesh of two once `partner` is lost.
+#[must_use]
+pub fn way_out_without(partner: &str) -> String {
+    format!(
+        "If {partner} is gone for good, make the remaining server a master, and run segue remove --skip {partner}; without segue deploy, \
+         delete that [[peer]] and run segue leave. The server keeps its current release, and an open upgrade can't be rolled back afterwards"
+    )
 }
 
 /// Checks that all servers run the same release, and so can replicate without translation.

@@ -454,3 +454,13 @@ fn every_obstacle_is_explained_with_a_remedy() {
     assert!(remedy.contains("freeing space in state.dir"), "{remedy}");
     assert!(render::status(&isolated).contains("\nn1 has dropped out of the mesh: "));
 }
+
+#[test]
+fn the_survivor_of_two_sidecars_gets_advice_that_needs_no_majority() {
+    let mut status = upgrading();
+    status.mesh.members[1].reachable = false;
+    assert!(render::explain(&status).contains("segue upgrade forget"));
+    status.mesh.members.truncate(2);
+    let text = render::explain(&status);
+    assert!(text.contains("segue remove --skip n2") && !text.contains("segue upgrade forget"), "{text}");
+}
