@@ -15,14 +15,7 @@
 //!
 //! # Adding to the interface
 //!
-//! Most released types are exhaustive and can't be extended, so additions go in these places instead:
-//!
-//! | addition | frozen type | place |
-//! |---|---|---|
-//! | command | `Command`, `UpgradeCommand` | a variant in `cli/added.rs`, with its logic in `ops` and its JSON pinned in `tests/compat` |
-//! | flag of a released command | its `…Args` | an argument attached by `cli::laptop::command`, like `--cluster` |
-//! | config key | `Config` and its tables | read with its table, and stored in `config/additions.rs`. A reload replaces all additions. |
-//! | entry of the agreed state | `Entry` | a variant in `upgrade/added.rs`, at a new format level. `State` can gain private fields. |
+//! Most released types are exhaustive and can't be extended. `docs/architecture.md` lists where additions go instead.
 //!
 //! Changing a `Config` key requires a restart unless `relay/reload.rs` applies it. A metric must be listed in its crate's
 //! `collectors`. Tests fail until the generated reference covers every command, key and metric.
