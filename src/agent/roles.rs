@@ -53,7 +53,8 @@ pub async fn run(agent: Arc<Agent>) {
     let mut polls = agent.polls.subscribe();
     while polls.changed().await.is_ok() {
         let polled = polls.borrow_and_update().clone();
-        if let Some(view) = polled.filter(|_| agent.is_current())
+        if let Some(view) = polled
+            && agent.is_current()
             && let Err(error) = roles.round(view).await
             && let Some(unsaid) = agent.log_allowed("roles")
         {
@@ -141,14 +142,16 @@ impl RoleLoop<'_> {
         let Some(dial) = agent.dial(master) else { return Ok(()) };
         let mut session =
             OptionFuture::from(driver.fencing().map(|fencing| fencing.open(None))).await.transpose()?;
-        let view =
-            agent.observe(driver, transaction.topology.master().filter(|_| !before.is_complete)).await?;
+        let only = if before.is_complete { None } else { transaction.topology.master() };
+        let view = agent.observe(driver, only).await?;
         require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
         agent.confirm(transaction).await?;
         agent.check_lease(view.at)?;
         let demoted =
             session.as_mut().map_or_else(|| driver.follow(&dial), |opened| opened.follow(&dial)).await?;
-        if let Some(mut session) = session.filter(|_| transaction.is_held(&agent.node)) {
+        if let Some(mut session) = session
+            && transaction.is_held(&agent.node)
+        {
             session.release().await?;
             agent.change_role(transaction, 0, RoleChange::Release(agent.node.clone())).await?;
         } else if let Some(Demoted { writes }) = demoted {
@@ -173,9 +176,11 @@ impl RoleLoop<'_> {
         let term = transaction.term() + u64::from(transaction.authority().is_some());
         let mut sessions = self.fence(before, master).await?;
         let mut view = agent.observe(driver, None).await?;
-        // A promotion may be on its way to a server that was not fenced.
-        for (node, server) in view.servers.iter_mut().filter(|_| driver.fencing().is_some()) {
-            server.take_if(|server| !server.is_master && !sessions.contains_key(node));
+        // A replica that couldn't be fenced may still receive an earlier promotion, so it counts as unreachable.
+        if driver.fencing().is_some() {
+            for (node, server) in &mut view.servers {
+                server.take_if(|server| !server.is_master && !sessions.contains_key(node));
+            }
         }
         let transaction = &view.transaction;
         let action = Action::Promote(master.clone());

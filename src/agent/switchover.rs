@@ -40,7 +40,7 @@ impl Agent {
         let missing = Cause::MissingPeer { node: self.node.clone(), peer: target.clone() };
         let (to, dial) = self.store_of(target).zip(self.dial(target)).ok_or(StepError::Failed(missing))?;
         let own = match driver.status().await {
-            // A server that is down misleads no client.
+            // The role has moved, and an old master that is down has no clients left to redirect.
             Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
             own => own?,
         };
@@ -71,7 +71,9 @@ impl Agent {
             self.record_pause(pause).await;
         }
         run.output.extend(impact.and_then(|impact| impact.disconnections()));
-        if let Some(effect) = route.and_then(ClientRoute::effect).filter(|_| moved.is_ok()) {
+        if let Some(effect) = route.and_then(ClientRoute::effect)
+            && moved.is_ok()
+        {
             run.output.push(format!("the role has left {}: {effect}", self.node));
         }
         match moved {
@@ -142,6 +144,14 @@ enum Demotion {
     Unsaved(String),
 }
 
+/// The entry with which the mesh confirms that this sidecar is still in charge.
+enum Proof {
+    /// Records that the switchover to the server with this run ID has begun.
+    Begin { successor_run: Option<String> },
+    /// Claims the action again.
+    Claim,
+}
+
 impl Mover<'_> {
     async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
         let &Self { agent, target, ref own, .. } = self;
@@ -163,7 +173,7 @@ impl Mover<'_> {
                 return Err(StepError::not_yet(format!("{target} is still writing its data files")));
             }
             agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
-            // Not earlier, because an election would delay the sidecars that are restoring a master.
+            // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
         }
         driver.switch_over(switchover, self).await
@@ -196,17 +206,20 @@ impl Mover<'_> {
     }
 
     /// Renews the lease, the short period in which this sidecar may change roles. Renewal fails if another server claims to be
-    /// master, or if the mesh has made a newer role decision. If `successor_run` is set, this also records in the agreed state
-    /// that the switchover to the server with that run ID has begun. Otherwise, it claims the action again.
-    async fn renew(&self, successor_run: Option<Option<String>>) -> bool {
+    /// master, or if the mesh has made a newer role decision.
+    async fn renew(&self, proof: Proof) -> bool {
         let Self { agent, context, action, target, .. } = self;
         let view = agent.observe(&*context.driver, None).await.ok();
         let Some(view) = view.filter(|view| roles::is_undisputed(view, target)) else { return false };
         let manager_epoch = view.manager.map(|manager| manager.epoch);
         let term = context.transaction.term() + self.attempt.lock().terms;
-        let is_confirmed = match successor_run {
-            Some(run) => self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await,
-            None => agent.claim(action).await && agent.state().running().map(Transaction::term) == Some(term),
+        let is_confirmed = match proof {
+            Proof::Begin { successor_run: run } => {
+                self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
+            }
+            Proof::Claim => {
+                agent.claim(action).await && agent.state().running().map(Transaction::term) == Some(term)
+            }
         };
         self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
         is_confirmed && agent.check_lease(view.at).is_ok()
@@ -223,7 +236,7 @@ impl Mover<'_> {
 #[async_trait]
 impl Agreement for Mover<'_> {
     async fn begin(&self, run: Option<String>) -> bool {
-        self.renew(Some(run)).await
+        self.renew(Proof::Begin { successor_run: run }).await
     }
 
     async fn commit(&self) -> bool {
@@ -249,12 +262,13 @@ impl SwitchoverControl for Mover<'_> {
         }
         let log =
             |error: &_| tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
-        self.renew(None).await && agent.switchovers.record(transaction, target, own).inspect_err(log).is_ok()
+        self.renew(Proof::Claim).await
+            && agent.switchovers.record(transaction, target, own).inspect_err(log).is_ok()
     }
 
     async fn may_act(&self) -> bool {
         let observed_at = self.attempt.lock().observed_at;
-        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok()) || self.renew(None).await
+        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok()) || self.renew(Proof::Claim).await
     }
 
     fn agreement(&self) -> Option<&dyn Agreement> {

@@ -356,7 +356,7 @@ fn left_to_sidecars() -> StepError {
 /// this host uses to reach the old master.
 #[must_use]
 pub fn reachable_from(own: &StoreAddress, old: Option<&StoreAddress>) -> StoreAddress {
-    let towards = old.and_then(StoreAddress::socket_addr).filter(|_| own.is_loopback());
+    let towards = if own.is_loopback() { old.and_then(StoreAddress::socket_addr) } else { None };
     let source = towards.and_then(|old| net::source_ip(old).ok());
     source.map_or_else(|| own.clone(), |ip| SocketAddr::new(ip, own.port()).into())
 }

@@ -208,9 +208,10 @@ pub fn is_undisputed(view: &View, successor: &PeerName) -> bool {
 
 fn diagnose(view: &View, memory: &Memory) -> Finding {
     let Transaction { topology, phase, .. } = &view.transaction;
-    let Some(agreed) = topology.master().filter(|_| !topology.has_shards()) else {
+    if topology.has_shards() {
         return (Situation::Steady, None);
-    };
+    }
+    let Some(agreed) = topology.master() else { return (Situation::Steady, None) };
     let is_left_over = |node| view.is_held(node) || view.server(node).is_some_and(|server| server.is_parked);
     if phase.is_over() && !is_left_over(&view.node) && !is_left_over(agreed) {
         return after_upgrade(view, memory, agreed);
@@ -234,7 +235,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
             let abort = Action::Appoint(agreed.clone());
             (Situation::Switching, Some((abort, view.pause_time_max.saturating_add(TIMERS.takeover))))
         }
-        // Without its server, a sidecar hears no manager.
+        // A sidecar discovers managers through its own server, so it can't rule out a failover while that server is down.
         (situation, Some((Action::Promote(_), _))) if view.own().is_none() => (situation, None),
         finding => finding,
     }
@@ -255,7 +256,7 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if view.node != *agreed && view.is_serving(&view.node) {
         let action = match (memory.origin, &view.manager) {
             (Origin::Started, _) => follow(agreed),
-            // An unfenced switchover or the manager may have promoted it.
+            // This server may be the rightful master, promoted by an unfenced switchover or by a failover in progress.
             _ if is_successor && !view.is_fenced || is_busy => None,
             (_, Some(_)) if !is_behind => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
             _ => follow(agreed),
@@ -264,15 +265,17 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     }
     let promote = |wait| Some((Action::Promote(agreed.clone()), wait));
     if view.serving().any(|node| node != agreed) {
-        // The manager would demote the wrong one.
-        return (Situation::TwoMasters, promote(TIMERS.takeover).filter(|_| is_behind && !is_busy));
+        // A manager that has missed the switchover would demote the agreed master, unless a promotion announces it again.
+        let action = if is_behind && !is_busy { promote(TIMERS.takeover) } else { None };
+        return (Situation::TwoMasters, action);
     }
     // Other replicas move right after the commit, because the new master may need them to accept writes.
     let is_left_behind = !view.is_routed
         && !view.is_held(&view.node)
         && view.own().is_some_and(|own| !own.is_master && !own.is_parked);
     if view.is_held(agreed) && !is_left_behind {
-        return (Situation::Unfinished, promote(TIMERS.takeover).filter(|_| view.may_promote(agreed)));
+        let action = if view.may_promote(agreed) { promote(TIMERS.takeover) } else { None };
+        return (Situation::Unfinished, action);
     }
     let is_misdirected = match view.is_held(&view.node) {
         // A held server passes on no hellos, so its sidecar may be unable to find the manager.
@@ -282,8 +285,8 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if is_misdirected && view.own().is_some() {
         let is_master = view.is_master(&view.node);
         let source =
-            view.transaction.source_of(&view.node).filter(|_| !is_master && !view.is_held(&view.node));
-        // The manager may have promoted it before the hold took effect. Its next hello would show that.
+            if is_master || view.is_held(&view.node) { None } else { view.transaction.source_of(&view.node) };
+        // The manager may have promoted this server before the hold took effect, so wait for the manager's next hello.
         let wait = if is_master && is_busy { TIMERS.grace } else { Duration::ZERO };
         return (Situation::Misdirected, Some((Action::Follow(source.unwrap_or(agreed).clone()), wait)));
     }
@@ -298,7 +301,8 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if view.is_busy() {
         return (Situation::ManagerBusy, None);
     }
-    // Neither a server that starts with old data nor a held one can stand in for the master. As a replica, a manager may choose it.
+    // A server that is held, or has started as a master with old data, must not replace the agreed master. It is demoted, which
+    // also lets a manager choose it in a proper failover.
     let is_unfit = match memory.origin {
         _ if view.is_held(&view.node) => master.is_none() && !view.has_begun(),
         _ if !view.is_master(&view.node) => false,
@@ -308,7 +312,7 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if is_unfit && view.node != *agreed && view.own().is_some() {
         return (Situation::Misdirected, follow(agreed));
     }
-    // Of several masters, the one that the agreed server replicates from has replaced it.
+    // If there are several masters, the agreed master's replacement is the one that it now replicates from.
     let is_source = |node: &&PeerName| {
         view.server(node).zip(master).is_some_and(|(it, of)| of.is_linked && it.history == of.history)
     };
@@ -339,11 +343,11 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
-                (Situation::Abandoned, promote.filter(|_| may_restore && view.may_promote(agreed)))
+                (Situation::Abandoned, if may_restore && view.may_promote(agreed) { promote } else { None })
             } else if is_committed && !master.is_loading && view.may_promote(agreed) {
                 (Situation::Unfinished, promote)
             } else {
-                // An unfenced switchover passes through this state.
+                // An unfenced switchover briefly leaves no master, so it gets more time before an election.
                 let is_moving = !view.is_fenced && view.successor().is_some();
                 let wait = if is_moving { TIMERS.adoption } else { TIMERS.grace };
                 elect(view, memory, agreed, Situation::NoMaster, wait)
@@ -400,13 +404,15 @@ fn elect(
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
     // An unfenced switchover points the old master at the successor before it promotes that. Only the old master's sidecar
     // knows, and it can tell the others only while the transaction runs.
-    let source = view
-        .server(agreed)
-        .filter(|_| !transaction.phase.is_over())
-        .and_then(|server| server.follows.as_ref());
+    let source = if transaction.phase.is_over() {
+        None
+    } else {
+        view.server(agreed).and_then(|server| server.follows.as_ref())
+    };
     let moved_to = view.possible_successor.as_ref().filter(|successor| source == Some(successor));
     let last_master = view.decided().or(moved_to).unwrap_or(agreed);
-    // Its log has writes that no replica may have received, and it would have restarted as the master without an upgrade.
+    // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
+    // restarted as the master anyway.
     let has_log = memory.restarts.from_log.contains(last_master) && loaded(last_master).is_some();
     let elected = if has_log { Some(last_master) } else { newest(&candidates, last_master) };
     let action = elected.and_then(|newest| {
@@ -516,7 +522,7 @@ impl View {
     /// Returns a diagnosis whose action records `master` in the agreed state after `wait`. There is no action if `master` was
     /// promoted by an unfenced switchover that the old master's sidecar is still finishing.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
-        let step = self.transaction.move_action().filter(|_| self.successor() == Some(master));
+        let step = self.transaction.move_action().filter(|step| step.new_master.as_ref() == Some(master));
         let is_following = |it: &Server| !it.is_master && it.follows.as_ref().is_none_or(|of| of == master);
         let is_finishing = |from: &PeerName| {
             self.transaction.topology.answers(from) && self.server(from).is_some_and(is_following)

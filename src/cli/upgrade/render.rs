@@ -307,7 +307,7 @@ pub(super) fn explanation(status: &FullStatus, found: &[Cause]) -> String {
         text += &format!("{end}\n");
     }
     let has_next = status.mesh.failed.is_none() && decision(status).is_none();
-    if let Some(next) = running.filter(|_| has_next).and_then(next) {
+    if has_next && let Some(next) = running.and_then(next) {
         text += &format!("\n{next}\n");
     }
     text

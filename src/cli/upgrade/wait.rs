@@ -82,7 +82,9 @@ impl Waiting {
                 timeout_at(Instant::now() + time_max, watching).await.unwrap_or_else(time_out)
             }
         };
-        if let Some(last) = last.filter(|_| json) {
+        if let Some(last) = last
+            && json
+        {
             print(&format!("{:#}\n", serde_json::to_value(last).map_err(Failure::failed)?))?;
         }
         if let Err(failure) = &mut outcome

@@ -334,7 +334,10 @@ impl Pair for StorePair<'_> {
         }
         self.disconnect_error = self.own.connection.ask_all::<()>(&disconnect).await.err();
         // Only direct clients have waited until now.
-        let ended = self.links_resumed_at.filter(|_| self.direct_clients == 0).unwrap_or_else(Instant::now);
+        let ended = match self.links_resumed_at {
+            Some(resumed) if self.direct_clients == 0 => resumed,
+            _ => Instant::now(),
+        };
         self.report_wait(ended, self.direct_clients).await;
     }
 
