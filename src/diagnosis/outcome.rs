@@ -23,6 +23,8 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     let to = escape_control(&transaction.to);
     let state = if let Some(running) = other_releases(status, &transaction.to) {
         format!("the nodes were upgraded, but now {running}")
+    } else if status.nodes.len() == 1 {
+        format!("the server runs {to}, and a rollback is possible as long as {from} can hold its data")
     } else if transaction.rollback_only > 0 {
         format!(
             "all nodes run {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \

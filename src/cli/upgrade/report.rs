@@ -20,7 +20,7 @@ use super::{
 pub(super) const PATH: &str = "/v1/upgrade/report";
 const CHECKS: [(Step, &str); 4] = [
     (Step::Preflight, "Preflight: the node is ready for both releases"),
-    (Step::GateBefore, "The cluster can do without the node"),
+    (Step::GateBefore, "All nodes are healthy before the restart"),
     (Step::CatchUp, "The restarted node has caught up"),
     (Step::GateAfter, "The restarted node is healthy"),
 ];
