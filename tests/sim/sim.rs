@@ -21,14 +21,15 @@ mod setup;
 mod store;
 mod world;
 
-use std::{collections::BTreeMap, num::NonZero, thread};
+use std::{collections::BTreeMap, num::NonZero, ops::Range, thread};
 
 use checks::Seen;
 use run::Runner;
 use segue_lab::tier;
 use setup::Setup;
 
-const SEEDS: u64 = 10_000;
+const SEEDS: u64 = 2_000;
+const SEEDS_REGRESSION: u64 = 10_000;
 const SEEDS_ALL: u64 = 200_000;
 /// Number of failures after which a thread gives up.
 const FAILURES_MAX: usize = 10;
@@ -59,14 +60,26 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
 #[test]
 fn every_seed_ends_well() {
     let seeds = tier::seeds(0..SEEDS, 0..SEEDS_ALL).unwrap();
-    let count = seeds.end - seeds.start;
-    if count == 1 {
+    if seeds.end - seeds.start == 1 {
         let log = tracing_subscriber::fmt().without_time().with_target(false).with_ansi(false);
         log.with_test_writer().init();
         let setup = Setup::random(seeds.start);
         println!("{setup:?}");
         return println!("{:?}", Runner::new().run(setup).unwrap().seen);
     }
+    run_all(&seeds);
+}
+
+#[test]
+#[ignore = "takes a minute or two"]
+fn further_seeds_reach_every_rare_situation() {
+    let counts = run_all(&(SEEDS..SEEDS_REGRESSION));
+    let missed: Vec<_> = Seen::REQUIRED.iter().filter(|seen| !counts.contains_key(seen)).collect();
+    assert!(missed.is_empty(), "no seed reaches {missed:?}");
+}
+
+/// Asserts that every seed ends well, and returns how many of them reach each situation.
+fn run_all(seeds: &Range<u64>) -> BTreeMap<Seen, u64> {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let run_share = |first: usize| {
         let (mut runner, mut seen, mut failures) = (Runner::new(), Vec::new(), Vec::new());
@@ -92,9 +105,7 @@ fn every_seed_ends_well() {
             failures.extend(failed);
         }
     });
-    println!("{count} seeds: {counts:?}");
+    println!("seeds {seeds:?}: {counts:?}");
     assert!(failures.is_empty(), "replay these seeds with SEGUE_SEED: {failures:?}");
-    let missed: Vec<_> = Seen::REQUIRED.iter().filter(|seen| !counts.contains_key(seen)).collect();
-    // A round of a search is too short to reach every rare situation.
-    assert!(missed.is_empty() || count < SEEDS, "no seed reaches {missed:?}");
+    counts
 }
