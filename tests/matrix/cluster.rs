@@ -151,7 +151,7 @@ impl Cluster {
         syncs(&self.master)
     }
 
-    fn logs(&self, what: &str) -> String {
+    pub fn logs(&self, what: &str) -> String {
         let [sidecar, replica, master] =
             [self.sidecar.log_text(), self.replica.log_text(), self.master.log_text()].map(|log| tail(&log));
         format!("{what}\nsidecar:\n{sidecar}\nreplica:\n{replica}\nmaster:\n{master}")

@@ -73,8 +73,9 @@ fn assert_resumes(replica: &str, seed: u64, mut cut: impl FnMut(&mut Cluster) ->
 }
 
 pub fn await_syncs(cluster: &Cluster, done: impl Fn((u64, u64)) -> bool) -> Result<()> {
-    wait_for(SYNC_TIME_MAX, || Ok(done(cluster.syncs()?).then_some(())))?
-        .context("the replica does not reconnect as expected")
+    wait_for(SYNC_TIME_MAX, || Ok(done(cluster.syncs()?).then_some(())))?.with_context(|| {
+        cluster.logs(&format!("unexpected numbers of full and partial syncs: {:?}", cluster.syncs()))
+    })
 }
 
 #[test]
