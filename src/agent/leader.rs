@@ -59,7 +59,11 @@ pub async fn run(agent: Arc<Agent>) {
         moved.take_if(|(known, _)| *known != moves);
         // The other nodes report every second only once they know of the transaction.
         let is_known = now - *running_since.get_or_insert(now) > REPORT_AGE_MAX;
-        let reports = if is_known { agent.reports(|_| REPORT_AGE_MAX) } else { agent.idle_reports() };
+        // A new leader must not revive a node with a report from before that node went silent.
+        let was_reachable =
+            |node: &PeerName| running.topology.members.get(node).is_none_or(|member| member.reachable);
+        let reports =
+            if is_known { agent.reports(|_| REPORT_AGE_MAX) } else { agent.lenient_reports(was_reachable) };
         let round = Round {
             reports: &reports,
             shards: &agent.shards.get(),
@@ -124,10 +128,17 @@ impl Agent {
 
     /// Returns each node's latest report, using the longer freshness limit that applies while no transaction is running.
     pub(super) fn idle_reports(&self) -> Vec<ReceivedReport> {
+        self.lenient_reports(|_| true)
+    }
+
+    /// Returns each node's latest report, using the longer freshness limit for the connected nodes that `may_be_idle`.
+    fn lenient_reports(&self, may_be_idle: impl Fn(&PeerName) -> bool) -> Vec<ReceivedReport> {
         let status = self.consensus.status().borrow().clone();
         let connected: BTreeSet<_> =
             status.members.iter().filter(|member| member.reachable).map(|member| &member.name).collect();
-        self.reports(|node| if connected.contains(node) { IDLE_REPORT_AGE_MAX } else { REPORT_AGE_MAX })
+        self.reports(|node| {
+            if connected.contains(node) && may_be_idle(node) { IDLE_REPORT_AGE_MAX } else { REPORT_AGE_MAX }
+        })
     }
 }
 
