@@ -41,8 +41,6 @@ pub(crate) struct Master {
     /// The numbers of replicas that receive its stream and that should, if any are meant to stay.
     pub followers: Option<(usize, usize)>,
     pub quorum: Result<Quorum, DriverError>,
-    /// Whether the server that is to be stopped receives its stream.
-    pub is_linked: bool,
 }
 
 /// A master's need for replicas while some of them restart.
@@ -98,9 +96,7 @@ pub(crate) fn objections(seen: Observation, step_time_max: Duration) -> Vec<Obje
             object(Cause::Family(Code::GateUnlinked, why), FOLLOWERS_WAIT_MAX.min(step_time_max / 4));
         }
         if let Some(why) = shortfall(&master.node, &master.quorum) {
-            // A replica that can't connect is of no use to its master, and may need the restart in order to connect.
-            let patience = if master.is_linked { Duration::MAX } else { repair_wait };
-            object(Cause::Coded(CauseCode::MIN_REPLICAS, why), patience);
+            object(Cause::Coded(CauseCode::MIN_REPLICAS, why), Duration::MAX);
         }
     }
     if seen.is_unexpected_master {
@@ -129,8 +125,8 @@ mod tests {
     use super::*;
 
     /// Returns how long a stop waits, given the master's quorum.
-    fn wait(quorum: Result<Quorum, DriverError>, is_linked: bool) -> Option<Duration> {
-        let master = Master { node: "n1".into(), is_missing: false, followers: None, quorum, is_linked };
+    fn wait(quorum: Result<Quorum, DriverError>) -> Option<Duration> {
+        let master = Master { node: "n1".into(), is_missing: false, followers: None, quorum };
         let seen = Observation { master: Some(master), ..Observation::default() };
         objections(seen, Duration::from_secs(300)).iter().map(|objection| objection.patience).max()
     }
@@ -138,11 +134,12 @@ mod tests {
     #[test]
     fn a_replica_is_stopped_only_if_its_master_is_known_to_keep_its_quorum() {
         let quorum = |needed, good, leaving| Ok(Quorum::without(WriteQuorum { needed, good }, leaving));
-        assert_eq!(wait(quorum(0, 0, 1), true), None);
-        assert_eq!(wait(quorum(1, 2, 1), true), None);
-        for harmful in [quorum(1, 1, 1), quorum(1, 2, 2), Err(DriverError::NotYet("NOPERM".to_owned()))] {
-            assert_eq!(wait(harmful, true), Some(Duration::MAX));
+        assert_eq!(wait(quorum(0, 0, 1)), None);
+        assert_eq!(wait(quorum(1, 2, 1)), None);
+        for harmful in
+            [quorum(1, 0, 0), quorum(1, 1, 1), quorum(1, 2, 2), Err(DriverError::NotYet("NOPERM".to_owned()))]
+        {
+            assert_eq!(wait(harmful), Some(Duration::MAX));
         }
-        assert_eq!(wait(quorum(1, 0, 0), false), Some(REPAIR_WAIT_MAX));
     }
 }

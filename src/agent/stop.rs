@@ -101,7 +101,7 @@ impl Agent {
             outdated_manager: outdated_manager.map(|manager| manager.description),
             needed_manager: driver.managers().needed(),
             misled_clients,
-            master: self.observe_master(context, &own).await,
+            master: self.observe_master(context).await,
         };
         let objections = guard::objections(seen, transaction.strategy.step_time_max);
         let waited = self.time_waited(run.action, context);
@@ -139,7 +139,7 @@ impl Agent {
         }
     }
 
-    async fn observe_master(&self, context: &StepContext, own: &StoreStatus) -> Option<Master> {
+    async fn observe_master(&self, context: &StepContext) -> Option<Master> {
         let StepContext { driver, transaction, .. } = context;
         let node =
             transaction.topology.master_of(&self.node).filter(|master| self.store_of(master).is_some())?;
@@ -150,8 +150,7 @@ impl Agent {
         } else {
             Ok(Quorum::default())
         };
-        let mut master =
-            Master { node: node.clone(), is_missing: false, followers: None, quorum, is_linked: own.link_up };
+        let mut master = Master { node: node.clone(), is_missing: false, followers: None, quorum };
         // A master that is restarted in place is never replaced, so no replica has to stay available for that.
         if transaction.strategy.master_restart.is_none() {
             master.is_missing = status.is_none();
