@@ -9,10 +9,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_hosts::helper::{Request, Task};
-use segue_store::{control::Store, driver::StoreStatus};
+use segue_store::{
+    control::{StartRole, Store},
+    driver::StoreStatus,
+};
 use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::{Agent, PERIOD, is_release};
@@ -78,17 +80,19 @@ impl Agent {
             return;
         }
 
-        let Some(own) = self.probe(driver, &self.node).await else { return };
-        if own.is_master != is_master || self.followed_node(&own).as_ref() != source {
+        let Some(own) = self.status_in_role(driver, source).await.filter(|own| own.is_master == is_master)
+        else {
             return;
-        }
+        };
         let master = if is_master { None } else { own.follows.as_ref() };
-        let mut written = self.write_role(driver, master).await;
-        if written.is_err()
-            && self.may_rewrite_config(&own, transaction)
-            && driver.rewrite_config().await.is_ok()
-        {
-            written = Ok(());
+        let mut written = self.write_role(driver, StartRole::Current(master)).await;
+        if written.is_err() {
+            if self.status_in_role(driver, source).await.is_none() {
+                return;
+            }
+            if self.may_rewrite_config(&own, transaction) && driver.rewrite_config().await.is_ok() {
+                written = Ok(());
+            }
         }
         if let Err(error) = &written
             && saved.as_ref().is_none_or(|earlier| earlier.failed_at.is_none())
@@ -99,25 +103,12 @@ impl Agent {
             );
         }
         self.role_file.record(transaction, source, written.is_err().then(|| self.clock.now()));
-        if written.is_ok() && self.repair_overtaken_write(driver, &own).await {
-            *self.role_file.last.lock() = None;
-        }
     }
 
-    /// Writes the server's role again if Sentinel or an operator has changed it since `before`, because the last write may have
-    /// replaced what they saved. Returns whether that was necessary.
-    async fn repair_overtaken_write(&self, driver: &dyn Store, before: &StoreStatus) -> bool {
-        let Some(now) = self.probe(driver, &self.node).await else { return false };
-        // A switchover may promote the server only provisionally.
-        let is_switching = self.state().running().is_some_and(Transaction::is_moving_master);
-        if now.is_master == before.is_master || now.run_id != before.run_id || is_switching {
-            return false;
-        }
-        let master = if now.is_master { None } else { now.follows.as_ref() };
-        if let Err(error) = self.write_role(driver, master).await {
-            tracing::warn!(error, "the server's config files may have its previous role");
-        }
-        true
+    /// Returns the server's status if it replicates from `source`, or is a master if that is `None`.
+    async fn status_in_role(&self, driver: &dyn Store, source: Option<&PeerName>) -> Option<StoreStatus> {
+        let own = self.probe(driver, &self.node).await?;
+        (own.is_master == source.is_none() && self.followed_node(&own).as_ref() == source).then_some(own)
     }
 
     fn is_save_due(
@@ -142,21 +133,25 @@ impl Agent {
         transaction: &Transaction,
         successor: &PeerName,
     ) -> Result<(), String> {
+        let dial = self.dial(successor).ok_or("the successor is not a peer")?;
         // A write that fails or is cancelled may still have changed a file.
         self.role_file.record(transaction, Some(successor), Some(self.clock.now()));
-        self.write_role(driver, self.dial(successor).as_ref()).await?;
+        self.write_role(driver, StartRole::Demoted(&dial)).await?;
         self.role_file.record(transaction, Some(successor), None);
         Ok(())
     }
 
-    /// Edits the config files so that the server will start as a replica of `master`, or as a master if that is `None`.
-    async fn write_role(&self, driver: &dyn Store, master: Option<&StoreAddress>) -> Result<(), String> {
+    async fn write_role(&self, driver: &dyn Store, role: StartRole<'_>) -> Result<(), String> {
         let config = self.config();
         let Some(host) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
-            return driver.write_role(master).await.map_err(|error| error.to_string());
+            return driver.write_role(role).await.map_err(|error| error.to_string());
         };
-        let master = master.map(ToString::to_string);
-        Request { master, ..Request::outside_upgrade(Task::WriteRole, None) }.send(host, drop).await
+        let task = match role {
+            StartRole::Current(_) => Task::WriteRole,
+            StartRole::Demoted(_) => Task::WriteDemotion,
+        };
+        let master = role.master().map(ToString::to_string);
+        Request { master, ..Request::outside_upgrade(task, None) }.send(host, drop).await
     }
 
     /// Returns whether the server may rewrite its own config file. The new release would add lines that stop the old one from

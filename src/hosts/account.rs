@@ -25,6 +25,22 @@ pub struct Account {
     pub groups: Vec<u32>,
 }
 
+/// Identifies one state of a file. It changes with every write, even one that leaves the same content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision {
+    inode: u64,
+    bytes: u64,
+    changed_at: (i64, i64),
+}
+
+impl Revision {
+    #[must_use]
+    pub fn of(file: &Path) -> Option<Self> {
+        let found = fs::metadata(file).ok()?;
+        Some(Self { inode: found.ino(), bytes: found.len(), changed_at: (found.ctime(), found.ctime_nsec()) })
+    }
+}
+
 impl Account {
     /// Returns the effective user and groups of the current process.
     #[must_use]
@@ -76,7 +92,21 @@ impl Account {
     /// # Errors
     /// The file can't be written.
     pub fn replace(&self, file: &Path, content: &[u8], is_trusted: bool) -> Result<()> {
-        self.write(file, is_trusted, |real| replace(real, content))
+        self.replace_revision(file, None, content, is_trusted)
+    }
+
+    /// Like [`Self::replace`], but only if the file still has the `expected` revision, if that is given.
+    ///
+    /// # Errors
+    /// The file has changed, or can't be written.
+    pub fn replace_revision(
+        &self,
+        file: &Path,
+        expected: Option<Revision>,
+        content: &[u8],
+        is_trusted: bool,
+    ) -> Result<()> {
+        self.write(file, is_trusted, |real| replace(real, expected, content))
     }
 
     /// Checks that [`Self::replace`] has the permissions it needs, without changing anything.
@@ -122,7 +152,13 @@ impl Account {
 
 /// Replaces a file atomically, preserving its owner and mode. Falls back to overwriting it in place if its directory is read-only
 /// or the file is a mount point.
-fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
+fn replace(file: &Path, expected: Option<Revision>, content: &[u8]) -> io::Result<()> {
+    let check_revision = || {
+        if expected.is_some() && Revision::of(file) != expected {
+            return Err(io::Error::other("another process has changed it meanwhile"));
+        }
+        Ok(())
+    };
     let directory = file.parent().unwrap_or(Path::new("/"));
     let old = fs::metadata(file).ok();
     let atomically = |old: Option<&Metadata>| {
@@ -135,16 +171,37 @@ fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
         new.as_file()
             .set_permissions(fs::Permissions::from_mode(old.map_or(0o640, |old| old.mode() & 0o777)))?;
         new.as_file().sync_all()?;
+        // Checked last, because the sync can take long.
+        check_revision()?;
         new.persist(file)?;
         fs::File::open(directory)?.sync_all()
     };
     match atomically(old.as_ref()) {
         Err(error) if old.is_some() && error.kind() != io::ErrorKind::StorageFull => {
+            check_revision()?;
             let mut same = fs::File::options().write(true).open(file)?;
             same.write_all(content)?;
             same.set_len(content.len() as u64)?;
             same.sync_all()
         }
         written => written,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_was_rewritten_since_it_was_read_is_not_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("redis.conf");
+        fs::write(&file, "port 1").unwrap();
+        let read = Revision::of(&file);
+        Account::own().replace_revision(&file, read, b"port 1", false).unwrap();
+
+        assert!(Account::own().replace_revision(&file, read, b"replicaof db1 1", false).is_err());
+        assert_eq!(fs::read(&file).unwrap(), b"port 1");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

@@ -64,8 +64,10 @@ pub enum Task {
     SetAside,
     Install,
     Start,
-    /// Writes the role in [`Request::master`] to the running server's config files.
+    /// Writes the role in [`Request::master`] to the config files, if the running server has that role.
     WriteRole,
+    /// Makes the config files of a running master start it as a replica of [`Request::master`].
+    WriteDemotion,
     /// Persists the server's current role to its config files. Only sidecars before 0.5 request this.
     PersistRole,
     /// Persists the server's role, and deletes the files that were kept for a rollback.

@@ -38,9 +38,10 @@ pub trait Store: Send + Sync {
         Origin::default()
     }
 
-    /// Edits the server's config files so that it will start as a replica of `master`, or as a master if that is `None`.
+    /// Edits the server's config files so that it will start in the given role. Fails without a change if somebody else changes
+    /// the server's role or those files meanwhile.
     #[doc(hidden)]
-    async fn write_role(&self, _master: Option<&StoreAddress>) -> Result<(), DriverError> {
+    async fn write_role(&self, _role: StartRole<'_>) -> Result<(), DriverError> {
         Ok(())
     }
 
@@ -101,6 +102,31 @@ pub trait Store: Send + Sync {
 
     /// Returns the driver for sharded clusters, or `None` if this kind of server can't form one.
     fn cluster(&self) -> Option<&dyn ClusterDriver>;
+}
+
+/// The role in which a server is to restart.
+#[derive(Clone, Copy, Debug)]
+pub enum StartRole<'a> {
+    /// The role that it has: a replica of this master, or else a master.
+    Current(Option<&'a StoreAddress>),
+    /// A replica of this successor, although it is still the master.
+    Demoted(&'a StoreAddress),
+}
+
+impl<'a> StartRole<'a> {
+    #[must_use]
+    pub const fn master(self) -> Option<&'a StoreAddress> {
+        match self {
+            Self::Current(master) => master,
+            Self::Demoted(successor) => Some(successor),
+        }
+    }
+
+    /// Returns whether the running server should be a master.
+    #[must_use]
+    pub const fn expects_master(self) -> bool {
+        !matches!(self, Self::Current(Some(_)))
+    }
 }
 
 /// The numbers of replicas that a master needs in order to accept writes, and that currently count towards that.

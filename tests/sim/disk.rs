@@ -23,6 +23,7 @@ impl World {
     pub fn save_role(&mut self, at: usize, role: Role) {
         note!(self, "the config file of {} gets {role:?}", self.names[at]);
         self.servers[at].configured = role;
+        self.servers[at].config_revision += 1;
     }
 
     /// Reboots `victim` and a random subset of the other hosts, which return in a random order within `time`.

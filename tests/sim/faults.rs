@@ -302,8 +302,8 @@ impl World {
             let from = self.ledger.master(self.servers[to].shard);
             self.swap_with_master(to);
             if self.servers[to].role == Role::Master && from != to {
-                (self.servers[from].configured, self.servers[to].configured) =
-                    (Role::ReplicaOf(to), Role::Master);
+                self.save_role(from, Role::ReplicaOf(to));
+                self.save_role(to, Role::Master);
             }
         }
     }

@@ -65,7 +65,7 @@ impl World {
             }
             _ if server.files > Some(server.installed) => return false,
             (_, port) => {
-                server.configured = port.parse().map_or(Role::Master, |port| Role::ReplicaOf(at_port(port)));
+                self.save_role(at, port.parse().map_or(Role::Master, |port| Role::ReplicaOf(at_port(port))));
                 self.start(at);
             }
         }

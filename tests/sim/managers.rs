@@ -200,7 +200,7 @@ impl World {
     pub fn reconfigure(&mut self, at: usize, role: Role) {
         note!(self, "a manager makes {} {role:?}", self.names[at]);
         self.set_role(at, role);
-        self.servers[at].configured = role;
+        self.save_role(at, role);
         self.servers[at].close_sessions();
     }
 }

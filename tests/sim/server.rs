@@ -69,6 +69,8 @@ pub struct Server {
     pub role: Role,
     /// The role in the config file, which a restart restores.
     pub configured: Role,
+    /// Number of writes to the config file.
+    pub config_revision: u32,
     pub is_linked: bool,
     pub history: u32,
     /// The offset at which this process switched to its current replication history without a full sync.
@@ -109,6 +111,7 @@ impl Server {
             fenced_at: 0,
             role,
             configured: role,
+            config_revision: 0,
             is_linked: true,
             history: 0,
             branch_offset: None,

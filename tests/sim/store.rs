@@ -7,7 +7,7 @@ use segue_config::StoreAddress;
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::StepError,
-    control::{DataPlan, Managers, Setup, Store, Unknown, WriteQuorum},
+    control::{DataPlan, Managers, Setup, StartRole, Store, Unknown, WriteQuorum},
     driver::{
         ClusterDriver, ClusterLimits, ClusterNode, Demoted, DriverError, Moved, Shard, StoreStatus,
         Switchover, SwitchoverControl,
@@ -334,16 +334,27 @@ impl Store for Handle {
         Ok(WriteQuorum { needed: world.setup.replicas_min, good: world.good_replicas(server).count() })
     }
 
-    async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
+    async fn write_role(&self, role: StartRole<'_>) -> Result<(), DriverError> {
         match self.lock().setup.config_writer {
             ConfigWriter::Sidecar => {}
             ConfigWriter::Negligent => return Ok(()),
             ConfigWriter::Server | ConfigWriter::Nobody => return not_yet("permission denied"),
         }
+        let read = self.lock().servers[self.node].config_revision;
+        if Store::status(self).await?.is_master != role.expects_master() {
+            return not_yet("the role has changed");
+        }
         let disk_time = self.lock().rng.u64(1..200);
         self.wait(disk_time).await;
-        let role = master.map_or(Role::Master, |master| Role::ReplicaOf(at_port(master.port())));
-        self.query(self.node, Operation::SaveRole, |world| world.save_role(self.node, role)).await
+        let role = role.master().map_or(Role::Master, |master| Role::ReplicaOf(at_port(master.port())));
+        let replace = |world: &mut World| {
+            if world.servers[self.node].config_revision != read {
+                return not_yet("the file has changed");
+            }
+            world.save_role(self.node, role);
+            Ok(())
+        };
+        self.query(self.node, Operation::SaveRole, replace).await?
     }
 
     async fn rewrite_config(&self) -> Result<(), DriverError> {

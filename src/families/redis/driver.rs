@@ -14,7 +14,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
-    control::{DataPlan, ManagerProcess, Managers, Setup, Store, WriteQuorum},
+    control::{DataPlan, ManagerProcess, Managers, Setup, StartRole, Store, WriteQuorum},
     directory::{DriverOptions, NodeDirectory},
     driver::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
@@ -103,10 +103,10 @@ impl RedisDriver {
     }
 
     /// Returns the options for connecting to `store`, or to this node's server if that is `None`.
-    async fn options_of(&self, store: Option<&StoreAddress>) -> Option<ConnectOptions> {
+    async fn options_of(&self, store: Option<&StoreAddress>) -> Result<ConnectOptions, DriverError> {
         match store {
-            Some(store) => Some(self.directory.connect_options(store).await),
-            None => self.directory.own_options().await.ok(),
+            Some(store) => Ok(self.directory.connect_options(store).await),
+            None => self.directory.own_options().await,
         }
     }
 
@@ -212,25 +212,22 @@ impl Store for RedisDriver {
     }
 
     async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
-        let options = self.options_of(store).await?;
+        let options = self.options_of(store).await.ok()?;
         read_info(&options).await.ok()?.number("second_repl_offset").checked_sub(1)
     }
 
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
-        let Some(options) = self.options_of(store).await else { return Origin::default() };
+        let Ok(options) = self.options_of(store).await else { return Origin::default() };
         origin::query(&options).await
     }
 
     async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
-        let options = match store {
-            Some(store) => self.directory.connect_options(store).await,
-            None => self.directory.own_options().await?,
-        };
+        let options = self.options_of(store).await?;
         write_refusal::quorum(&options).await.map_err(not_yet(&options))
     }
 
-    async fn write_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
-        self.edit_role(master).await
+    async fn write_role(&self, role: StartRole<'_>) -> Result<(), DriverError> {
+        self.edit_role(role).await
     }
 
     async fn rewrite_config(&self) -> Result<(), DriverError> {

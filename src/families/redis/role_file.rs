@@ -1,4 +1,4 @@
-//! Saves a server's role in its config files, without `[upgrade.host]`.
+//! Saves a server's role in its config files.
 
 use std::path::Path;
 
@@ -9,13 +9,19 @@ use segue_hosts::{account::Account, process::Process};
 use segue_store::{switchover::Party, upkeep::Settings};
 
 use crate::{
-    connection::StoreError,
+    connection::{Connection, StoreError},
     files::{ConfigFiles, path_of},
-    info::Info,
 };
 
-/// Applies `change` to the config files of a server on this host. Unlike [`rewrite`], this leaves all other lines as they are.
-pub fn edit(info: &Info, settings: &Settings, change: impl FnOnce(&mut ConfigFiles)) -> Result<()> {
+/// Applies `change` to the config files of a server on this host, on the conditions of [`write`]. Unlike [`rewrite`], this
+/// leaves all other lines as they are.
+pub async fn edit(
+    server: &mut Connection,
+    expects_master: bool,
+    settings: &Settings,
+    change: impl FnOnce(&mut ConfigFiles),
+) -> Result<()> {
+    let info = server.info().await?;
     let main =
         info.get("config_file").filter(|file| !file.is_empty()).context("the server has no config file")?;
     // A file of that name on this host may belong to another server.
@@ -25,8 +31,25 @@ pub fn edit(info: &Info, settings: &Settings, change: impl FnOnce(&mut ConfigFil
     let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
     let (mut files, _) = ConfigFiles::locate(Path::new(main), dir)?;
     change(&mut files);
-    let mut changed = files.contents().filter(|(.., is_changed)| *is_changed);
-    changed.try_for_each(|(file, content, _)| Account::own().replace(file, &content, false))
+    write(server, expects_master, &files, &Account::own(), false).await
+}
+
+/// Writes edited config files, unless that could undo a change of role that Sentinel or an operator has saved. A change from
+/// before the files were read shows in the server's role, and a later one in their revision.
+pub async fn write(
+    server: &mut Connection,
+    expects_master: bool,
+    files: &ConfigFiles,
+    account: &Account,
+    is_trusted: bool,
+) -> Result<()> {
+    ensure!(server.info().await?.is_master() == expects_master, "the server's role has changed meanwhile");
+    for (file, content, is_changed) in files.contents() {
+        if is_changed {
+            account.replace_revision(file, files.revision(file), &content, is_trusted)?;
+        }
+    }
+    Ok(())
 }
 
 /// Copies the running server's login for its master to the files, which lack it if the server has always been a master.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use segue_hosts::account::Revision;
 use segue_redis::releases::settings::portable_name;
 use segue_store::config_file;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,7 @@ struct File {
     /// The current lines, including their line endings. A removed line is left as an empty entry.
     lines: Vec<Vec<u8>>,
     original: Vec<u8>,
+    revision: Option<Revision>,
 }
 
 /// A config line that isn't blank or a comment.
@@ -128,6 +130,7 @@ impl ConfigFiles {
     }
 
     fn load(&mut self, path: &Path, includes: &mut usize) -> Result<()> {
+        let revision = Revision::of(path);
         let original = config_file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let lines: Vec<_> = original.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
         let known = self.files.iter().position(|file| file.path == path);
@@ -136,6 +139,7 @@ impl ConfigFiles {
             path: path.to_owned(),
             lines: lines.clone(),
             original,
+            revision,
         }));
         for (number, line) in lines.iter().enumerate() {
             self.order.push((index, number));
@@ -280,6 +284,12 @@ impl ConfigFiles {
                 self.files[file].lines[line].clone_from(old);
             }
         }
+    }
+
+    /// Returns the revision that one of the files had when it was read.
+    #[must_use]
+    pub fn revision(&self, path: &Path) -> Option<Revision> {
+        self.files.iter().find(|file| file.path == path)?.revision
     }
 
     /// Returns each file's path, its current content, and whether it has been modified.

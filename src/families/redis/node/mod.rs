@@ -49,7 +49,7 @@ use segue_hosts::{
     process::{available_bytes, is_listened_on},
     properties::Properties,
 };
-use segue_store::driver::ConnectOptions;
+use segue_store::{control::StartRole, driver::ConnectOptions};
 
 use crate::files::{Fitted, fit_nodes};
 pub use builds::Build;
@@ -107,7 +107,13 @@ pub async fn run(
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
         Task::Start => node.start().await,
-        Task::WriteRole => node.observe().await?.write_role(node.master()?.as_ref()),
+        Task::WriteRole => {
+            node.observe().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
+        }
+        Task::WriteDemotion => {
+            let successor = node.master()?.context("the request specifies no successor")?;
+            node.observe().await?.write_role(StartRole::Demoted(&successor)).await
+        }
         Task::PersistRole => node.observe().await?.persist_role(),
         Task::Finish => node.finish().await,
     }

@@ -13,7 +13,9 @@ use segue_hosts::{
     command::tail, packages::copies::Copied, process::Process, service::Service, supervisor::Supervisor,
 };
 use segue_redis::releases::settings::portable_name;
-use segue_store::{driver::ConnectOptions, switchover::parking_address, upkeep::Settings};
+use segue_store::{
+    control::StartRole, driver::ConnectOptions, switchover::parking_address, upkeep::Settings,
+};
 use serde::{Deserialize, Serialize};
 
 use super::builds::{Build, renamed};
@@ -361,12 +363,15 @@ impl Running {
         self.server.write(&files)
     }
 
-    /// Makes the config files start the server as a replica of `master`, or as a master if that is `None`.
-    pub fn write_role(&self, master: Option<&StoreAddress>) -> Result<()> {
-        let mut files = self.files.clone();
-        files.config.set_role(master);
-        role_file::align_login(&mut files.config, &self.settings_for_files());
-        self.server.write(&files)
+    /// See [`Store::write_role`](segue_store::control::Store::write_role).
+    pub async fn write_role(mut self, role: StartRole<'_>) -> Result<()> {
+        let settings = self.settings_for_files();
+        let files = &mut self.files.config;
+        files.set_role(role.master());
+        role_file::align_login(files, &settings);
+        let Server { service, is_trusted, .. } = &self.server;
+        role_file::write(&mut self.connection, role.expects_master(), files, &service.account, *is_trusted)
+            .await
     }
 
     /// Returns the current settings, except for those on the command line.

@@ -15,6 +15,7 @@ use segue_base::atomic_file;
 use segue_config::StoreAddress;
 use segue_hosts::process::available_bytes;
 use segue_store::{
+    control::StartRole,
     driver::{ConnectOptions, DriverError},
     switchover::parking_address,
     upkeep::{Activity, Readiness, Restored, Roles, Settings, Upkeep, Work},
@@ -75,16 +76,16 @@ impl RedisDriver {
     }
 
     /// See [`Store::write_role`](segue_store::control::Store::write_role).
-    pub(crate) async fn edit_role(&self, master: Option<&StoreAddress>) -> Result<(), DriverError> {
-        let info = self.on_own(async |mut own: Connection| own.info().await).await?;
+    pub(crate) async fn edit_role(&self, role: StartRole<'_>) -> Result<(), DriverError> {
+        let mut own = connect(&self.directory.own_options().await?).await?;
         let settings = self.settings().await?;
-        let edited = role_file::edit(&info, &settings, |files| {
-            files.set_role(master);
+        let edited = role_file::edit(&mut own, role.expects_master(), &settings, |files| {
+            files.set_role(role.master());
             if self.unsaved().has_login {
                 role_file::align_login(files, &settings);
             }
         });
-        edited.map_err(|error| DriverError::Failed(format!("{error:#}")))
+        edited.await.map_err(|error| DriverError::Failed(format!("{error:#}")))
     }
 
     /// Opens a connection to this node's server and runs `queries` on it.
@@ -232,7 +233,9 @@ impl Upkeep for RedisDriver {
         let settings = self.settings().await?;
         let Some(main) = info.get("config_file").filter(|file| !file.is_empty()) else { return Ok(()) };
         let align = |files: &mut ConfigFiles| align_role(files, &info, &settings, self.unsaved().has_login);
-        if role_file::edit(&info, &settings, align).is_err() && !info.is_of_cluster() {
+        if role_file::edit(&mut own, info.is_master(), &settings, align).await.is_err()
+            && !info.is_of_cluster()
+        {
             let failed = |error| {
                 DriverError::Failed(format!(
                     "{main} may not have the server's role, because CONFIG REWRITE failed ({error}): check its replicaof"
