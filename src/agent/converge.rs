@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 
+use segue_api::cause_code::CauseCode;
 use segue_base::atomic_file;
 use segue_store::cause::StepError;
 use segue_upgrade::steps::{Generation, Step};
@@ -49,7 +50,7 @@ impl Agent {
             self.do_step(context, run).await?;
             run.begin(after(run.step).unwrap_or(run.action.step));
             if !self.is_pending(run.action) {
-                return Err(StepError::not_yet("the step is no longer wanted"));
+                return Err(StepError::waits(CauseCode::STEP_TIMEOUT, "the step is no longer wanted"));
             }
         }
         if restart_steps().any(|step| step == run.step) {

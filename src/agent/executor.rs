@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::select;
-use segue_api::cause_code::CauseCode;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
     added::AddedEntry,
@@ -103,7 +103,7 @@ impl Agent {
                 None if !reserve.is_zero() => {
                     let serves = self.clock.timeout(reserve / 2, self.serves_for_good(&action)).await;
                     let outcome = if serves == Some(true) { Outcome::NotYet } else { Outcome::Failed };
-                    (outcome("the server did not answer in time".to_owned()), None)
+                    (outcome("the server did not answer in time".to_owned()), Some(Code::StoreSilent.into()))
                 }
                 None => {
                     tracing::warn!(action = %action.id, step, "upgrade step interrupted at its deadline");
@@ -249,7 +249,9 @@ impl Agent {
         match run.step {
             Step::Preflight => self.preflight(context, run).await,
             Step::GateBefore | Step::GateAfter => self.check_gate(context, run).await,
-            Step::MoveMaster => self.move_master(context, run).await,
+            Step::MoveMaster => {
+                self.move_master(context, run).await.map_err(|error| error.or_code(Code::MasterStays))
+            }
             Step::Stop => self.stop_store(context, run).await,
             Step::SetAside => self.set_aside(context, run).await,
             Step::Install => self.run_once(&context.upgrade.hooks.install, context, run).await,

@@ -8,9 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_api::cause_code::CauseCode;
 use segue_core::PeerName;
 use segue_relay::ReplicationStatus;
-use segue_store::cause::StepError;
+use segue_store::cause::{Cause, StepError};
 
 use super::{
     Agent,
@@ -71,7 +72,15 @@ impl Agent {
             reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
-            self.await_registration(context).await?;
+            // A host that was rebuilt with the old release must be upgraded again before the transaction completes.
+            let own = context
+                .driver
+                .status()
+                .await
+                .map_err(|error| StepError::NotYet(Cause::StoreSilent(error)))?;
+            if let Some(release) = self.release_of(&own) {
+                self.await_registration(&release)?;
+            }
             // There is no rollback from here, so a failure must not hold the others up. It is retried in the background.
             run.output.extend(self.clean_up(&context.transaction).await.err());
             return Ok(());
@@ -83,19 +92,10 @@ impl Agent {
         } else {
             format!(", and {} more must reconnect afterwards", left.len())
         };
-        Err(StepError::not_yet(format!("the link of {} is reconnecting{more}", names.join(", "))))
-    }
-
-    /// Waits until the agreed state has the server's current release. A host that was rebuilt with the old one must be upgraded
-    /// again before the transaction completes.
-    async fn await_registration(&self, context: &StepContext) -> Result<(), StepError> {
-        let own = self.probe(&*context.driver, &self.node).await;
-        let Some(release) = own.and_then(|own| self.release_of(&own)) else { return Ok(()) };
-        let registered = self.state().nodes.get(&self.node).and_then(|node| node.release.clone());
-        if registered == Some(release.to_string()) {
-            return Ok(());
-        }
-        Err(StepError::not_yet(format!("the other sidecars don't know yet that the server runs {release}")))
+        Err(StepError::waits(
+            CauseCode::RECONNECTING,
+            format!("the link of {} is reconnecting{more}", names.join(", ")),
+        ))
     }
 
     /// Returns whether a replica is back in sync and no longer has any link that uses the old release's formats. It doesn't have

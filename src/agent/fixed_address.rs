@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use segue_api::code::Code;
 use segue_config::{Config, InterceptMode, LinkTarget};
 use segue_store::cause::StepError;
 use segue_upgrade::{steps::Step, transaction::Transaction};
@@ -114,9 +115,10 @@ impl Agent {
             return Ok(None);
         }
         let is_served = self.environment.begin_fixed_address().await.map_err(|error| {
-            StepError::not_yet(format!(
-                "the sidecar can't take over the clients of this node's address: {error}"
-            ))
+            StepError::waits(
+                Code::MasterStays,
+                format!("the sidecar can't take over the clients of this node's address: {error}"),
+            )
         })?;
         Ok(Some(if is_served { route } else { ClientRoute::Unknown }))
     }

@@ -104,7 +104,10 @@ pub(crate) fn objections(seen: Observation, step_time_max: Duration) -> Vec<Obje
     }
     if seen.is_saving {
         object(
-            Cause::Other("the server has to write its data out before it can stop".to_owned()),
+            Cause::Coded(
+                CauseCode::SAVING,
+                "the server has to write its data out before it can stop".to_owned(),
+            ),
             step_time_max / 2,
         );
     }

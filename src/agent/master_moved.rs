@@ -12,7 +12,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use segue_api::upgrade::NodeProblem;
+use segue_api::{cause_code::CauseCode, upgrade::NodeProblem};
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
@@ -181,7 +181,10 @@ impl Agent {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
         if !self.consensus.fetch_reports(Some(master)).await {
-            return Some(Cause::Other(format!("the report of {master} can't be read from etcd")));
+            return Some(Cause::Coded(
+                CauseCode::AWAITING_MESH,
+                format!("the report of {master} can't be read from etcd"),
+            ));
         }
         let received = self.idle_reports().into_iter().find(|received| received.node == *master);
         let report = received.map(|received| received.report).unwrap_or_default();

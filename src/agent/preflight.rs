@@ -84,7 +84,8 @@ impl Agent {
                 && self.state().format >= format::MANAGERS
                 && !context.transaction.topology.hosts_manager(&self.node)
             {
-                return Err(StepError::not_yet(
+                return Err(StepError::waits(
+                    CauseCode::AWAITING_MESH,
                     "the other sidecars don't know yet that a manager runs on this node's host",
                 ));
             }

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_api::code::Code;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::process::{self, Fault};
 use segue_config::{
     StoreAddress, Upgrade,
@@ -173,7 +173,7 @@ impl Agent {
             return match own {
                 StoreStatus { loading: true, .. } => Err(StepError::NotYet(Cause::Loading)),
                 StoreStatus { is_master: false, .. } if self.keeps_role(context) => {
-                    Err(StepError::not_yet("the server is not master yet"))
+                    Err(StepError::waits(CauseCode::ROLES_UNSETTLED, "the server is not master yet"))
                 }
                 _ => Ok(()),
             };
@@ -226,19 +226,21 @@ impl Agent {
         let own = context.driver.status().await?;
         self.check_release(context, &own, generation)?;
         // The next transaction reads the releases from the registry.
+        self.await_registration(release_of(&context.transaction, generation))?;
+        self.await_managers(context, run)?;
+        run.output.insert(0, format!("runs {}-{}", own.store, own.version));
+        Ok(())
+    }
+
+    /// Waits until the agreed state records that this node's server runs `release`.
+    pub(super) fn await_registration(&self, release: &Release) -> Result<(), StepError> {
         let state = self.state();
         let registered = state.nodes.get(&self.node).and_then(|node| node.release.as_deref()?.parse().ok());
-        let expected = release_of(&context.transaction, generation);
-        match registered {
-            Some(registered) if is_release(&registered, expected) => {
-                self.await_managers(context, run)?;
-                run.output.insert(0, format!("runs {}-{}", own.store, own.version));
-                Ok(())
-            }
-            _ => Err(StepError::not_yet(format!(
-                "the other sidecars don't know yet that the server runs {expected}"
-            ))),
+        if registered.is_some_and(|registered| is_release(&registered, release)) {
+            return Ok(());
         }
+        let why = format!("the other sidecars don't know yet that the server runs {release}");
+        Err(StepError::waits(CauseCode::AWAITING_MESH, why))
     }
 
     /// During a rollback, waits for all managers (such as Sentinels) to come back, since the hooks may have restarted them along
@@ -320,7 +322,10 @@ impl Agent {
     /// Waits until the server is a replica, unless it is the agreed master. The demotion itself is done by the role loop.
     async fn check_replica(&self, context: &StepContext, own: &StoreStatus) -> Result<(), StepError> {
         match context.transaction.topology.master_of(&self.node) {
-            None => Err(StepError::not_yet("the sidecars have not agreed on a master yet")),
+            None => Err(StepError::waits(
+                CauseCode::ROLES_UNSETTLED,
+                "the sidecars have not agreed on a master yet",
+            )),
             Some(master) if context.transaction.topology.has_shards() => {
                 self.join_shard(&*context.driver, master).await
             }
@@ -357,7 +362,8 @@ impl Agent {
             let is_known =
                 context.transaction.topology.master_of(&self.node).is_some_and(|master| *master != self.node);
             if !is_known {
-                return Err(StepError::not_yet(
+                return Err(StepError::waits(
+                    CauseCode::ROLES_UNSETTLED,
                     "the sidecars have not agreed on another node as the master yet",
                 ));
             }

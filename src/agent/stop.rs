@@ -60,7 +60,8 @@ impl Agent {
     ) -> Result<(), StepError> {
         if self.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
             self.repeat_gate(run).await;
-            return Err(StepError::not_yet(
+            return Err(StepError::waits(
+                Code::GateNode,
                 "another node has stopped answering, so the health checks are repeated",
             ));
         }
@@ -73,7 +74,8 @@ impl Agent {
         }
         self.check_shards(context, run.step).await?;
         if self.has_gained_slots(context) {
-            return Err(StepError::failed(
+            return Err(StepError::fails(
+                Code::WrongRole,
                 "this master has got slots since the upgrade began: move them away again",
             ));
         }
@@ -199,9 +201,12 @@ impl Agent {
         let master = context.transaction.topology.master_of(&self.node);
         let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
         match self.probe(&*context.driver, master).await {
-            Some(status) if !status.is_master => Err(StepError::not_yet(format!(
-                "the server is down and may have the latest writes, because {master} is no longer master"
-            ))),
+            Some(status) if !status.is_master => Err(StepError::waits(
+                Code::StoreSilent,
+                format!(
+                    "the server is down and may have the latest writes, because {master} is no longer master"
+                ),
+            )),
             _ => Ok(()),
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::{
@@ -77,9 +78,12 @@ impl Agent {
             run.output.push(format!("the role has left {}: {effect}", self.node));
         }
         match moved {
-            Err(error) if run.failover_requests >= FAILOVER_REQUESTS_MAX => Err(StepError::failed(format!(
-                "{error}; no more than {FAILOVER_REQUESTS_MAX} tries are made, because each may pause the writes of the shard for 5 s"
-            ))),
+            Err(error) if run.failover_requests >= FAILOVER_REQUESTS_MAX => Err(StepError::fails(
+                Code::MasterStays,
+                format!(
+                    "{error}; no more than {FAILOVER_REQUESTS_MAX} tries are made, because each may pause the writes of the shard for 5 s"
+                ),
+            )),
             moved => moved.map(|moved| run.output.extend(moved.notes)),
         }
     }
@@ -165,12 +169,18 @@ impl Mover<'_> {
             return Ok(shards::cluster(&**driver)?.fail_over(to, self).await.map(|()| Moved::default())?);
         }
         if !self.are_roles_as_expected(switchover).await? {
-            return Err(StepError::not_yet("the sidecars are correcting the roles of the servers"));
+            return Err(StepError::waits(
+                CauseCode::ROLES_UNSETTLED,
+                "the sidecars are correcting the roles of the servers",
+            ));
         }
         if own.is_master {
             // Until a restarted server has rewritten its log, it would come back from a crash with outdated data.
             if agent.is_early(self.action, self.context) && driver.status_of(to).await?.is_saving {
-                return Err(StepError::not_yet(format!("{target} is still writing its data files")));
+                return Err(StepError::waits(
+                    CauseCode::SAVING,
+                    format!("{target} is still writing its data files"),
+                ));
             }
             agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
             // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.

@@ -31,10 +31,18 @@ macro_rules! added {
 }
 
 added! {
+    AWAITING_MESH = "awaiting-mesh": "The other sidecars haven't learned of a change on this node yet." => "Wait. If it lasts, check the connections between the sidecars.",
     CHANGED_OUTSIDE = "changed-outside": "Something other than Segue has changed a server's release." => "Make sure that it doesn't happen again.",
     LOGIN_REJECTED = "login-rejected": "The server is running, but rejects its sidecar's password." => "Run `segue deploy` again, or update `password_file` on every node and reload.",
-    MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, waive `min-replicas`.",
+    MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, run `segue upgrade waive min-replicas`.",
     OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",
+    RECONNECTING = "reconnecting": "Replicas are reconnecting with the new release's format." => "Wait. A replica may need a full sync.",
+    ROLES_UNSETTLED = "roles-unsettled": "The servers don't have their agreed roles yet." => "Wait for the sidecars to correct them, and start any server or sidecar that is down.",
+    RULES_MISSING = "rules-missing": "The node's interception rules are not installed, so its replication bypasses Segue." => "Run `segue deploy` again, or `segue intercept install` as root on that node.",
+    SAVING = "saving": "A server is writing its data files." => "Wait.",
+    SERVER_ERROR = "server-error": "A query to a server failed, or its answer doesn't allow the step." => "Check the server in the message, and the sidecar's login and rights there.",
+    SIDECAR_SLOW = "sidecar-slow": "An observation of the servers was outdated before the sidecar could act on it." => "If it lasts, check the load of that host and the response times of the servers.",
+    STEP_TIMEOUT = "step-timeout": "A step didn't finish in time, and its sidecar reported no cause." => "Check that the node's sidecar is running, and read its log.",
 }
 
 impl CauseCode {

@@ -51,7 +51,7 @@ codes! {
     GateKeys = "gate-keys": "Keys differ from the master's." => "Compare them, and stop any client that writes to the replica.",
     GateLag = "gate-lag": "The replica lags behind its master." => "Wait, or raise `lag_bytes_max` if the load is always high.",
     GateLoading = "gate-loading": "The server is loading its data." => "Wait.",
-    GateLosses = "gate-losses": "Content was omitted for older nodes." => "Run `segue losses` on the listed nodes. Then roll back, or accept them with `segue upgrade waive gate-losses`.",
+    GateLosses = "gate-losses": "Content was omitted for older nodes." => "Run `segue losses` on the listed nodes. Then roll back, or accept them with `segue upgrade waive gate-losses`; with sidecars before 0.5, raise `losses_max` on every node instead.",
     GateManager = "gate-sentinel": "A Sentinel has gone silent." => "Start it. If you removed it, run `segue upgrade waive gate-sentinel` or wait 10 minutes.",
     GateMaster = "gate-master": "There is no single master, or not the agreed one." => "Point all other servers at one master.",
     GateMesh = "gate-mesh": "Too few voters answer, or there is no leader." => "Start the missing sidecars.",

@@ -336,6 +336,26 @@ impl StepError {
         Self::Failed(Cause::Other(why.into()))
     }
 
+    /// Creates a retryable error.
+    pub fn waits(code: impl Into<CauseCode>, why: impl Into<String>) -> Self {
+        Self::NotYet(Cause::Coded(code.into(), why.into()))
+    }
+
+    /// Creates a permanent failure.
+    pub fn fails(code: impl Into<CauseCode>, why: impl Into<String>) -> Self {
+        Self::Failed(Cause::Coded(code.into(), why.into()))
+    }
+
+    /// Assigns `code` if the error has none.
+    #[must_use]
+    pub fn or_code(self, code: impl Into<CauseCode>) -> Self {
+        match self {
+            Self::NotYet(Cause::Other(why)) => Self::waits(code, why),
+            Self::Failed(Cause::Other(why)) => Self::fails(code, why),
+            coded => coded,
+        }
+    }
+
     #[must_use]
     pub fn into_cause(self) -> Cause {
         let (Self::NotYet(cause) | Self::Failed(cause)) = self;
@@ -347,8 +367,8 @@ impl From<DriverError> for StepError {
     fn from(error: DriverError) -> Self {
         match error {
             // An operator can change the server's settings meanwhile.
-            DriverError::NotYet(why) | DriverError::NoLogin(why) => Self::not_yet(why),
-            DriverError::Failed(why) => Self::failed(why),
+            DriverError::NotYet(why) | DriverError::NoLogin(why) => Self::waits(CauseCode::SERVER_ERROR, why),
+            DriverError::Failed(why) => Self::fails(CauseCode::SERVER_ERROR, why),
         }
     }
 }

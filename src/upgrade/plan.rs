@@ -450,6 +450,9 @@ impl Transaction {
         let is_any_late = !late.is_empty();
         for Pending { action, waits_for, .. } in late {
             self.take_pending(action.id);
+            if let Some(facts) = self.facts_mut() {
+                facts.nodes.entry(action.node.clone()).or_insert(CauseCode::STEP_TIMEOUT);
+            }
             let waits_for = waits_for.map(|why| format!(": {why}")).unwrap_or_default();
             let node = self.nodes.get(&action.node);
             let is_away = node.and_then(|node| node.progress).is_some_and(|progress| progress.is_away());

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use segue_consensus::StateMachine;
 use segue_core::PeerName;
 use segue_upgrade::{
+    added::AddedEntry,
     plan::Command,
     state::{Entry, EntryResponse, State},
     steps::{Action, ActionId, Outcome, Step},
@@ -25,6 +26,13 @@ impl World {
         if !matches!(entry, Entry::Register(_) | Entry::Claim { .. }) {
             note!(self, "{answer:?} for {entry:?}");
         }
+        // The checks don't depend on how an outcome's code is transported.
+        let entry = match AddedEntry::inside(&entry) {
+            Some((AddedEntry::Obstructed { id, outcome, output, .. }, at)) => {
+                Entry::Ended { at, id, outcome, output }
+            }
+            _ => entry,
+        };
         // No decision depends on these, and they would make every copy slower.
         state.journal.clear();
         state.steps.clear();
@@ -74,6 +82,7 @@ impl World {
             });
         }
         self.check_pause([before, after], entry, answer)?;
+        check_codes(after, entry)?;
         Self::check_shards(before, after)
     }
 
@@ -146,6 +155,26 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// Checks that every wait, block, pause and failure that the operator didn't request has a cause code.
+fn check_codes(transaction: &Transaction, entry: &Entry) -> Result<(), String> {
+    let Some(facts) = transaction.facts() else { return Ok(()) };
+    let waits = transaction.pending.iter().map(|pending| (&pending.action.node, &pending.waits_for));
+    let blocks = transaction.nodes.iter().map(|(name, node)| (name, &node.blocked));
+    for (node, why) in waits.chain(blocks) {
+        if let Some(why) = why
+            && !facts.nodes.contains_key(node)
+        {
+            return Err(format!("a problem of {node} has no code: {why}"));
+        }
+    }
+    let halt = match (&transaction.phase, &transaction.paused) {
+        (Phase::Failed { reason }, _) if !matches!(entry, Entry::Command { .. }) => reason,
+        (_, Some(pause)) if ![PauseCause::Operator, PauseCause::Barrier].contains(&pause.cause) => &pause.why,
+        _ => return Ok(()),
+    };
+    if facts.halt.is_some() { Ok(()) } else { Err(format!("a halt has no code: {halt}")) }
 }
 
 fn is_pending(transaction: &Transaction, id: ActionId) -> bool {

@@ -7,7 +7,7 @@ use segue_agent::{
     Agent,
     environment::{Environment, Placeholders},
 };
-use segue_api::RefusalStatus;
+use segue_api::{RefusalStatus, code::Code};
 use segue_config::{Config, StoreAddress, hook::Hook};
 use segue_core::{PeerName, Protocol, Release, StreamPosition};
 use segue_redis::Redis;
@@ -97,7 +97,11 @@ impl Environment for Handle {
         }
         (
             Vec::new(),
-            if ended.await == Ok(true) { Ok(()) } else { Err(Cause::Other("the hook failed".into())) },
+            if ended.await == Ok(true) {
+                Ok(())
+            } else {
+                Err(Cause::Family(Code::HookFailed, "the hook failed".into()))
+            },
         )
     }
 
