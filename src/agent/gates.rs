@@ -61,7 +61,7 @@ impl Agent {
             && let Some(master) = master
         {
             let quorum = self.quorum_without_batch(context, master).await;
-            pass(guard::shortfall(master, &quorum).map(|why| Cause::Coded(CauseCode::MIN_REPLICAS, why)))?;
+            pass(guard::shortfall(master, &quorum))?;
         }
         if let Some(master) = master.and_then(|master| self.store_of(master))
             && upgrade.sample_keys > 0

@@ -20,7 +20,8 @@
 //! | `problems` | diagnostics that sidecars exchange for `segue upgrade explain` |
 //! | `leader` | builds a topology from the reports and proposes it |
 //! | `roles` | corrects server roles as decided by `segue_upgrade::roles` |
-//! | `stop`, [`guard`] | the stop step, and the decision whether the cluster will still serve afterwards |
+//! | `stop` | the stop step |
+//! | `guard` | decides whether the cluster will still serve after a stop or a promotion |
 //! | `members` | removes a permanently lost node |
 //! | `outside_replicas` | discovers replicas outside the deployment, so that their streams are translated too |
 //! | `events` | delivers upgrade events to the operator's hook |
@@ -49,7 +50,7 @@ mod executor;
 mod finalize;
 pub mod fixed_address;
 pub mod gates;
-pub mod guard;
+mod guard;
 mod leader;
 mod legacy;
 pub mod loss_counter;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use segue_api::{cause_code::CauseCode, upgrade::NodeProblem};
+use segue_api::upgrade::NodeProblem;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
@@ -180,14 +180,10 @@ impl Agent {
     pub(super) async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
-        if !self.consensus.fetch_reports(Some(master)).await {
-            return Some(Cause::Coded(
-                CauseCode::AWAITING_MESH,
-                format!("the report of {master} can't be read from etcd"),
-            ));
-        }
-        let received = self.idle_reports().into_iter().find(|received| received.node == *master);
-        let report = received.map(|received| received.report).unwrap_or_default();
+        let report = match self.report_of(master).await {
+            Ok(report) => report,
+            Err(cause) => return Some(cause),
+        };
         let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
             Some(problem) => problem.detail.clone(),
             // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.

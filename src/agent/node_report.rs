@@ -81,7 +81,7 @@ pub struct StoreReport {
     /// The epoch of the latest failover in which a manager (such as Sentinel) promoted this server. See [`Manager::epoch`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointed: Option<u64>,
-    /// Whether an operator has made the server ineligible for promotion.
+    /// Whether the server should not be promoted, because an operator has excluded it or its rules are missing.
     #[serde(default, skip_serializing_if = "is_false", rename = "reserve")]
     pub is_reserve: bool,
     /// Whether a manager process, such as a Sentinel, runs on the server's host.

@@ -232,7 +232,7 @@ pub async fn quorum_obstacle(
     // The current master also counts replicas outside the deployment.
     let planned =
         |own: WriteQuorum| Quorum::without(WriteQuorum { good: own.good.max(replicas), ..own }, leaving);
-    let problem = guard::shortfall(node, &driver.write_quorum(None).await.map(planned))?;
+    let problem = guard::shortfall(node, &driver.write_quorum(None).await.map(planned))?.message();
     let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
     let remedy = format!(
         "{smaller_batch}add a replica, lower that setting on all servers, or accept the outage with segue upgrade start --waive {}",

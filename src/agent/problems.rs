@@ -7,14 +7,24 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use segue_api::upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode};
+use segue_api::{
+    cause_code::CauseCode,
+    upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode},
+};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
-use segue_store::driver::{RoleListener, StoreStatus};
+use segue_store::{
+    cause::Cause,
+    driver::{RoleListener, StoreStatus},
+};
 use segue_upgrade::state::State;
 
-use super::{Agent, PERIOD, node_report::ReceivedReport};
+use super::{
+    Agent, PERIOD,
+    node_report::{NodeReport, ReceivedReport},
+    preflight,
+};
 
 /// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
@@ -120,9 +130,15 @@ impl Agent {
             peer: None,
             detail: "the server rejects the sidecar's password".to_owned(),
         });
+        let rules_missing = self.lacks_rules().then(|| NodeProblem {
+            reason: CauseCode::RULES_MISSING.to_string(),
+            peer: None,
+            detail: "the interception rules are not installed".to_owned(),
+        });
         login_rejected
             .into_iter()
             .chain(no_master)
+            .chain(rules_missing)
             .chain(misled)
             .chain(foreign_orders)
             .chain(refused)
@@ -130,6 +146,23 @@ impl Agent {
             .chain(self.outside_replica_notices())
             .take(PROBLEMS_MAX)
             .collect()
+    }
+
+    /// Returns whether this node takes part in an upgrade without its interception rules, as one that has just joined does.
+    pub(super) fn lacks_rules(&self) -> bool {
+        self.state().running().is_some() && preflight::rules_obstacle(&self.config()).is_some()
+    }
+
+    /// Returns another node's latest report, which is empty if there is none.
+    pub(super) async fn report_of(&self, node: &PeerName) -> Result<NodeReport, Cause> {
+        if !self.consensus.fetch_reports(Some(node)).await {
+            return Err(Cause::Coded(
+                CauseCode::AWAITING_MESH,
+                format!("the report of {node} can't be read from etcd"),
+            ));
+        }
+        let received = self.idle_reports().into_iter().find(|received| received.node == *node);
+        Ok(received.map(|received| received.report).unwrap_or_default())
     }
 
     /// Returns the node that this node's server replicates from.

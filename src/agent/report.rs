@@ -230,7 +230,7 @@ impl Agent {
                         driver.progress(&status.position(), &master.position()).bytes_behind()
                     }),
                     appointed: appointed(&driver.managers().known()),
-                    is_reserve: status.is_reserve,
+                    is_reserve: status.is_reserve || self.lacks_rules(),
                     hosts_manager: driver.managers().are_on_own_host(),
                     ..report
                 };

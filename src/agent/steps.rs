@@ -59,7 +59,9 @@ pub struct StepRun<'a> {
     /// Set once the restarted server's settings have been restored.
     has_settings: bool,
     /// When the server stopped answering, or when it was last restarted because of that.
-    silent_since: Option<Instant>,
+    pub silent_since: Option<Instant>,
+    /// When the server that is to be stopped was first seen without its link.
+    pub unlinked_since: Option<Instant>,
     /// Number of cluster failover requests in this attempt that paused writes but didn't move the master role.
     pub failover_requests: u32,
 }
@@ -77,6 +79,7 @@ impl<'a> StepRun<'a> {
             stopped_run: None,
             has_settings: false,
             silent_since: None,
+            unlinked_since: None,
             failover_requests: 0,
         }
     }
@@ -85,6 +88,7 @@ impl<'a> StepRun<'a> {
     pub const fn begin(&mut self, step: Step) {
         self.step = step;
         self.hook_done = false;
+        self.silent_since = None;
     }
 }
 

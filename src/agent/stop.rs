@@ -1,5 +1,7 @@
 //! The stop step. Immediately before it stops the server, it observes the cluster and consults the [`guard`].
 
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_core::PeerName;
@@ -14,7 +16,7 @@ use segue_upgrade::{
 
 use super::{
     Agent,
-    guard::{self, Master, Objection, Observation, Quorum},
+    guard::{self, Act, Master, Quorum, Stop},
     steps::{StepContext, StepRun},
 };
 
@@ -25,14 +27,13 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         self.yield_leadership().await;
-        let own = context.driver.status().await;
         if !run.hook_done {
             self.check_role_has_moved(context)?;
-            match own {
+            let overridden = match context.driver.status().await {
                 Ok(own) => self.await_clearance(context, own, run).await?,
-                Err(_) if self.is_early(run.action, context) => self.await_return(context).await?,
-                Err(_) => {}
-            }
+                Err(_) => self.await_clearance_in_silence(context, run).await?,
+            };
+            run.output.extend(overridden.iter().map(|cause| format!("stopping the server although {cause}")));
         }
         self.run_once(&context.upgrade.hooks.stop, context, run).await?;
         match context.driver.status().await {
@@ -51,13 +52,14 @@ impl Agent {
         Ok(())
     }
 
-    /// Prepares to stop the running server, and succeeds once nothing objects.
+    /// Prepares to stop the running server, and succeeds once the guard permits it. Returns the overridden objections.
     async fn await_clearance(
         &self,
         context: &StepContext,
         own: StoreStatus,
         run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
+    ) -> Result<Vec<Cause>, StepError> {
+        run.silent_since = None;
         if self.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
             self.repeat_gate(run).await;
             return Err(StepError::waits(
@@ -89,38 +91,75 @@ impl Agent {
             && context.driver.cluster().is_some_and(|cluster| !cluster.empty_masters().contains(&self.node))
     }
 
-    async fn consult_guard(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
+    /// Succeeds once a server that doesn't answer may be stopped. It may only be busy, so its master is protected for a while.
+    async fn await_clearance_in_silence(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        if self.is_early(run.action, context) {
+            self.await_return(context).await?;
+        }
+        let silent_for = self.duration_of(true, &mut run.silent_since);
+        if guard::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
+            return Ok(Vec::new());
+        }
+        let observed_at = self.clock.uptime();
+        let master = self.observe_master(context).await.map(|master| Master { followers: None, ..master });
+        self.permit_stop(Stop { master, ..Stop::default() }, observed_at, context, run).await
+    }
+
+    async fn consult_guard(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
         let StepContext { driver, transaction, .. } = context;
         // The servers are observed last, because the hook must run within the lease.
         let misled_clients = self.master_hook_obstacle(context).await;
         let observed_at = self.clock.uptime();
         let own = driver.status().await?;
+        let master = self.observe_master(context).await;
+        // Where a gate precedes the stop, that gate waits for the link.
+        let is_interrupted = !own.link_up && !transaction.may_repeat_gate(run.action);
         let outdated_manager = driver.managers().known().into_iter().find(|manager| manager.names_own_store);
-        let seen = Observation {
+        let stop = Stop {
             is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
             is_unexpected_master: own.is_master && !self.keeps_role(context),
             is_saving: own.is_saving,
+            interrupted_for: self.duration_of(is_interrupted, &mut run.unlinked_since),
             outdated_manager: outdated_manager.map(|manager| manager.description),
             needed_manager: driver.managers().needed(),
             misled_clients,
-            master: self.observe_master(context).await,
+            master,
         };
-        let objections = guard::objections(seen, transaction.strategy.step_time_max);
-        let waited = self.time_waited(run.action, context);
-        let is_waived = |cause: &Cause| cause.any_code().is_some_and(|code| transaction.waives(code));
-        let stands = |objection: &&Objection| waited < objection.patience && !is_waived(&objection.cause);
-        if let Some(Objection { cause, .. }) = objections.iter().find(stands) {
-            self.leave_to_gate(cause, context, run).await;
-            return Err(StepError::NotYet(cause.clone()));
-        }
-        self.check_lease(observed_at)?;
+        self.permit_stop(stop, observed_at, context, run).await
+    }
 
-        for Objection { cause, .. } in objections {
-            let line = format!("stopping the server although {cause}");
-            run.output.retain(|earlier| *earlier != line);
-            run.output.push(line);
+    async fn permit_stop(
+        &self,
+        stop: Stop,
+        observed_at: Duration,
+        context: &StepContext,
+        run: &StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        let permitted =
+            guard::permit(Act::Stop(stop), &context.transaction, self.time_waited(run.action, context));
+        if let Err(StepError::NotYet(cause)) = &permitted {
+            self.leave_to_gate(cause, context, run).await;
+        } else if self.check_lease(observed_at).is_err() {
+            return Err(StepError::waits(CauseCode::SIDECAR_SLOW, "observing the servers took too long"));
         }
-        Ok(())
+        permitted
+    }
+
+    /// Returns for how long a condition has held at every observation. `since` keeps the time of the first.
+    fn duration_of(&self, holds: bool, since: &mut Option<Instant>) -> Duration {
+        if !holds {
+            *since = None;
+            return Duration::ZERO;
+        }
+        self.clock.since(*since.get_or_insert(self.clock.now()))
     }
 
     /// Returns to the node's gate if a cause persists that the gate checks too. A stop that times out would take the node back,
@@ -129,6 +168,7 @@ impl Agent {
         let gated = [CauseCode::MIN_REPLICAS, Code::GateManager.into()];
         if cause.any_code().is_some_and(|code| gated.contains(&code))
             && !self.is_early(run.action, context)
+            && run.silent_since.is_none()
             && context.transaction.may_repeat_gate(run.action)
         {
             self.repeat_gate(run).await;
@@ -150,7 +190,7 @@ impl Agent {
         let quorum = if status.is_some() {
             self.quorum_without_batch(context, node).await
         } else {
-            Ok(Quorum::default())
+            Err(DriverError::NotYet("it isn't serving".to_owned()))
         };
         let mut master = Master { node: node.clone(), is_missing: false, followers: None, quorum };
         // A master that is restarted in place is never replaced, so no replica has to stay available for that.
@@ -164,22 +204,24 @@ impl Agent {
 
     /// Returns how many replicas should receive the master's stream, or `None` if all of them are being restarted.
     fn expected_followers(&self, transaction: &Transaction, master: &PeerName) -> Option<usize> {
-        let is_reachable =
-            |node: &PeerName| transaction.topology.members.get(node).is_some_and(|member| member.reachable);
-        let stays = |node: &&PeerName| is_reachable(node) && !transaction.is_changing(node);
+        let stays = |node: &&PeerName| transaction.topology.answers(node) && !transaction.is_changing(node);
         let staying = direct_replicas(transaction, master).filter(stays).count();
         // The master's count includes this server.
         let own = usize::from(transaction.upstream_of(&self.node) == Some(master));
         (staying > 0).then_some(staying + own)
     }
 
-    /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment.
+    /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment. A
+    /// chained replica has no effect on it.
     pub(super) async fn quorum_without_batch(
         &self,
         context: &StepContext,
         master: &PeerName,
     ) -> Result<Quorum, DriverError> {
         let StepContext { driver, transaction, .. } = context;
+        if transaction.upstream_of(&self.node) != Some(master) {
+            return Ok(Quorum::default());
+        }
         let quorum = driver.write_quorum(self.store_of(master).as_ref()).await?;
         if quorum.needed == 0 {
             return Ok(Quorum::default());

@@ -20,6 +20,7 @@ use segue_upgrade::{
 use super::{
     Agent,
     fixed_address::ClientRoute,
+    guard::{self, Act, Promotion, Quorum},
     shards,
     steps::{StepContext, StepRun},
 };
@@ -158,15 +159,17 @@ enum Proof {
 
 impl Mover<'_> {
     async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
-        let &Self { agent, target, ref own, .. } = self;
-        let Switchover { to, dial, .. } = switchover;
+        let &Self { agent, ref own, .. } = self;
         let StepContext { driver, transaction, .. } = self.context;
         if transaction.topology.has_shards() {
             // A role that has moved already may leave the cluster unsettled for a moment.
             if own.is_master {
                 agent.check_shards(self.context, self.action.step).await?;
             }
-            return Ok(shards::cluster(&**driver)?.fail_over(to, self).await.map(|()| Moved::default())?);
+            return Ok(shards::cluster(&**driver)?
+                .fail_over(&switchover.to, self)
+                .await
+                .map(|()| Moved::default())?);
         }
         if !self.are_roles_as_expected(switchover).await? {
             return Err(StepError::waits(
@@ -175,18 +178,39 @@ impl Mover<'_> {
             ));
         }
         if own.is_master {
-            // Until a restarted server has rewritten its log, it would come back from a crash with outdated data.
-            if agent.is_early(self.action, self.context) && driver.status_of(to).await?.is_saving {
-                return Err(StepError::waits(
-                    CauseCode::SAVING,
-                    format!("{target} is still writing its data files"),
-                ));
-            }
-            agent.check_dial(target, dial).await.map_err(StepError::NotYet)?;
+            let promotion = Act::Promotion(self.observe_successor(switchover).await?);
+            guard::permit(promotion, transaction, agent.time_waited(self.action, self.context))?;
             // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
         }
         driver.switch_over(switchover, self).await
+    }
+
+    async fn observe_successor(
+        &self,
+        Switchover { to, dial, .. }: &Switchover,
+    ) -> Result<Promotion, StepError> {
+        let &Self { agent, target, ref own, .. } = self;
+        let driver = &self.context.driver;
+        let quorum = async {
+            let needed = driver.write_quorum(Some(to)).await?.needed;
+            if needed == 0 {
+                return Ok(Quorum::default());
+            }
+            Ok(Quorum::of_successor(
+                needed,
+                driver.write_quorum(None).await?,
+                own.followers.unwrap_or_default(),
+            ))
+        };
+        let problems = agent.report_of(target).await.map_err(StepError::NotYet)?.problems;
+        Ok(Promotion {
+            successor: target.clone(),
+            is_saving: driver.status_of(to).await?.is_saving,
+            lacks_rules: problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()),
+            unreachable: agent.check_dial(target, dial).await.err(),
+            quorum: quorum.await,
+        })
     }
 
     /// Returns whether the servers' current roles allow the switchover to start or finish. If not, a sidecar is already

@@ -23,7 +23,8 @@ macro_rules! added {
         impl CauseCode {
             $(#[doc = $meaning] pub const $name: Self = Self(Cow::Borrowed($label));)*
 
-            fn added() -> Vec<Explained> {
+            #[must_use]
+            pub fn added() -> Vec<Explained> {
                 vec![$(Explained { code: Self::$name, meaning: $meaning, remedy: $remedy }),*]
             }
         }

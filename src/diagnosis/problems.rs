@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::{
+    cause_code::CauseCode,
     code::Code,
     upgrade::{NodeProblem, NodeRole, StepState, UpgradeNode, UpgradeStatus},
 };
@@ -263,6 +264,9 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
                       MEET). Otherwise it stops at the first content that it can't hold, and can't sync at all once Segue \
                       is removed";
         return (escape_control(detail), remedy.to_owned());
+    }
+    if let Some(row) = CauseCode::added().iter().find(|row| row.code.label() == reason) {
+        return (format!("On {node}, {}", escape_control(detail)), row.remedy.replace('`', ""));
     }
     let remedy = advice::for_refused_link(reason, detail).unwrap_or("see segue status there");
     let reason = escape_control(reason);

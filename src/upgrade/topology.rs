@@ -225,7 +225,9 @@ impl Topology {
         self.members.get(node).is_some_and(|member| member.role == Role::Master)
     }
 
-    pub(super) fn answers(&self, node: &PeerName) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answers(&self, node: &PeerName) -> bool {
         self.members.get(node).is_some_and(|member| member.reachable)
     }
 

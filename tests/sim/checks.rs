@@ -50,6 +50,8 @@ pub enum Seen {
     RaceWithManager,
     /// A master failed between the last check and the stop of a replica.
     StoppedWithoutMaster,
+    /// A running replica was stopped while too few others were left, whether or not it was answering.
+    StoppedLastReplica,
     /// A crashed server was stopped permanently while no other server was master.
     StoppedCrashedWithoutMaster,
     /// A server was promoted while another one could still have received an earlier promotion.
@@ -379,6 +381,10 @@ impl World {
     pub fn check_quorum(&mut self, stopped: usize) {
         let master = self.ledger.master(self.servers[stopped].shard);
         let good: Vec<_> = self.good_replicas(master).collect();
+        let others = good.iter().filter(|at| **at != stopped).count();
+        if self.servers[stopped].is_running && others < self.setup.replicas_min {
+            self.seen.insert(Seen::StoppedLastReplica);
+        }
         let changed_at =
             self.servers.iter().map(|server| server.role_since).fold(self.faults.armed_at, Ms::max);
         let was_observable = self.now > changed_at + STOP_TIME_MAX;

@@ -247,3 +247,9 @@ fn the_last_replica_that_a_master_needs_keeps_running() {
 fn a_plan_that_needs_every_replica_fails_its_preflight() {
     run(&Setup { replicas_min: 2, ..faults! {} }, Seen::Failed);
 }
+
+#[test]
+fn a_needed_replica_that_misses_one_query_keeps_running() {
+    let setup = faults! { At(Announce) => KillServer Node(2), 30; After(2000) => FreezeServer Node(0), 4; };
+    assert_never(&run(&Setup { replicas_min: 1, ..setup }, Seen::Done), Seen::StoppedLastReplica);
+}

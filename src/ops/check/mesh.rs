@@ -6,7 +6,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use segue_api::upgrade::{NodeProblem, UpgradeStatus};
+use segue_api::{
+    cause_code::CauseCode,
+    upgrade::{NodeProblem, UpgradeStatus},
+};
 use segue_base::{
     net,
     tls::{ClientFiles, Keys, TlsError, handshake, names},
@@ -71,9 +74,9 @@ async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
     let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };
     let own = status.nodes.into_iter().filter(|found| found.id == node);
-    // The config tells of a missing `dial` too.
-    let problems =
-        own.flat_map(|found| found.problems).filter(|problem| problem.reason != NodeProblem::MISSING_DIAL);
+    let has_own_check =
+        |reason: &str| reason == NodeProblem::MISSING_DIAL || reason == CauseCode::RULES_MISSING.label();
+    let problems = own.flat_map(|found| found.problems).filter(|problem| !has_own_check(&problem.reason));
     for problem in problems {
         if problem.is_notice() {
             findings.note("problem", node, problem.detail, NO_ACTION);
