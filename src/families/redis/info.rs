@@ -102,6 +102,15 @@ impl Info {
         self.replicas().iter().filter(|line| line.online && !self.may_withhold_stream(line.offset)).count()
     }
 
+    /// Returns the number of online replicas whose acknowledgement, which is due every second, isn't overdue.
+    pub fn prompt_replicas(&self) -> usize {
+        let has = |line: &str, fields: &[&str]| line.trim().split(',').any(|field| fields.contains(&field));
+        self.text
+            .lines()
+            .filter(|line| has(line, &["state=online"]) && has(line, &["lag=0", "lag=1"]))
+            .count()
+    }
+
     /// Returns whether the server is rewriting its append-only file, or may be about to. A replica rewrites that file after every
     /// full sync, and ignores shutdown signals until it is done ("Writing initial AOF, can't exit").
     ///
@@ -243,6 +252,14 @@ impl Info {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_whose_acknowledgement_is_overdue_is_not_prompt() {
+        let line = |(state, lag)| format!("slave0:ip=::1,port=1,state={state},offset=5,lag={lag}\r\n");
+        let lines =
+            [("online", 0), ("online", 1), ("online", 2), ("online", 10), ("wait_bgsave", 0)].map(line);
+        assert_eq!(Info::from(lines.concat()).prompt_replicas(), 2);
+    }
 
     #[test]
     fn replicas_and_databases_are_parsed() {

@@ -84,7 +84,8 @@ pub async fn quorum(options: &ConnectOptions) -> Result<WriteQuorum, StoreError>
     let config = config_command(&mut server).await?;
     let (_name, needed): (String, usize) =
         server.ask(redis::Cmd::new().arg(&*config).arg("GET").arg(REPLICAS)).await?;
-    Ok(WriteQuorum { needed, good })
+    // The server still counts a dead link for `min-replicas-max-lag`.
+    Ok(WriteQuorum { needed, good: info.prompt_replicas().min(good) })
 }
 
 const SETTINGS: [&str; 3] = ["stop-writes-on-bgsave-error", "save", "min-replicas-to-write"];
