@@ -16,6 +16,7 @@
 //! | `role_file` | saves each change of the server's role in its config files |
 //! | `switchover_record` | records the successor of an unfenced switchover |
 //! | `report` | polls the server, reports to the leader, and registers changes |
+//! | `refused_writes` | counts the time in which the master refuses writes as a pause |
 //! | `node_report` | the status report types |
 //! | `problems` | diagnostics that sidecars exchange for `segue upgrade explain` |
 //! | `leader` | builds a topology from the reports and proposes it |
@@ -64,6 +65,7 @@ pub mod placeholders;
 pub mod preflight;
 mod problems;
 mod progress;
+mod refused_writes;
 pub mod rehearsal;
 mod report;
 mod role_file;
@@ -157,6 +159,8 @@ pub struct Agent {
     own_report: watch::Sender<Option<Arc<NodeReport>>>,
     /// The result of the latest poll of this node's server and its master.
     polls: watch::Sender<Option<View>>,
+    /// Whether the latest poll found the server refusing writes as a master.
+    refuses_writes: watch::Sender<bool>,
     role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's server.
     poll_now: Notify,
@@ -203,6 +207,7 @@ impl Agent {
             search_path,
             own_report: watch::Sender::new(None),
             polls: watch::Sender::new(None),
+            refuses_writes: watch::Sender::new(false),
             role_report: SyncMutex::default(),
             poll_now: Notify::new(),
             is_current: AtomicBool::new(false),
@@ -250,6 +255,7 @@ impl Agent {
             Box::pin(report::watch_store(self.clone())),
             Box::pin(report::register_loop(self.clone())),
             Box::pin(roles::run(self.clone())),
+            Box::pin(refused_writes::run(self.clone())),
             Box::pin(role_file::run(self.clone())),
             Box::pin(leader::run(self.clone())),
             Box::pin(master_moved::run(self.clone())),

@@ -63,6 +63,7 @@ pub async fn report_loop(agent: Arc<Agent>) {
 
         if let (Some(driver), Some(store)) = (&agent.driver, &report.store) {
             let refuses_writes = store.is_master && agent.refuses_writes(&**driver).await;
+            agent.refuses_writes.send_replace(refuses_writes);
             let shard = agent.shards.of(&agent.node).map(|(number, _)| number);
             agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers().known());
         }

@@ -253,3 +253,14 @@ fn a_needed_replica_that_misses_one_query_keeps_running() {
     let setup = faults! { At(Announce) => KillServer Node(2), 30; After(2000) => FreezeServer Node(0), 4; };
     assert_never(&run(&Setup { replicas_min: 1, ..setup }, Seen::Done), Seen::StoppedLastReplica);
 }
+
+#[test]
+fn the_time_in_which_a_master_lacks_replicas_is_reported_as_a_pause() {
+    let mut setup =
+        faults! { After(10_000) => FreezeServer Node(1), 15; After(0) => FreezeServer Node(2), 15; };
+    setup.strategy.canary = 1;
+    setup.strategy.canary_soak = Duration::from_secs(30);
+    for outcome in run(&Setup { replicas_min: 1, ..setup }, Seen::Done) {
+        assert!(outcome.reported_pause.abs_diff(15_000) <= 2000, "{outcome:?}");
+    }
+}

@@ -422,7 +422,10 @@ impl Store for Handle {
     }
 
     async fn write_refusal(&self) -> Result<Option<String>, DriverError> {
-        Ok(None)
+        let world = self.lock();
+        let lacks_replicas = world.good_replicas(self.node).count() < world.setup.replicas_min;
+        Ok((lacks_replicas && world.servers[self.node].is_writable(world.now))
+            .then(|| "NOREPLICAS".to_owned()))
     }
 
     async fn preflight(&self) -> Result<Vec<String>, StepError> {
