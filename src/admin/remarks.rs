@@ -22,7 +22,7 @@ pub fn on_plan<T>(plan: T, transaction: &Transaction, managers: &[ManagerProcess
     let notes = managers.iter().filter(is_left).map(note).collect();
     Remarked {
         main: plan,
-        remarks: Remarks { restarts_master: restarted.is_some(), downtime_ms, notes, earlier: Vec::new() },
+        remarks: Remarks { restarts_master: restarted.is_some(), downtime_ms, notes, ..Remarks::default() },
     }
 }
 

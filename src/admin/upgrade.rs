@@ -7,7 +7,7 @@ use std::{
 };
 
 use hyper::StatusCode;
-use segue_agent::control::UpgradeControl;
+use segue_agent::{checks, control::UpgradeControl};
 use segue_api::{
     INHERIT, TranslationChange,
     cause_code::CauseCode,
@@ -178,7 +178,9 @@ pub(super) async fn run_action(
                     first_move.does += &format!("; {effect}");
                 }
                 let managers = control.manager_processes().await;
-                Ok(json(StatusCode::OK, &super::remarks::on_plan(plan, &transaction, &managers)))
+                let mut remarked = super::remarks::on_plan(plan, &transaction, &managers);
+                remarked.remarks.checks = control.failing_checks(&transaction, &waivers).await;
+                Ok(json(StatusCode::OK, &remarked))
             }
             _ => {
                 let mut who = author(request.who, client);
@@ -225,7 +227,7 @@ fn read_request(body: &[u8]) -> Result<(UpgradeRequest, Vec<CauseCode>), ApiErro
 }
 
 fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
-    let checks: Result<BTreeSet<_>, _> = labels.iter().map(|label| CauseCode::waiver(label)).collect();
+    let checks: Result<BTreeSet<_>, _> = labels.iter().map(|label| checks::waiver(label)).collect();
     checks.map(Vec::from_iter).map_err(|why| ApiError(StatusCode::BAD_REQUEST, why))
 }
 

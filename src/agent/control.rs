@@ -8,7 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use segue_api::{cause_code::CauseCode, report::Tally, upgrade::UpgradeNode};
+use segue_api::{cause_code::CauseCode, remarks::PlannedCheck, report::Tally, upgrade::UpgradeNode};
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::{
@@ -104,6 +104,12 @@ pub trait UpgradeControl: Send + Sync + 'static {
     /// Queries the manager processes (such as Sentinels) that this node has discovered.
     #[doc(hidden)]
     async fn manager_processes(&self) -> Vec<ManagerProcess> {
+        Vec::new()
+    }
+
+    /// Makes this node's quick checks for a plan, and returns those that don't pass.
+    #[doc(hidden)]
+    async fn failing_checks(&self, _plan: &Transaction, _waived: &[CauseCode]) -> Vec<PlannedCheck> {
         Vec::new()
     }
 
@@ -257,6 +263,10 @@ impl UpgradeControl for Agent {
         let Some(driver) = &self.driver else { return Vec::new() };
         driver.managers().set_login(self.config().node.sentinel_login.as_ref());
         driver.managers().processes().await
+    }
+
+    async fn failing_checks(&self, plan: &Transaction, waived: &[CauseCode]) -> Vec<PlannedCheck> {
+        self.check_plan(plan, waived).await
     }
 
     fn modules_to_load(&self, release: &Release) -> Vec<String> {

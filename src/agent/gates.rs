@@ -36,7 +36,9 @@ impl Agent {
         let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
         let losses_max = if transaction.waives(Code::GateLosses) { u64::MAX } else { upgrade.losses_max };
         pass(cluster_obstacle(transaction, &consensus, losses_max, &refused))?;
-        pass(self.full_disk(upgrade))?;
+        if !transaction.waives(Code::DiskFull) {
+            pass(space_obstacle(&self.config().state.dir, upgrade))?;
+        }
         // Sentinels often restart with their host's server, and a failover needs a majority of them.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
         if !transaction.waives(Code::GateManager) {
@@ -65,16 +67,12 @@ impl Agent {
         }
         if let Some(master) = master.and_then(|master| self.store_of(master))
             && upgrade.sample_keys > 0
+            && !transaction.waives(CauseCode::KEY_RIGHTS)
         {
             let differing = driver.compare(&master, upgrade.sample_keys).await?;
             pass(keys_obstacle(&differing, gate))?;
         }
         Ok(())
-    }
-
-    /// Returns the reason to hold up the upgrade if the state directory or the server's data directory is low on disk space.
-    pub(super) fn full_disk(&self, upgrade: &Upgrade) -> Option<Cause> {
-        space_obstacle(&self.config().state.dir, upgrade)
     }
 }
 

@@ -9,6 +9,7 @@
 //! | [`placeholders`] | the releases that a hook's command line can refer to |
 //! | `converge` | repeats earlier steps whose effect has been undone |
 //! | [`preflight`], [`gates`], `switchover`, `finalize` | the remaining steps |
+//! | [`checks`] | the list of checks before an upgrade |
 //! | `start_check` | verifies that a release can start before the server is stopped |
 //! | `old_store` | records the old server's version, files, settings and users for comparison after the restart |
 //! | `progress` | reports the progress of saves, loads and syncs, which extends deadlines |
@@ -42,6 +43,7 @@
 //! Internal crate. It may depend on every core crate except `ops`, but not on any server family.
 
 mod apply;
+pub mod checks;
 pub mod clock;
 pub mod control;
 mod converge;

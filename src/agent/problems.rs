@@ -21,9 +21,8 @@ use segue_store::{
 use segue_upgrade::state::State;
 
 use super::{
-    Agent, PERIOD,
+    Agent, PERIOD, checks,
     node_report::{NodeReport, ReceivedReport},
-    preflight,
 };
 
 /// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
@@ -150,7 +149,7 @@ impl Agent {
 
     /// Returns whether this node takes part in an upgrade without its interception rules, as one that has just joined does.
     pub(super) fn lacks_rules(&self) -> bool {
-        self.state().running().is_some() && preflight::rules_obstacle(&self.config()).is_some()
+        self.state().running().is_some() && checks::lacks_rules(&self.config())
     }
 
     /// Returns another node's latest report, which is empty if there is none.

@@ -34,6 +34,7 @@ macro_rules! added {
 added! {
     AWAITING_MESH = "awaiting-mesh": "The other sidecars haven't learned of a change on this node yet." => "Wait. If it lasts, check the connections between the sidecars.",
     CHANGED_OUTSIDE = "changed-outside": "Something other than Segue has changed a server's release." => "Make sure that it doesn't happen again.",
+    KEY_RIGHTS = "key-rights": "The sidecar may not read the keys that the gates compare." => "Run the `ACL SETUSER` in the message, or set `sample_keys = 0`.",
     LOGIN_REJECTED = "login-rejected": "The server is running, but rejects its sidecar's password." => "Run `segue deploy` again, or update `password_file` on every node and reload.",
     MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, run `segue upgrade waive min-replicas`.",
     OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",
@@ -59,20 +60,9 @@ impl CauseCode {
         table
     }
 
-    /// Returns the codes of the checks that an operator can waive for one upgrade.
     #[must_use]
-    pub fn waivable() -> [Self; 3] {
-        [Code::GateLosses.into(), Code::GateManager.into(), Self::MIN_REPLICAS]
-    }
-
-    /// Looks up a check that can be waived.
-    ///
-    /// # Errors
-    /// A message that lists those checks.
-    pub fn waiver(label: &str) -> Result<Self, String> {
-        Self::waivable().into_iter().find(|code| code.label() == label).ok_or_else(|| {
-            format!("only these checks can be waived: {}", Self::waivable().map(|code| code.0).join(", "))
-        })
+    pub const fn of(code: Code) -> Self {
+        Self(Cow::Borrowed(code.label()))
     }
 
     #[must_use]
@@ -97,7 +87,7 @@ impl CauseCode {
 
 impl From<Code> for CauseCode {
     fn from(code: Code) -> Self {
-        Self(code.label().into())
+        Self::of(code)
     }
 }
 

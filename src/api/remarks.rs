@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cause_code::CauseCode;
+
 /// An API response with extra notes. The notes' fields are serialized alongside the response's own, which extends the JSON
 /// without changing a public Rust type.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,6 +29,19 @@ pub struct Remarks {
     /// The upgrades that preceded the reported one, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierUpgrade>,
+    /// The checks of a plan that don't pass on the node that made it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<PlannedCheck>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PlannedCheck {
+    pub node: String,
+    pub code: Option<CauseCode>,
+    pub problem: String,
+    /// Whether the check couldn't be made.
+    pub unchecked: bool,
+    pub waived: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -23,7 +23,11 @@ pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> 
     };
     match (failures, findings.len()) {
         (0, _) if json => Ok(()),
-        (0, all) => print(&format!("ready: {all} checks passed on {place}{paths}\n")),
+        (0, all) => {
+            let unchecked = findings.iter().filter(|finding| finding.unchecked).count();
+            let rest = if unchecked > 0 { format!("; {unchecked} couldn't be made") } else { String::new() };
+            print(&format!("ready: {} checks passed on {place}{paths}{rest}\n", all - unchecked))
+        }
         (_, all) => Err(Failure::failed(format_args!(
             "{failures} of {all} checks failed on {place}; an upgrade would fail"
         ))),
@@ -33,11 +37,10 @@ pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> 
 fn problems(findings: &[Finding]) -> String {
     let mut text = String::new();
     let mut shown = BTreeSet::new();
-    for (outcome, label) in [(Outcome::Note, "note"), (Outcome::Failed, "FAILED")] {
-        for finding in findings
-            .iter()
-            .filter(|finding| finding.result == outcome && shown.insert((label, &finding.text)))
-        {
+    for outcome in [Outcome::Note, Outcome::Failed] {
+        for finding in findings.iter().filter(|finding| {
+            finding.result == outcome && shown.insert((outcome.label(finding.unchecked), &finding.text))
+        }) {
             let same = findings.iter().filter(|other| other.result == outcome && other.text == finding.text);
             let places = same.map(|other| {
                 if other.from == other.node {
@@ -46,9 +49,12 @@ fn problems(findings: &[Finding]) -> String {
                     format!("{} → {}", other.from, other.node)
                 }
             });
+            let mut places: Vec<_> = places.collect();
+            places.dedup();
+            let label = outcome.label(finding.unchecked);
             text += &format!(
                 "{label} {}: {}\n",
-                escape_control(&places.collect::<Vec<_>>().join(", ")),
+                escape_control(&places.join(", ")),
                 escape_control(&finding.text)
             );
             text.extend(

@@ -4,7 +4,7 @@ use std::{ffi::OsStr, path::Path};
 
 use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
-use segue_ops::check::{self, Finding, Outcome};
+use segue_ops::check::{self, Finding};
 
 use super::{
     Failure, print, store_access,
@@ -54,16 +54,11 @@ pub async fn run_for(
 }
 
 fn as_table(findings: &[Finding]) -> String {
-    let row = |Finding { check, node, result, text, remedy }: &Finding| {
-        let result = match result {
-            Outcome::Ok => "ok",
-            Outcome::Note => "note",
-            Outcome::Failed => "FAILED",
-        };
+    let row = |Finding { check, node, result, unchecked, text, remedy }: &Finding| {
         let remedy = remedy.as_deref().and_then(|remedy| remedy.lines().next());
         let remedy = remedy.map(|remedy| format!("\nwhat to do: {}", escape_control(remedy)));
         let text = escape_control(text) + &remedy.unwrap_or_default();
-        [result.to_owned(), format!("{check} {}", escape_control(node)), text]
+        [result.label(*unchecked).to_owned(), format!("{check} {}", escape_control(node)), text]
     };
     let headers = [("RESULT", Align::Left), ("CHECK", Align::Left), ("FOUND", Align::Left)];
     // These are to be copied, so they are neither wrapped nor indented.
@@ -78,13 +73,15 @@ fn as_table(findings: &[Finding]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use segue_agent::checks::list;
+
     use super::*;
 
     #[test]
     fn each_finding_is_a_row_with_its_remedy() {
         let mut findings = check::Findings::default();
-        findings.ok("store", "n1", "redis-8.0.6 at 10.0.0.1:6379");
-        findings.result("disk", "n1", Some("no room".to_owned()), "enough room", "make room");
+        findings.ok(&list::STORE, "n1", "redis-8.0.6 at 10.0.0.1:6379");
+        findings.result(&list::DISK, "n1", Some("no room".to_owned()), "enough room", "make room");
         assert_eq!(
             as_table(&findings.0),
             "RESULT  CHECK     FOUND\n\

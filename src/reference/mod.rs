@@ -1,6 +1,7 @@
 //! Generates the reference pages of the manual. Each module has a test that fails if its page is out of date.
 
 mod causes;
+mod checks;
 mod commands;
 mod config;
 mod metrics;

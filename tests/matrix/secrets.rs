@@ -148,7 +148,10 @@ fn cause_refusals(lab: &Lab) -> Result<()> {
 
     command!("ACL", "SETUSER", "segue", "resetpass", format!(">{OTHER}")).exec(&mut master)?;
     let checked = segue(lab, 0, &["check", "--live"])?;
-    ensure!(checked.contains("FAILED  store n1"), "the login is not refused: {checked}");
+    ensure!(
+        checked.lines().any(|row| row.starts_with("FAILED") && row.contains("store n1")),
+        "the login is not refused: {checked}"
+    );
     command!("ACL", "SETUSER", "segue", "resetpass", format!(">{SIDECAR}")).exec(&mut master)?;
     lab.await_in_sync().map(drop)
 }

@@ -1,6 +1,7 @@
 //! The subcommands of `segue upgrade`. Each embeds its released arguments, beside those that were added later.
 
 use clap::{Args, Subcommand};
+use segue_agent::checks;
 use segue_api::cause_code::CauseCode;
 use segue_ops::deploy::Cluster;
 
@@ -79,7 +80,7 @@ pub enum Action {
     /// Skip a check for the rest of the running upgrade and its rollback. The report records this.
     Waive {
         /// Code of the check, as shown by `explain`.
-        #[arg(value_name = "CODE", required = true, value_parser = CauseCode::waiver, value_delimiter = ',')]
+        #[arg(value_name = "CODE", required = true, value_parser = checks::waiver, value_delimiter = ',')]
         checks: Vec<CauseCode>,
         #[command(flatten)]
         args: ActionArgs,
@@ -97,7 +98,7 @@ pub struct Start {
     #[arg(long)]
     pub dry_run: bool,
     /// Checks to skip in this upgrade and its rollback, such as min-replicas. The report records them.
-    #[arg(long, value_name = "CODE,…", value_parser = CauseCode::waiver, value_delimiter = ',')]
+    #[arg(long, value_name = "CODE,…", value_parser = checks::waiver, value_delimiter = ',')]
     pub waive: Vec<CauseCode>,
 }
 

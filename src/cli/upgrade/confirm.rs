@@ -1,20 +1,18 @@
 //! Confirmation prompts before `finalize` and before an upgrade that involves downtime. They are skipped if there is no terminal.
 
-use hyper::Method;
-use segue_api::{remarks::Remarks, upgrade::UpgradeStatus};
-use segue_ops::client::{self, Sidecar, typed};
+use segue_api::{
+    remarks::{PlannedCheck, Remarks},
+    upgrade::UpgradeStatus,
+};
 use segue_upgrade::phase_kind::PhaseKind;
 
-use super::RequestArgs;
 use crate::cli::{
     Failure, brief::fit, init::questions::Prompts, print, render::seconds, table::escape_control,
 };
 
-/// Asks for confirmation if the upgrade restarts a master in place.
-pub async fn start(admin: &Sidecar, args: &RequestArgs) -> Result<(), Failure> {
-    let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
-    let remarks: Remarks = typed(client::request(admin, Method::POST, "/v1/upgrade/plan", body).await?)?;
-    if remarks.restarts_master { ask(&remarks_text(&remarks)) } else { Ok(()) }
+/// Asks for confirmation if the plan includes an outage.
+pub fn start(remarks: &Remarks) -> Result<(), Failure> {
+    if remarks.restarts_master { ask(&remarks_text(remarks)) } else { Ok(()) }
 }
 
 /// Asks for confirmation, unless `finalize` would be rejected anyway or has already started.
@@ -49,6 +47,15 @@ pub fn remarks_text(remarks: &Remarks) -> String {
             "expected downtime: no replica takes over, so clients are not served while the master restarts, and again in a \
              rollback{length}"
         ));
+    }
+    for PlannedCheck { node, code, problem, unchecked, waived } in &remarks.checks {
+        let consequence = match (waived, unchecked) {
+            (true, _) => "waived",
+            (false, true) => "a check couldn't be made",
+            (false, false) => "the preflight would fail",
+        };
+        let code = code.as_ref().map(|code| format!("[{code}] ")).unwrap_or_default();
+        paragraphs.push(escape_control(&format!("{code}{consequence} on {node}: {problem}")));
     }
     paragraphs.extend(remarks.notes.iter().map(|note| escape_control(note)));
     paragraphs.iter().map(|paragraph| fit(&format!("{paragraph}\n")) + "\n").collect()

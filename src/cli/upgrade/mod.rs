@@ -30,6 +30,7 @@ mod watch;
 
 use hyper::Method;
 use segue_api::{
+    cause_code::CauseCode,
     facts::FullStatus,
     remarks::Remarked,
     upgrade::{NodeProblem, PlanStatus},
@@ -55,8 +56,8 @@ pub use crate::legacy::cli_upgrade::*;
 
 pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failure> {
     match action {
-        Action::Plan(args) => show_plan(args).await,
-        Action::Start(Start { args, dry_run: true, .. }) => show_plan(&args.request).await,
+        Action::Plan(args) => show_plan(args, &[]).await,
+        Action::Start(Start { args, dry_run: true, waive, .. }) => show_plan(&args.request, waive).await,
         Action::Start(args) => start(args, &caller).await,
         Action::Status(args) if args.watch => {
             let caller = Caller { until: Until::Over, ..caller };
@@ -121,11 +122,19 @@ async fn finalize(args: &LongActionArgs, manner: Manner, caller: Caller) -> Resu
     action.run(args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }
 
-async fn show_plan(args: &RequestArgs) -> Result<(), Failure> {
+fn request_body(args: &RequestArgs, who: Option<String>, waived: &[CauseCode]) -> Value {
+    let mut body = json!(args.request(who));
+    // Older sidecars reject the field.
+    if !waived.is_empty() {
+        body["waive"] = json!(waived);
+    }
+    body
+}
+
+async fn show_plan(args: &RequestArgs, waived: &[CauseCode]) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
     let status = settle::await_replicas(&admin).await?;
-    let body = serde_json::to_vec(&args.request(None)).map_err(Failure::failed)?;
-    let response = client::request(&admin, Method::POST, "/v1/upgrade/plan", body).await?;
+    let response = post_action(&admin, "plan", request_body(args, None, waived)).await?;
     if args.json {
         return print(&format!("{response:#}\n"));
     }
@@ -146,21 +155,21 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
     let view = View { details: args.details };
     if (args.watch || waiting.wait) && is_heading_for(&before, &args.to) {
         progress::notify("this upgrade has already started, and keeps its options");
+        let is_waived = |check| before.facts.as_ref().is_some_and(|facts| facts.waived.contains(check));
+        if !start.waive.iter().all(is_waived) {
+            post_action(&admin, "waive", json!({ "who": caller.user, "waive": start.waive })).await?;
+        }
         return match Waiting::for_running(*waiting, &before, &caller.hosts) {
             Some(waiting) => waiting.run(&admin, Goal::UPGRADED, args.json).await,
             None => watch::run(&admin, args.json, view, caller, None).await,
         };
     }
+    let body = request_body(args, caller.user.clone(), &start.waive);
     if caller.asks && !start.yes && !args.json {
-        confirm::start(&admin, args).await?;
+        confirm::start(&typed(post_action(&admin, "plan", body.clone()).await?)?)?;
     }
     if !args.json {
         print_prose(&render::rehearsal(&before)).map(drop)?;
-    }
-    let mut body = json!(args.request(caller.user.clone()));
-    // Older sidecars reject the field.
-    if !start.waive.is_empty() {
-        body["waive"] = json!(start.waive);
     }
     let response = post_action(&admin, "start", body).await?;
     if let Some(waiting) = Waiting::for_new(*waiting, &before, &caller.hosts) {

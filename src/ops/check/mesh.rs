@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use segue_agent::checks::list;
 use segue_api::{
     cause_code::CauseCode,
     upgrade::{NodeProblem, UpgradeStatus},
@@ -21,7 +22,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{MESH, NO_ACTION, findings::Findings};
+use super::{NO_ACTION, findings::Findings};
 use crate::client::{self, Sidecar};
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -53,18 +54,18 @@ pub async fn check(config: &Config, findings: &mut Findings) {
         for endpoint in &etcd.endpoints {
             let problem = dial_etcd(etcd, endpoint).await.err();
             let remedy = "start it, or correct etcd and its certificates under [mesh]";
-            findings.result("etcd", node, problem, &format!("{endpoint} answers"), remedy);
+            findings.result(&list::ETCD, node, problem, &format!("{endpoint} answers"), remedy);
         }
     }
     let admin = Sidecar::of_config(config.admin.clone().into());
     match client::get(&admin, "/livez").await {
         Ok(_) => {
-            findings.ok("sidecar", node, format_args!("it answers at {admin}"));
+            findings.ok(&list::SIDECAR, node, format_args!("it answers at {admin}"));
             check_problems(&admin, node, findings).await;
         }
         Err(_) => {
             let text = format!("it does not answer at {admin}");
-            findings.note("sidecar", node, text, "start it before the upgrade");
+            findings.note(&list::SIDECAR, node, text, "start it before the upgrade");
         }
     }
 }
@@ -79,9 +80,9 @@ async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let problems = own.flat_map(|found| found.problems).filter(|problem| !has_own_check(&problem.reason));
     for problem in problems {
         if problem.is_notice() {
-            findings.note("problem", node, problem.detail, NO_ACTION);
+            findings.note(&list::PROBLEM, node, problem.detail, NO_ACTION);
         } else {
-            findings.failed("problem", node, problem.detail, "see segue upgrade explain");
+            findings.failed(&list::PROBLEM, node, problem.detail, "see segue upgrade explain");
         }
     }
 }
@@ -91,7 +92,7 @@ fn check_validity(table: &str, keys: &Keys, node: &str, findings: &mut Findings)
         let fault = validity.fault(SystemTime::now()).map(|fault| format!("{table} {key}: {fault}"));
         let days = (validity.end_unix_s() - unix_s()) / (24 * 60 * 60);
         let fine = format!("{table} {key} is valid for {days} more days");
-        findings.result("certificate", node, fault, &fine, "renew it, and compare the clocks");
+        findings.result(&list::CERTIFICATE, node, fault, &fine, "renew it, and compare the clocks");
     }
 }
 
@@ -110,7 +111,7 @@ async fn check_own_certificate(
 ) {
     let (client, server) = match loopback_pair().await {
         Ok(pair) => pair,
-        Err(error) => return findings.failed("certificate", node, error, "free some ports on loopback"),
+        Err(error) => return findings.failed(&list::CERTIFICATE, node, error, "free some ports on loopback"),
     };
     let (connected, accepted) = tokio::join!(
         handshake::connect(keys, "localhost", client, HANDSHAKE_TIME_MAX),
@@ -127,7 +128,7 @@ async fn check_own_certificate(
         _ => None,
     };
     let fine = format!("{table}: it serves as server and as client");
-    findings.result("certificate", node, problem, &fine, CERTIFICATE_REMEDY);
+    findings.result(&list::CERTIFICATE, node, problem, &fine, CERTIFICATE_REMEDY);
 }
 
 async fn loopback_pair() -> io::Result<(TcpStream, TcpStream)> {
@@ -141,10 +142,12 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     let address = &member.address;
     let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
         Ok(tcp) => tcp,
-        Err(error) => return findings.unreachable(MESH, (id, "sidecar"), (address, address.port()), &error),
+        Err(error) => {
+            return findings.unreachable(&list::MESH, (id, "sidecar"), (address, address.port()), &error);
+        }
     };
     let Some(keys) = &mesh.keys else {
-        return findings.ok(MESH, id, format_args!("{address} answers"));
+        return findings.ok(&list::MESH, id, format_args!("{address} answers"));
     };
     let problem = match handshake::connect(keys, address.host(), tcp, HANDSHAKE_TIME_MAX).await {
         Err(error) => Some(error.to_string()),
@@ -164,7 +167,7 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     };
     let problem = problem.map(|why| format!("{address} and this node don't accept each other: {why}"));
     let fine = format!("{address} answers, and both certificates are accepted");
-    findings.result(MESH, id, problem, &fine, CERTIFICATE_REMEDY);
+    findings.result(&list::MESH, id, problem, &fine, CERTIFICATE_REMEDY);
 }
 
 async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {

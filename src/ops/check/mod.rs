@@ -3,9 +3,9 @@
 //!
 //! | module | checks |
 //! |---|---|
-//! | `host` | hooks, free disk space and config settings |
+//! | `host` | the config's tables, and access to the admin API |
 //! | `stores` | credentials, permissions, roles, releases, clocks, links to the servers, and their managers |
-//! | `node` | the roles that the server may be assigned, and that both releases start with its settings |
+//! | `node` | those of [`segue_agent::checks`] that the preflight makes too, and that both releases start |
 //! | `start` | the preconditions for starting an upgrade |
 //! | `mesh` | connectivity to the other sidecars, and certificates in both client and server roles |
 
@@ -27,16 +27,7 @@ use segue_store::{
 
 use crate::{Error, Servers};
 pub use findings::{Finding, Findings, Outcome};
-pub(crate) use host::ACCESS;
-pub use node::NO_ACTION;
-
-/// Names of the checks that test connectivity to another node's server, cluster bus and sidecar.
-pub(crate) const PATHS: [&str; 3] = [STORE, BUS, MESH];
-const STORE: &str = "store";
-const BUS: &str = "bus";
-pub(crate) const MESH: &str = "mesh";
-/// Name of the check that verifies that the interception rules are installed.
-pub(crate) const RULES: &str = "rules";
+pub use segue_agent::checks::NO_ACTION;
 
 /// Runs all `--live` checks. If `to` is set, this includes the checks for an upgrade to that release. Hook binaries are looked up
 /// in `search_path`.
@@ -47,9 +38,9 @@ pub async fn live(
     to: Option<&Release>,
 ) -> Result<Findings, Error> {
     let mut findings = Findings::default();
-    host::check(config, search_path, &mut findings);
-    stores::check(config, servers, to, &mut findings).await?;
-    node::check(config, servers, to, &mut findings).await?;
+    host::check(config, &mut findings);
+    let layout = stores::check(config, servers, to, &mut findings).await?;
+    node::check(config, servers, search_path, to, &layout, &mut findings).await?;
     mesh::check(config, &mut findings).await;
     Ok(findings)
 }

@@ -1,72 +1,93 @@
-//! Runs this node's upgrade preflight checks: that the server can take on each role, and that both releases start.
+//! Makes the checks that this node's preflight will make, with its part in the upgrade inferred from the servers.
 
-use segue_agent::{placeholders::ReleaseValues, preflight};
+use std::ffi::OsStr;
+
+use segue_agent::{
+    checks::{Check, NO_ACTION, Server, Stage, Subject, list},
+    placeholders::ReleaseValues,
+};
 use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
 use segue_hosts::{
     helper::{Event, Request, Task},
     hooks,
 };
-use segue_store::{control::Store, upkeep::Readiness};
+use segue_store::{
+    control::Store,
+    driver::{DriverError, StoreStatus},
+};
 
-use super::findings::Findings;
+use super::{
+    findings::{Findings, Outcome},
+    stores::Layout,
+};
 use crate::{Error, Servers};
-
-/// The remedy text for purely informational notes.
-pub const NO_ACTION: &str = "nothing, unless that is not what you want";
 
 pub async fn check(
     config: &Config,
     servers: &Servers,
+    search_path: Option<&OsStr>,
     to: Option<&Release>,
+    layout: &Layout,
     findings: &mut Findings,
 ) -> Result<(), Error> {
-    let (node, Some(driver), Some(upgrade)) = (&*config.node.id, (servers.driver)(config)?, &config.upgrade)
-    else {
-        return Ok(());
+    let (Some(_), Some(upgrade)) = (&config.node.store, &config.upgrade) else { return Ok(()) };
+    let driver = (servers.driver)(config)?;
+    let answer = match driver.as_deref() {
+        Some(driver) => driver.status().await.map(|own| (driver, own)),
+        None => Err(DriverError::Failed("its protocol has no driver".to_owned())),
     };
-    // A server that doesn't answer has been reported.
-    let Ok(own) = driver.status().await else { return Ok(()) };
-    if let Some(upkeep) = driver.setup().upkeep() {
-        let (shard, master) = shard(config, &*driver).await;
-        note_shared_host(config, &shard, master.as_ref(), findings);
-        let is_chained = own
-            .follows
-            .as_ref()
-            .and_then(|source| config.peer_at(source))
-            .is_some_and(|source| Some(&source.id) != master.as_ref());
-        let may_succeed = !is_chained && !own.is_reserve && upgrade.strategy.master_restart.is_none();
-        if own.is_master || may_succeed {
-            let replicas = shard.iter().filter(|node| Some(*node) != master.as_ref()).count();
-            check_quorum(&config.node.id, &*driver, replicas, to.is_some(), findings).await;
-        }
-        match upkeep
-            .readiness(&preflight::roles(
-                config,
-                shard.iter(),
-                master.as_ref().filter(|_| !is_chained),
-                to,
-                false,
-            ))
-            .await
-        {
-            Ok(Readiness { notes, obstacles }) => {
-                notes.iter().for_each(|note| findings.note("roles", node, note, NO_ACTION));
-                obstacles
-                    .iter()
-                    .for_each(|obstacle| findings.failed("roles", node, &obstacle.problem, &obstacle.remedy));
-                if obstacles.is_empty() {
-                    findings.ok(
-                        "roles",
-                        node,
-                        "the server can replicate from every node, and replace its master",
-                    );
-                }
-            }
-            Err(_) if findings.failures() > 0 => {}
-            Err(error) => findings.failed("roles", node, error, "correct that before the upgrade"),
+    let server = match &answer {
+        Ok((driver, own)) => Ok(infer_part(config, upgrade, *driver, own, layout).await),
+        Err(error) => Err(error.clone()),
+    };
+    let subject = Subject { stage: Stage::Live, config, upgrade, search_path, to, server };
+    for check in Check::of(subject.stage) {
+        for verdict in check.run(&subject).await {
+            findings.record(check, &config.node.id, verdict);
         }
     }
+    let Ok(server) = &subject.server else { return Ok(()) };
+    note_shared_host(config, &server.group, server.master.as_ref(), findings);
+    check_start(&subject, server, servers, findings).await
+}
+
+async fn infer_part<'a>(
+    config: &Config,
+    upgrade: &Upgrade,
+    driver: &'a dyn Store,
+    own: &'a StoreStatus,
+    layout: &Layout,
+) -> Server<'a> {
+    let (group, master) = shard(config, driver).await;
+    let source = own.follows.as_ref().and_then(|source| config.peer_at(source));
+    let replicas = group.iter().filter(|node| Some(*node) != master.as_ref()).count();
+    // Nodes restart one at a time within a shard, and usually beside Sentinels.
+    let batch = if layout.has_shards || layout.is_watched { 1 } else { upgrade.strategy.batch };
+    Server {
+        driver,
+        status: own,
+        has_shards: layout.has_shards,
+        is_watched: layout.is_watched,
+        master_keeps_role: upgrade.strategy.master_restart.is_some(),
+        is_chained: source.is_some_and(|source| Some(&source.id) != master.as_ref()),
+        replicas,
+        leaving: batch.min(replicas),
+        group,
+        master,
+    }
+}
+
+/// Checks that the running release and the target would start.
+async fn check_start(
+    subject: &Subject<'_>,
+    server: &Server<'_>,
+    servers: &Servers,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let &Subject { config, upgrade, to, .. } = subject;
+    let &Server { driver, status: own, .. } = server;
+    let node = &*config.node.id;
     if let Some(to) = to
         && let Some(protocol) = servers.protocol.as_deref()
         && let Some(from) = protocol.recognize(&own.store, &own.version)
@@ -85,13 +106,13 @@ pub async fn check(
             && upgrade.hooks.check_start.is_none()
         {
             let text = format!("{to} was not tried, because hooks install it");
-            findings.note("start", node, text, "add the hook check_start");
+            findings.unchecked(&list::START, node, Outcome::Note, text, "add the hook check_start");
         }
         return Ok(());
     };
     let report = |event| {
         if let Event::Note(note) = event {
-            findings.note("start", node, note, NO_ACTION);
+            findings.note(&list::START, node, note, NO_ACTION);
         }
     };
     let problem =
@@ -105,9 +126,9 @@ pub async fn check(
     // Further lines are for the config file.
     match problem.as_ref().and_then(|problem| problem.split_once('\n')) {
         Some((problem, lines)) => {
-            findings.failed("start", node, problem, format!("add the lines below\n{lines}"))
+            findings.failed(&list::START, node, problem, format!("add the lines below\n{lines}"))
         }
-        None => findings.result("start", node, problem, &fine, "correct that before the upgrade"),
+        None => findings.result(&list::START, node, problem, &fine, "correct that before the upgrade"),
     }
     Ok(())
 }
@@ -131,26 +152,8 @@ async fn try_start_hook(
     let release = values.release;
     let problem = ended.err().map(|why| config.hide_secrets(&format!("{release} would not start: {why}")));
     let fine = format!("the hook check_start accepts {release}");
-    findings.result("start", &config.node.id, problem, &fine, "correct that before the upgrade");
+    findings.result(&list::START, &config.node.id, problem, &fine, "correct that before the upgrade");
     Ok(())
-}
-
-/// Checks that the server would accept writes as a master while one replica restarts. The finding is only a note unless an upgrade
-/// `is_planned`, so that Segue can still be deployed.
-async fn check_quorum(
-    node: &PeerName,
-    driver: &dyn Store,
-    replicas: usize,
-    is_planned: bool,
-    findings: &mut Findings,
-) {
-    match preflight::quorum_obstacle(node, driver, replicas, replicas.min(1)).await {
-        Some(obstacle) if is_planned => {
-            findings.failed("min-replicas", node, obstacle.problem, obstacle.remedy)
-        }
-        Some(obstacle) => findings.note("min-replicas", node, obstacle.problem, &obstacle.remedy),
-        None => {}
-    }
 }
 
 /// Adds a note if this node is a master and all its replicas run on the same host, which then holds every copy of the data.
@@ -164,7 +167,7 @@ fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerNam
             "the master and all its replicas run on {}, so a failure of that host takes them all",
             own.host()
         );
-        findings.note("hosts", &config.node.id, text, "give it a replica on another host");
+        findings.note(&list::HOSTS, &config.node.id, text, "give it a replica on another host");
     }
 }
 

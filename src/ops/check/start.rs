@@ -1,5 +1,6 @@
 //! Checks the servers' reported state against the preconditions of `segue upgrade start`.
 
+use segue_agent::checks::list;
 use segue_config::Config;
 use segue_core::{PeerName, Release};
 use segue_upgrade::{
@@ -9,8 +10,6 @@ use segue_upgrade::{
 };
 
 use super::findings::Findings;
-
-const CHECK: &str = "plan";
 
 /// The observed state of a server that responded.
 pub struct Seen {
@@ -25,7 +24,7 @@ pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings:
     let running: Vec<_> = servers.iter().filter_map(|server| server.release.clone()).collect();
     match source_release(&running, to) {
         Ok(_) | Err(RequestError::NoneKnown) => {}
-        Err(why) => findings.failed(CHECK, &config.node.id, why, "choose another release with --to"),
+        Err(why) => findings.failed(&list::PLAN, &config.node.id, why, "choose another release with --to"),
     }
 }
 
@@ -57,7 +56,7 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
     if let Err(why) = check_masters(&topology, &upgrade.strategy, is_upgraded) {
         let remedy =
             "add a replica that is in sync, or accept an outage with restart_master_within in [upgrade]";
-        findings.failed(CHECK, &config.node.id, why, remedy);
+        findings.failed(&list::PLAN, &config.node.id, why, remedy);
     }
 }
 
@@ -73,6 +72,6 @@ pub fn check_missing_dials(config: &Config, findings: &mut Findings) {
             "set dial to the address of the [[link]] at which the sidecar of {} accepts replicas",
             peer.id
         );
-        findings.failed("dial", &peer.id, text, remedy);
+        findings.failed(&list::DIAL, &peer.id, text, remedy);
     }
 }

@@ -4,7 +4,10 @@
 use std::{collections::HashMap, time::Duration};
 
 use futures_util::future::join_all;
-use segue_agent::{fixed_address, preflight};
+use segue_agent::{
+    checks::{self, list},
+    fixed_address,
+};
 use segue_base::net;
 use segue_config::{Config, Credentials, Peer, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release, Verdict};
@@ -15,8 +18,7 @@ use segue_store::{
 };
 
 use super::{
-    BUS, STORE,
-    findings::Findings,
+    findings::{Findings, Outcome},
     start::{self, Seen},
 };
 use crate::{Error, Servers};
@@ -38,15 +40,23 @@ struct Server<'a> {
     table: String,
 }
 
+/// What the survey of the servers has revealed.
+#[derive(Default)]
+pub struct Layout {
+    pub has_shards: bool,
+    /// Whether managers, such as Sentinels, monitor any of them.
+    pub is_watched: bool,
+}
+
 pub async fn check(
     config: &Config,
     servers: &Servers,
     to: Option<&Release>,
     findings: &mut Findings,
-) -> Result<(), Error> {
+) -> Result<Layout, Error> {
     let wording = &servers.wording;
     let (Some(driver), Some(own)) = ((servers.driver)(config)?, &config.node.store) else {
-        return Ok(());
+        return Ok(Layout::default());
     };
     let own = Server {
         node: &config.node.id,
@@ -81,10 +91,15 @@ pub async fn check(
             Err(error) => {
                 let remedy = format!("check username, password_file and tls in {}", store.table);
                 match net::dial(&store.address.to_string(), DIAL_TIME_MAX).await {
-                    Ok(_) => findings.failed(STORE, store.node, error, remedy),
+                    Ok(_) => findings.failed(&list::STORE, store.node, error, remedy),
                     Err(error) => {
                         let port = filtered_port(config, store.address);
-                        findings.unreachable(STORE, (store.node, "server"), (store.address, port), &error);
+                        findings.unreachable(
+                            &list::STORE,
+                            (store.node, "server"),
+                            (store.address, port),
+                            &error,
+                        );
                     }
                 }
             }
@@ -96,24 +111,10 @@ pub async fn check(
         start::check_releases(config, &seen, to, findings);
     }
     if is_own_up && check_cluster(config, &*driver, is_complete, findings).await {
-        return Ok(());
+        return Ok(Layout { has_shards: true, is_watched });
     }
     start::check_missing_dials(config, findings);
-    if let Err(why) = preflight::check_address(config, &*driver, is_watched).await {
-        findings.failed("sentinels", &config.node.id, why.to_string(), wording.manager_guide);
-    }
     check_ways_to_master(config, is_watched, wording, findings);
-    match driver.preflight().await {
-        Err(error) if is_complete => {
-            findings.failed("driver", &config.node.id, error, "correct that before the upgrade");
-        }
-        Err(_) => {}
-        Ok(notes) => {
-            for note in notes {
-                findings.note("driver", &config.node.id, note, "see docs/rights.md");
-            }
-        }
-    }
     // Only its own server can show that this node belongs to no cluster with several masters.
     if is_own_up {
         check_masters(config, &*driver, &masters, is_complete, findings);
@@ -121,7 +122,7 @@ pub async fn check(
     if is_complete && masters.len() == 1 {
         start::check_master(config, &seen, to, findings);
     }
-    Ok(())
+    Ok(Layout { has_shards: false, is_watched })
 }
 
 fn seen(servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
@@ -134,7 +135,7 @@ fn seen(servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
 /// rewritten before the filter rules run.
 fn filtered_port(config: &Config, address: &StoreAddress) -> u16 {
     let redirecting = config.intercept.as_ref().filter(|intercept| intercept.mode == InterceptMode::Redirect);
-    let is_installed = preflight::rules_obstacle(config).is_none();
+    let is_installed = !checks::lacks_rules(config);
     redirecting.filter(|_| is_installed).map_or(address.port(), |intercept| intercept.inbound_listen_port)
 }
 
@@ -147,10 +148,13 @@ async fn check_buses(config: &Config, findings: &mut Findings) {
     for peer in &config.peers {
         let Some(bus) = peer.bus_port.map(|port| peer.store.with_port(port)) else { continue };
         match net::dial(&bus.to_string(), DIAL_TIME_MAX).await {
-            Ok(_) => findings.ok(BUS, &peer.id, format_args!("{bus} answers")),
-            Err(error) => {
-                findings.unreachable(BUS, (&peer.id, "server"), (&bus, filtered_port(config, &bus)), &error)
-            }
+            Ok(_) => findings.ok(&list::BUS, &peer.id, format_args!("{bus} answers")),
+            Err(error) => findings.unreachable(
+                &list::BUS,
+                (&peer.id, "server"),
+                (&bus, filtered_port(config, &bus)),
+                &error,
+            ),
         }
     }
 }
@@ -192,7 +196,7 @@ async fn check_dials(
         let remedy = format!(
             "start the sidecar of {id}, let this host reach it, and set dial in [[peer]] {id} to its [[link]] with to = \"store\""
         );
-        findings.result("dial", id, problem, &format!("{dial} leads to the server of {id}"), &remedy);
+        findings.result(&list::DIAL, id, problem, &format!("{dial} leads to the server of {id}"), &remedy);
     }
     Ok(())
 }
@@ -225,11 +229,16 @@ async fn check_cluster(
     match found {
         Ok(0) => return false,
         Ok(shards) => {
-            findings.ok("shards", node, format_args!("the cluster is healthy; number of shards: {shards}"));
+            findings.ok(
+                &list::SHARDS,
+                node,
+                format_args!("the cluster is healthy; number of shards: {shards}"),
+            );
         }
-        // A server that does not answer is reported already.
-        Err(_) if !is_complete => {}
-        Err(why) => findings.failed("shards", node, why, "correct that before the upgrade"),
+        Err(why) if !is_complete => {
+            findings.unchecked(&list::SHARDS, node, Outcome::Note, why, "check again once all servers answer")
+        }
+        Err(why) => findings.failed(&list::SHARDS, node, why, "correct that before the upgrade"),
     }
     true
 }
@@ -276,14 +285,14 @@ fn check_status(
     };
     let unlinked = format!("{name} at {}, {role}, is not linked with its master", store.address);
     if status.is_master || status.link_up {
-        findings.ok(STORE, store.node, format_args!("{name} at {}, {role}", store.address));
+        findings.ok(&list::STORE, store.node, format_args!("{name} at {}, {role}", store.address));
     } else if all.iter().any(|server| server.is_master && needs_translation(server)) {
         let remedy =
             "nothing: its master runs another release, and it syncs through Segue or once it is upgraded";
-        findings.note(STORE, store.node, unlinked, remedy);
+        findings.note(&list::STORE, store.node, unlinked, remedy);
     } else {
         findings.failed(
-            STORE,
+            &list::STORE,
             store.node,
             unlinked,
             "see segue status on its master's node, and the server's log",
@@ -292,7 +301,12 @@ fn check_status(
     let unknown =
         protocol.zip(release).and_then(|(known, release)| (servers.unknown_release)(known, &release));
     if let Some(unknown) = unknown {
-        findings.note("release", store.node, unknown, "update Segue, if there is a release that knows it");
+        findings.note(
+            &list::RELEASE,
+            store.node,
+            unknown,
+            "update Segue, if there is a release that knows it",
+        );
     }
 }
 
@@ -305,7 +319,7 @@ fn check_ways_to_master(config: &Config, is_watched: bool, wording: &Wording, fi
         return;
     }
     findings.note(
-        "clients",
+        &list::CLIENTS,
         &config.node.id,
         format_args!(
             "neither {}s, nor a hook master_moved, nor a [[link]] with to = \"master\" lead clients to a new master",
@@ -333,32 +347,40 @@ async fn check_survey(
     let Survey { missing_rights, grant, sentinels, clock_ahead_ms } = match survey {
         Ok(survey) => survey,
         Err(error) => {
-            findings.failed("rights", store.node, error, "try again; see the server's log");
+            findings.unchecked(
+                &list::RIGHTS,
+                store.node,
+                Outcome::Failed,
+                error,
+                "try again; see the server's log",
+            );
             return false;
         }
     };
     let user = store.credentials.and_then(|login| login.username.as_deref()).unwrap_or("default");
     if missing_rights.is_empty() {
         findings.ok(
-            "rights",
+            &list::RIGHTS,
             store.node,
             format_args!("the user {user} has all rights that an upgrade needs"),
         );
     } else {
         let text = format!("the user {user} lacks {}", missing_rights.join(" "));
         // The check of the roles refuses the other rights that an upgrade can't do without.
-        match preflight::comparison_obstacle(config, driver, store.address).await {
-            Ok(None) => findings.note("rights", store.node, text, &grant),
-            _ => findings.failed("rights", store.node, text, grant),
+        match checks::comparison_obstacle(config, driver, store.address).await {
+            Ok(None) => findings.note(&list::RIGHTS, store.node, text, &grant),
+            _ => findings.failed(&list::RIGHTS, store.node, text, grant),
         }
     }
     match sentinels {
-        Some(0) => {
-            findings.ok("sentinels", store.node, format_args!("no {} watches the server", wording.manager))
-        }
+        Some(0) => findings.ok(
+            &list::SENTINELS,
+            store.node,
+            format_args!("no {} watches the server", wording.manager),
+        ),
         Some(count) => {
             let text = format!("the server is watched by {}s: {count}", wording.manager);
-            findings.ok("sentinels", store.node, text);
+            findings.ok(&list::SENTINELS, store.node, text);
         }
         None => {}
     }
@@ -368,9 +390,14 @@ async fn check_survey(
         // An upgrade doesn't depend on the clocks.
         if ahead.unsigned_abs() > CLOCK_DIFFERENCE_MS_MAX {
             let text = format!("its clock is {seconds} s {direction} the one of this host");
-            findings.note("clock", store.node, text, "set the clocks of all hosts by the same time servers");
+            findings.note(
+                &list::CLOCK,
+                store.node,
+                text,
+                "set the clocks of all hosts by the same time servers",
+            );
         } else {
-            findings.ok("clock", store.node, "its clock agrees with the one of this host");
+            findings.ok(&list::CLOCK, store.node, "its clock agrees with the one of this host");
         }
     }
     sentinels.is_some_and(|count| count > 0)
@@ -391,11 +418,11 @@ fn check_masters(
             let command =
                 driver.setup().promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
             let remedy = format!("promote one{command}, then point the others at it");
-            findings.failed("master", node, "no server is a master", remedy);
+            findings.failed(&list::MASTER, node, "no server is a master", remedy);
         }
         several => {
             let text = format!("several servers are masters: {}", several.join(", "));
-            findings.failed("master", node, text, "point all others at the one with the newest data");
+            findings.failed(&list::MASTER, node, text, "point all others at the one with the newest data");
         }
     }
 }

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_agent::checks::list::ACCESS;
 use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    check::{ACCESS, Outcome},
+    check::Outcome,
     init::{Questions, set_up::PROGRAM},
 };
 
@@ -40,6 +41,8 @@ pub struct Finding {
     pub check: String,
     pub node: String,
     pub result: Outcome,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchecked: bool,
     pub text: String,
     pub remedy: Option<String>,
 }
@@ -49,7 +52,7 @@ impl Finding {
         let from = node.to_owned();
         let node = node.to_owned();
         let check = check.to_owned();
-        Self { from, check, node, result: Outcome::Failed, text, remedy: None }
+        Self { from, check, node, result: Outcome::Failed, unchecked: false, text, remedy: None }
     }
 
     pub(super) fn note(node: &str, check: &str, text: &str) -> Self {
@@ -58,7 +61,7 @@ impl Finding {
 
     fn open_admin(node: &str) -> Self {
         let remedy = Some(admin::OPEN_REMEDY.to_owned());
-        Self { remedy, ..Self::note(node, ACCESS, &admin::exposure(ADMIN_DEFAULT)) }
+        Self { remedy, ..Self::note(node, ACCESS.name, &admin::exposure(ADMIN_DEFAULT)) }
     }
 }
 
@@ -115,7 +118,7 @@ impl Fleet {
             match answer {
                 Ok(Answer { mut checks }) => {
                     // Segue 0.3 lacks this check.
-                    let has_reported = checks.iter().any(|finding| finding.check == ACCESS);
+                    let has_reported = checks.iter().any(|finding| finding.check == ACCESS.name);
                     if !has_reported
                         && access::installed_members(shell).is_ok_and(|members| members.admin.is_open())
                     {

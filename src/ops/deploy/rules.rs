@@ -3,12 +3,13 @@
 //!
 //! These steps are plain shell commands, because a host may still have an older Segue package.
 
+use segue_agent::checks::list::{BUS, MESH, RULES, STORE};
 use std::{collections::BTreeSet, time::Instant};
 
 use super::{Finding, Fleet, Shell, fleet::RECONNECT_TIME_MAX};
 use crate::{
     Error,
-    check::{MESH, Outcome, PATHS, RULES},
+    check::Outcome,
     init::set_up::{PROGRAM, WITHHELD},
 };
 
@@ -80,9 +81,14 @@ impl Situation {
     }
 
     fn forbids_rules(self, finding: &Finding) -> bool {
-        let counts = self == Self::Uniform || PATHS.contains(&&*finding.check);
-        finding.result == Outcome::Failed && finding.check != RULES && counts
+        let counts = self == Self::Uniform || is_of_path(finding);
+        finding.result == Outcome::Failed && finding.check != RULES.name && counts
     }
+}
+
+/// Returns whether a finding concerns the connection to another node's server, cluster bus or sidecar.
+fn is_of_path(finding: &Finding) -> bool {
+    [STORE.name, BUS.name, MESH.name].contains(&&*finding.check)
 }
 
 /// Returns the nodes that the upgrade is working on, or whose server is down.
@@ -96,10 +102,10 @@ fn restarting_nodes(fleet: &mut Fleet) -> BTreeSet<String> {
 /// Returns whether a failed check can be attributed to the running upgrade. A connectivity failure qualifies only if the upgrade
 /// is restarting the server in question.
 fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
-    if finding.result != Outcome::Failed || [MESH, RULES].contains(&&*finding.check) {
+    if finding.result != Outcome::Failed || [MESH.name, RULES.name].contains(&&*finding.check) {
         return false;
     }
-    !PATHS.contains(&&*finding.check) || restarting.contains(&finding.node)
+    !is_of_path(finding) || restarting.contains(&finding.node)
 }
 
 /// Checks all nodes, then lets the newly deployed sidecars install their interception rules unless a finding makes that unsafe.
@@ -127,9 +133,9 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
         }
         on_new(fleet, withdraw)?;
     }
-    findings.retain(|finding| finding.check != RULES);
+    findings.retain(|finding| finding.check != RULES.name);
     let text = "the sidecar intercepts nothing until all checks pass, so replication doesn't depend on it";
-    findings.extend(new.iter().map(|id| Finding::note(id, RULES, text)));
+    findings.extend(new.iter().map(|id| Finding::note(id, RULES.name, text)));
     Ok(findings)
 }
 

@@ -54,7 +54,12 @@ fn a_replica_that_the_master_needs_is_stopped_only_with_a_waiver() -> Result<()>
     };
     require(2)?;
     let (exit, found) = super::leave::segue(&lab, 0, &["check", "--live", "--to", "redis-8.0"])?;
-    ensure!(exit == 1 && found.contains("FAILED  min-replicas"), "{found}");
+    ensure!(
+        exit == 1 && found.lines().any(|row| row.starts_with("FAILED") && row.contains("min-replicas")),
+        "{found}"
+    );
+    let plan = lab.command(0, &["plan", "--to", "redis-8.0"])?;
+    ensure!(plan.contains("[min-replicas] the preflight would fail on n1"), "{plan}");
     lab.start_upgrade(0, "redis-8.0")?;
     assert_eq!(lab.await_phase("failed")?["facts"]["halt"], "min-replicas");
 
@@ -70,5 +75,16 @@ fn a_replica_that_the_master_needs_is_stopped_only_with_a_waiver() -> Result<()>
     lab.await_phase("rolled-back")?;
     let report = lab.command(0, &["report"])?;
     ensure!(report.contains("| Waived checks | gate-losses, min-replicas |"), "{report}");
+    Ok(())
+}
+
+#[test]
+fn a_waived_check_stops_neither_the_preflight_nor_the_gates() -> Result<()> {
+    let upgrade = "data_dir = \"/proc\"";
+    let lab = Lab::start(&Plan { upgrade, ..Plan::new("redis-7.0", "redis-8.0") })?;
+    lab.command(0, &["start", "--to", "redis-8.0", "--hold-before-master", "--waive", "disk-full"])?;
+    lab.await_status("the master is next", |status| status["transaction"]["paused"]["cause"] == "barrier")?;
+    let report = lab.command(0, &["report"])?;
+    ensure!(report.contains("waived: 0 bytes are free at /proc"), "{report}");
     Ok(())
 }

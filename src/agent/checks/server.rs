@@ -1,0 +1,142 @@
+//! The checks that query the node's server.
+
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_config::{Config, StoreAddress, intercept::InterceptMode};
+use segue_core::{PeerName, Release};
+use segue_store::{
+    cause::{Cause, DriverError, StepError},
+    control::{Store, WriteQuorum},
+    upkeep::{Obstacle, Readiness, Roles, Source},
+};
+use segue_upgrade::topology::SMALL_NODES_MAX;
+
+use super::{Checked, NO_ACTION, Server, Stage, Subject, Verdict};
+use crate::guard::{self, Quorum};
+
+pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
+    if server.has_shards {
+        return Ok(Vec::new());
+    }
+    let notes = server.driver.preflight().await?;
+    Ok(notes.iter().map(|note| Verdict::warning(note, "see docs/rights.md")).collect())
+}
+
+pub(super) async fn address(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let is_watched = server.is_watched || !server.driver.managers().known().is_empty();
+    check_address(subject.config, server.driver, is_watched).await.map_err(StepError::Failed)?;
+    Ok(Vec::new())
+}
+
+pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let Some(upkeep) = server.driver.setup().upkeep() else { return Ok(Vec::new()) };
+    let sources = if server.master_keeps_role { server.master.as_slice() } else { &server.group };
+    let may_fix = subject.stage == Stage::Preflight;
+    let roles = roles(subject.config, sources.iter(), server.replaces(), subject.to, may_fix);
+    let Readiness { notes, obstacles } = upkeep.readiness(&roles).await?;
+
+    let mut verdicts: Vec<_> = notes.iter().map(|note| Verdict::warning(note, NO_ACTION)).collect();
+    if obstacles.is_empty() {
+        verdicts.push(Verdict::Passed(
+            "the server can replicate from every node, and replace its master".to_owned(),
+        ));
+    }
+    verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
+    Ok(verdicts)
+}
+
+/// Applies the guard's rule for a stop to the largest batch of the plan.
+pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let &Server { driver, status, replicas, leaving, .. } = server;
+    let may_succeed = server.replaces().is_some() && !status.is_reserve;
+    if leaving == 0 || !(status.is_master || may_succeed) {
+        return Ok(Vec::new());
+    }
+    // The current master also counts replicas outside the deployment.
+    let planned =
+        |own: WriteQuorum| Quorum::without(WriteQuorum { good: own.good.max(replicas), ..own }, leaving);
+    let quorum = driver.write_quorum(None).await.map(planned);
+    let Some(cause) = guard::shortfall(&subject.config.node.id, &quorum) else { return Ok(Vec::new()) };
+
+    let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
+    let remedy = format!(
+        "{smaller_batch}add a replica, lower that setting on all servers, or accept an outage at each restart with segue upgrade start --waive {}",
+        CauseCode::MIN_REPLICAS
+    );
+    Ok(vec![match (subject.to, quorum) {
+        // Segue can still be deployed.
+        (None, _) => Verdict::warning(cause, &remedy),
+        (Some(_), Ok(_)) => Verdict::failed(&cause, &remedy),
+        (Some(_), Err(_)) => Verdict::Unknown(cause),
+    }])
+}
+
+pub(super) async fn key_rights(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let Some(store) = &subject.config.node.store else { return Ok(Vec::new()) };
+    let obstacle = comparison_obstacle(subject.config, server.driver, store).await?;
+    Ok(Vec::from_iter(obstacle.map(|obstacle| Verdict::Failed(CauseCode::KEY_RIGHTS, obstacle))))
+}
+
+/// Returns an obstacle if the gates are configured to compare keys but the sidecar's user lacks permission to read them on
+/// `store`.
+///
+/// # Errors
+/// The server doesn't respond.
+pub async fn comparison_obstacle(
+    config: &Config,
+    driver: &dyn Store,
+    store: &StoreAddress,
+) -> Result<Option<Obstacle>, DriverError> {
+    if config.upgrade.as_ref().is_some_and(|upgrade| upgrade.sample_keys == 0) {
+        return Ok(None);
+    }
+    let all = driver.setup().survey(store, true).await?;
+    if all.missing_rights.is_empty()
+        || all.missing_rights == driver.setup().survey(store, false).await?.missing_rights
+    {
+        return Ok(None);
+    }
+    Ok(Some(Obstacle {
+        problem: format!("the sidecar's user lacks {}", all.missing_rights.join(" ")),
+        remedy: all.grant,
+    }))
+}
+
+/// Lists the roles that the readiness check must cover for this node's server: replicating from any of `nodes`, and taking over
+/// as master from `replaces`. In a large cluster, only the first few nodes are included as a sample.
+pub fn roles<'a>(
+    config: &'a Config,
+    nodes: impl Iterator<Item = &'a PeerName>,
+    replaces: Option<&'a PeerName>,
+    to: Option<&'a Release>,
+    may_fix: bool,
+) -> Roles<'a> {
+    let source = |node: &PeerName| {
+        Some(Source { node: node.clone(), store: config.peer(node)?.store.clone(), dial: config.dial(node)? })
+    };
+    let nodes = replaces.into_iter().chain(nodes.filter(|node| Some(*node) != replaces));
+    let ignored = config.upgrade.as_ref().map_or(&[][..], |upgrade| &upgrade.ignore_settings);
+    Roles {
+        peers: nodes.filter_map(source).take(SMALL_NODES_MAX).collect(),
+        replaces: replaces.cloned(),
+        to,
+        ignored,
+        may_fix,
+    }
+}
+
+/// Checks that managers such as Sentinel will see this server's real address even though its connections are intercepted.
+///
+/// # Errors
+/// A cause for the operator, if `redirect` mode would hide the address and the server doesn't announce one.
+pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool) -> Result<(), Cause> {
+    let hides_address =
+        config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Redirect);
+    if !is_watched || !hides_address {
+        return Ok(());
+    }
+    let announced = driver.setup().announced().await.map_err(|error| StepError::from(error).into_cause())?;
+    if announced.iter().any(|(setting, _)| setting.ends_with("-ip")) {
+        return Ok(());
+    }
+    Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
+}

@@ -1,0 +1,76 @@
+//! What the checks examine.
+
+use std::ffi::OsStr;
+
+use segue_config::{Config, Upgrade};
+use segue_core::{PeerName, Release};
+use segue_store::{cause::DriverError, control::Store, driver::StoreStatus};
+use segue_upgrade::transaction::Transaction;
+
+use super::Stage;
+use crate::stop::direct_replicas;
+
+/// A node that has a server.
+pub struct Subject<'a> {
+    pub stage: Stage,
+    pub config: &'a Config,
+    pub upgrade: &'a Upgrade,
+    /// Where the binaries of hooks are looked up.
+    pub search_path: Option<&'a OsStr>,
+    /// The target release, if an upgrade is planned.
+    pub to: Option<&'a Release>,
+    pub server: Result<Server<'a>, DriverError>,
+}
+
+/// A server that answers, and its part in the upgrade.
+pub struct Server<'a> {
+    pub driver: &'a dyn Store,
+    pub status: &'a StoreStatus,
+    pub has_shards: bool,
+    /// Whether managers are known to monitor it, even if the driver hasn't discovered them.
+    pub is_watched: bool,
+    /// The nodes of its shard or replication group.
+    pub group: Vec<PeerName>,
+    pub master: Option<PeerName>,
+    /// Whether that master is restarted in place.
+    pub master_keeps_role: bool,
+    pub is_chained: bool,
+    /// Number of the master's direct replicas.
+    pub replicas: usize,
+    /// The largest number of those that restart together.
+    pub leaving: usize,
+}
+
+impl<'a> Server<'a> {
+    pub(crate) fn in_plan(
+        plan: &Transaction,
+        node: &PeerName,
+        driver: &'a dyn Store,
+        status: &'a StoreStatus,
+    ) -> Self {
+        let topology = &plan.topology;
+        let group =
+            topology.members.keys().filter(|other| topology.shard_of(other) == topology.shard_of(node));
+        let master = topology.master_of(node);
+        let replicas: Vec<_> = master.into_iter().flat_map(|master| direct_replicas(plan, master)).collect();
+        let in_batch =
+            |batch: &Vec<PeerName>| batch.iter().filter(|node| replicas.binary_search(node).is_ok()).count();
+        Self {
+            driver,
+            status,
+            has_shards: topology.has_shards(),
+            is_watched: false,
+            group: group.cloned().collect(),
+            master: master.cloned(),
+            master_keeps_role: master.is_some_and(|master| plan.keeps_role(master)),
+            is_chained: plan.source_of(node).is_some(),
+            replicas: replicas.len(),
+            leaving: plan.batches.iter().map(in_batch).max().unwrap_or_default(),
+        }
+    }
+
+    /// Returns the master that this server may have to replace.
+    pub(super) const fn replaces(&self) -> Option<&PeerName> {
+        if self.master_keeps_role || self.is_chained { None } else { self.master.as_ref() }
+    }
+}

@@ -1,0 +1,54 @@
+use segue_config::{Config, KnownProtocol};
+use segue_store::cause::DriverError;
+
+use super::*;
+
+/// Returns the verdicts of a stage for a node whose server is down, and whose `start` hook is missing.
+async fn verdicts(stage: Stage) -> Vec<(&'static str, Verdict)> {
+    let text = r#"
+        node = { id = "n1", protocol = "redis", store = "127.0.0.1:7001" }
+        link = [{ listen = "127.0.0.1:7401", to = "store" }]
+        mesh = { listen = "127.0.0.1:7501" }
+        [upgrade]
+        disk_free_bytes_min = 1
+        hooks = { stop = ["/bin/sh"], set_aside = ["/bin/sh"], install = ["/bin/sh", "{release}"], start = ["/missing", "{master}"] }
+    "#;
+    let protocols = [KnownProtocol { name: "redis", releases: &[], bus_port_offset: None }];
+    let config = Config::parse("segue.toml".as_ref(), text, &protocols).unwrap();
+    let upgrade = config.upgrade.as_ref().unwrap();
+    let server = Err(DriverError::NotYet("refused".to_owned()));
+    let subject = Subject { stage, config: &config, upgrade, search_path: None, to: None, server };
+    let mut found = Vec::new();
+    for check in Check::of(stage) {
+        found.extend(check.run(&subject).await.into_iter().map(|verdict| (check.name, verdict)));
+    }
+    found
+}
+
+#[tokio::test]
+async fn every_stage_finds_the_same_fault_and_passes_nothing_that_it_could_not_check() {
+    for stage in [Stage::Live, Stage::Plan, Stage::Preflight] {
+        let found = verdicts(stage).await;
+        let failed: Vec<_> =
+            found.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Failed(..))).collect();
+        assert!(
+            matches!(*failed, [("hook", Verdict::Failed(code, _))] if code.label() == "hook-missing"),
+            "{failed:?}"
+        );
+        assert!(
+            found.iter().any(|found| matches!(found, ("min-replicas", Verdict::Unknown(_)))),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn check_live_makes_every_check_of_the_other_stages() {
+    assert_eq!(Check::of(Stage::Live).count(), list::ALL.len());
+}
+
+#[test]
+fn a_check_that_an_upgrade_depends_on_cannot_be_waived() {
+    assert_eq!(waiver("disk-full"), Ok(Code::DiskFull.into()));
+    assert!(waiver("hook-missing").unwrap_err().contains("min-replicas"));
+}
