@@ -18,6 +18,7 @@ use segue_consensus::ProposeError;
 use segue_core::{LossPolicy, Mode, PeerName, Release, Verdict};
 use segue_relay::ChangeError;
 use segue_upgrade::{
+    journal,
     plan::Command,
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     state::{Entry, EntryResponse, State},
@@ -118,20 +119,23 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let rehearsal = sidecar.rehearsal();
     let main = UpgradeStatus { managers, rehearsal, ..status };
     let facts = state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned());
-    Ok(json(StatusCode::OK, &diagnose(FullStatus { main, facts })))
+    let journal_types = journal::newest_types(&state, main.journal.len());
+    Ok(json(StatusCode::OK, &diagnose(FullStatus { main, facts, journal_types })))
 }
 
 /// Handles `GET /v1/upgrade/report`.
 pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
     let control = control(sidecar)?;
     control.fetch_reports().await;
-    let report = segue_upgrade::report::report(&control.state(), &control.tallies());
+    let state = control.state();
+    let report = segue_upgrade::report::report(&state, &control.tallies());
     let missing = || ApiError(StatusCode::NOT_FOUND, "no upgrade has been started yet".to_owned());
     let report = report.ok_or_else(missing)?;
     let is_going_up = report.reason.is_none();
-    let to = report.to.parse().ok().filter(|_| is_going_up);
+    let to = if is_going_up { report.to.parse().ok() } else { None };
     let mut remarked = super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await);
-    remarked.remarks.earlier = segue_upgrade::report::earlier(&control.state());
+    remarked.remarks.earlier = segue_upgrade::report::earlier(&state);
+    remarked.remarks.journal_types = journal::newest_types(&state, remarked.main.journal.len());
     Ok(json(StatusCode::OK, &remarked))
 }
 

@@ -23,12 +23,55 @@ pub struct Facts {
     pub nodes: BTreeMap<PeerName, CauseCode>,
 }
 
+/// The type of a journal line, which the released line has no field for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineType {
+    pub kind: LineKind,
+    /// The label of the step that the line is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// The byte offset at which the line's variable part begins, such as a reason or a command.
+    pub at: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LineKind {
+    Begins,
+    Waits,
+    Done,
+    Failed,
+    Output,
+    Phase,
+    Paused,
+    Resumed,
+    Appointed,
+    FailedOver,
+    Started,
+    Command,
+    Dropped,
+    Waived,
+    FormatLevel,
+    /// Also stands for the kinds of later releases.
+    #[serde(other)]
+    Notice,
+}
+
 /// The released status, with the facts of its upgrade if the sidecars record them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FullStatus {
     #[serde(flatten)]
     pub main: UpgradeStatus,
     pub facts: Option<Facts>,
+    /// The types of the newest lines of the journal, newest first.
+    #[serde(default)]
+    pub journal_types: Vec<LineType>,
+}
+
+impl From<UpgradeStatus> for FullStatus {
+    fn from(main: UpgradeStatus) -> Self {
+        Self { main, facts: None, journal_types: Vec::new() }
+    }
 }
 
 impl Deref for FullStatus {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cause_code::CauseCode;
+use crate::{cause_code::CauseCode, facts::LineType};
 
 /// An API response with extra notes. The notes' fields are serialized alongside the response's own, which extends the JSON
 /// without changing a public Rust type.
@@ -32,6 +32,9 @@ pub struct Remarks {
     /// The checks of a plan that don't pass on the node that made it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<PlannedCheck>,
+    /// The types of the newest lines of a report's journal, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub journal_types: Vec<LineType>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,9 +8,9 @@ use segue_api::{
 };
 use segue_core::Release;
 use segue_ops::escape_control;
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::{journal::Line, phase_kind::PhaseKind};
 
-use super::line::{Line, latest_lines};
+use super::line::latest_lines;
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -55,8 +55,8 @@ pub fn end(status: &FullStatus) -> Option<String> {
     let from = escape_control(&transaction.from);
     let to = escape_control(&transaction.to);
     let phase = PhaseKind::of(&transaction.phase);
-    let last_change = latest_lines(status).find(|line| Line::parse(line) == Line::Phase(phase));
-    let took = last_change.map(|line| since(transaction.started_at_ms, line.at_ms));
+    let last_change = latest_lines(status).find(|(_, line)| *line == Line::Phase(&transaction.phase));
+    let took = last_change.map(|(entry, _)| since(transaction.started_at_ms, entry.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
     Some(match (phase, other_releases(status, expected)) {
@@ -93,7 +93,7 @@ fn has_failed_over(status: &FullStatus) -> Option<bool> {
     if let Some(facts) = &status.facts {
         return Some(facts.failovers > 0);
     }
-    if latest_lines(status).any(|line| Line::parse(line) == Line::FailedOver) {
+    if latest_lines(status).any(|(_, line)| matches!(line, Line::FailedOver(_))) {
         return Some(true);
     }
     (latest_lines(status).count() < JOURNAL_SHOWN_MAX).then_some(false)

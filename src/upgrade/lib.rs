@@ -21,6 +21,7 @@
 //! | [`options`] | progress-based deadlines, replica chains, empty masters and returning the master role |
 //! | `shards` | coordinates nodes that are upgraded concurrently in a sharded cluster |
 //! | [`state`] | the state that all sidecars agree on: registry, transaction and journal |
+//! | [`journal`] | the journal's typed lines, and the decoder for those of older sidecars |
 //! | [`added`] | log entries that were added after `Entry` was released |
 //! | [`format`] | format levels, which let sidecars of different releases share the state |
 //! | `stored` | the state's JSON serialization, including its level |
@@ -44,6 +45,7 @@ mod finalize;
 pub mod forecast;
 pub mod format;
 mod index;
+pub mod journal;
 mod legacy;
 pub mod members;
 mod observed;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     index::Index,
+    journal::Line,
     state::NodeRecord,
     steps::{Action, Generation, Timestamp},
     topology::Topology,
@@ -40,10 +41,25 @@ pub(super) struct Observed {
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
     /// applied.
     #[serde(skip)]
-    pub news: Vec<(PeerName, String)>,
+    pub news: Vec<(PeerName, News)>,
     /// Set on the copy used for a forecast, which assumes that every node is reachable.
     #[serde(skip)]
     is_forecast: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum News {
+    FailedOver(String),
+    Notice(String),
+}
+
+impl News {
+    pub fn line(&self) -> Line<'_> {
+        match self {
+            Self::FailedOver(text) => Line::FailedOver(text),
+            Self::Notice(text) => Line::Notice(text),
+        }
+    }
 }
 
 /// How a server's release relates to the transaction's old and new releases.
@@ -200,7 +216,7 @@ impl Transaction {
                 self.pending.iter().any(|pending| pending.action.new_master.as_ref() == Some(master));
             if master != *old && !is_planned {
                 let text = format!("it has replaced {old} {}", JournalLine::UNPLANNED_FAILOVER);
-                observed.news.push((master.clone(), text));
+                observed.news.push((master.clone(), News::FailedOver(text)));
                 if let Some(facts) = &mut observed.facts {
                     facts.failovers = facts.failovers.saturating_add(1);
                 }
@@ -248,7 +264,9 @@ impl Transaction {
         node.generation =
             if runs == Runs::Known(Generation::New) { Generation::New } else { Generation::Old };
         node.touched = runs != Runs::Known(original);
-        observed.news.push((name.clone(), format!("somebody else has changed the server to {release}")));
+        observed
+            .news
+            .push((name.clone(), News::Notice(format!("somebody else has changed the server to {release}"))));
         observed.changed_outside.insert(name.clone(), NamedRelease(release.clone()));
         if runs == Runs::Other || before == Generation::New {
             self.reopen(name, format!("somebody else has changed {name} to {release}"));
@@ -261,7 +279,7 @@ impl Transaction {
         let touched = matches!(runs, Runs::Known(Generation::New) | Runs::Other);
         self.add_node(name, NodeState { generation, touched, ..NodeState::default() });
         if let Some(observed) = &mut self.observed {
-            observed.news.push((name.clone(), format!("it has joined with {release}")));
+            observed.news.push((name.clone(), News::Notice(format!("it has joined with {release}"))));
         }
         let is_late =
             matches!(self.phase, Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::Finalizing);

@@ -10,6 +10,7 @@ use segue_core::{PeerName, Release};
 
 use super::{
     format,
+    journal::Line,
     state::{PastTransaction, State},
     status::{journal_line, transaction_status},
     steps::{Step, Timestamp},
@@ -43,11 +44,11 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
     let transaction = state.transaction.as_ref()?;
     let id = transaction.id;
     let status = transaction_status(transaction, state, transaction.started_at);
-    let journal = || state.journal.iter().filter(|line| line.transaction == id);
-    let commands = journal().filter_map(|line| {
-        let (who, command) = line.command()?;
-        Some(OperatorCommand { at_ms: line.at.0, who: who.to_owned(), command: command.to_owned() })
-    });
+    let commands =
+        state.cluster_lines().filter(|(entry, _)| entry.transaction == id).filter_map(|(entry, line)| {
+            let (who, command) = entry.command_in(line)?;
+            Some(OperatorCommand { at_ms: entry.at.0, who: who.to_owned(), command: command.to_owned() })
+        });
     let mut steps: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for step in state.steps.iter().filter(|step| step.transaction == id) {
         steps
@@ -72,14 +73,12 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
             tally,
         }
     });
-    let end =
-        journal().rfind(|line| status.over && line.node.is_none() && line.text.ends_with(&status.phase));
     Some(Report {
         id,
-        ended_at_ms: end.map(|line| line.at.0),
+        ended_at_ms: time_of(state, id, |line| status.over && line == Line::Phase(&status.phase)),
         commands: commands.collect(),
         nodes: nodes.collect(),
-        journal: journal().map(journal_line).collect(),
+        journal: state.journal.iter().filter(|line| line.transaction == id).map(journal_line).collect(),
         from: status.from,
         to: status.to,
         phase: status.phase,
@@ -92,24 +91,25 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
     })
 }
 
+/// Returns the time of a transaction's last journal line that `matches`.
+fn time_of(state: &State, transaction: u64, matches: impl Fn(Line<'_>) -> bool) -> Option<u64> {
+    let (entry, _) =
+        state.cluster_lines().rfind(|(entry, line)| entry.transaction == transaction && matches(*line))?;
+    Some(entry.at.0)
+}
+
 /// Returns the upgrades that preceded the latest one, oldest first.
 #[doc(hidden)]
 #[must_use]
 pub fn earlier(state: &State) -> Vec<EarlierUpgrade> {
-    let describe = |past: &PastTransaction| {
-        let lines = || state.journal.iter().filter(|line| line.transaction == past.id && line.node.is_none());
-        let start =
-            lines().find(|line| line.command().is_some_and(|(_, command)| command.starts_with("starts ")));
-        let end = lines().rfind(|line| line.text.ends_with(past.phase.label()));
-        EarlierUpgrade {
-            id: past.id,
-            from: past.from.to_string(),
-            to: past.to.to_string(),
-            phase: past.phase.label().to_owned(),
-            reason: past.phase.reason().map(str::to_owned),
-            started_at_ms: start.map(|line| line.at.0),
-            ended_at_ms: end.map(|line| line.at.0),
-        }
+    let describe = |past: &PastTransaction| EarlierUpgrade {
+        id: past.id,
+        from: past.from.to_string(),
+        to: past.to.to_string(),
+        phase: past.phase.label().to_owned(),
+        reason: past.phase.reason().map(str::to_owned),
+        started_at_ms: time_of(state, past.id, |line| matches!(line, Line::Started { .. })),
+        ended_at_ms: time_of(state, past.id, |line| line == Line::Phase(past.phase.label())),
     };
     state.history.iter().rev().map(describe).collect()
 }

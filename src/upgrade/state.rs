@@ -10,6 +10,7 @@ use segue_api::{
     agreement::StateMachine,
     cause_code::CauseCode,
     code::{Code, Codes},
+    facts::LineType,
 };
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     added::AddedEntry,
     authority::RoleChange,
-    format,
+    format, journal,
     members::{master_is_needed, start_or_forget},
     observed::Observed,
     options::Options,
@@ -47,11 +48,6 @@ pub const STEPS_MAX: usize = 1024;
 /// Maximum number of mesh-wide translation changes to keep.
 pub const CHANGES_MAX: usize = 256;
 
-/// The text that precedes the node's name in the journal line for [`AddedEntry::Forget`].
-pub const FORGET: &str = "forget ";
-/// The text that precedes the code in the journal line for [`AddedEntry::Waive`].
-const WAIVE: &str = "waive ";
-
 /// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
@@ -66,6 +62,9 @@ pub struct State {
     pub history: VecDeque<PastTransaction>,
     /// The human-readable log of decisions and their results, oldest first.
     pub journal: VecDeque<JournalEntry>,
+    /// The types of the journal's newest lines, in the same order.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(crate) journal_types: VecDeque<LineType>,
     /// Durations of completed steps across all transactions, oldest first.
     pub steps: VecDeque<StepTiming>,
     /// Mesh-wide translation changes, newest first.
@@ -124,22 +123,6 @@ pub struct JournalEntry {
     pub node: Option<PeerName>,
     pub action: Option<ActionId>,
     pub text: String,
-}
-
-impl JournalEntry {
-    /// If this line records an operator command, returns its author and the command text.
-    #[must_use]
-    pub fn command(&self) -> Option<(&str, &str)> {
-        if self.node.is_some() {
-            return None;
-        }
-        let start = self.text.find(" starts the upgrade from ").map(|at| self.text.split_at(at));
-        let is_command = |text: &str| {
-            Command::LABELS.contains(&text) || text.starts_with(FORGET) || text.starts_with(WAIVE)
-        };
-        let other = || self.text.rsplit_once(": ").filter(|(_, command)| is_command(command));
-        start.map(|(who, what)| (who, what.trim_start())).or_else(other)
-    }
 }
 
 /// A log entry that modifies the agreed state. Any sidecar can propose entries, and all of them apply the entries in the same
@@ -299,6 +282,7 @@ impl Default for State {
             transaction: None,
             history: VecDeque::new(),
             journal: VecDeque::new(),
+            journal_types: VecDeque::new(),
             steps: VecDeque::new(),
             translations: VecDeque::new(),
             claimed: BTreeMap::new(),
@@ -365,7 +349,7 @@ impl State {
         let id = self.next_transaction.max(1);
         let ran =
             if self.format >= format::RAN { self.lowest_registered(&releases.0, &topology) } else { None };
-        let text = format!("{who} starts the upgrade from {} to {}", releases.0, releases.1);
+        let what = format!("starts the upgrade from {} to {}", releases.0, releases.1);
         let observed = (self.format >= format::OBSERVED)
             .then(|| Box::new(Observed::at_start(&self.nodes, (&releases.0, &releases.1), &topology)));
         match Transaction::begin_with(id, releases, strategy, topology, (options, observed), at) {
@@ -387,7 +371,7 @@ impl State {
                     self.history.push_front(PastTransaction { id, from, to, phase, at });
                     self.history.truncate(HISTORY_MAX);
                 }
-                self.journal(at, None, None, &text);
+                self.journal(at, None, None, journal::Line::Started { who: &who, what: &what });
                 EntryResponse::Done
             }
         }
@@ -434,7 +418,7 @@ impl State {
         }
         if transaction.topology.master_moves != moves {
             let master = transaction.topology.master().cloned();
-            self.journal(at, master, None, "it is the agreed master now");
+            self.journal(at, master, None, journal::Line::Appointed);
             self.apply_event(Event::Tick, at);
         }
         EntryResponse::Done
@@ -446,8 +430,7 @@ impl State {
         });
         let Some(action) = pending else { return EntryResponse::Stale };
         if self.claimed.insert(action.node.clone(), id) != Some(id) {
-            let text = format!("{} begins", action.step.label());
-            self.journal(at, Some(action.node), Some(id), &text);
+            self.journal(at, Some(action.node), Some(id), journal::Line::Begins(action.step));
         }
         EntryResponse::Done
     }
@@ -465,13 +448,13 @@ impl State {
             .and_then(|transaction| transaction.pending.iter().find(|pending| pending.action.id == id));
         let Some(Pending { action, asked_at, .. }) = pending.cloned() else { return EntryResponse::Stale };
         for line in output {
-            self.journal(at, Some(action.node.clone()), Some(id), &line);
+            self.journal(at, Some(action.node.clone()), Some(id), journal::Line::Output(&line));
         }
         let label = action.step.label();
-        let text = match &outcome {
-            Outcome::Done => format!("{label} is done"),
-            Outcome::NotYet(why) => format!("{label} waits: {why}"),
-            Outcome::Failed(why) => format!("{label} failed: {why}"),
+        let result = match &outcome {
+            Outcome::Done => journal::Line::Done(action.step),
+            Outcome::NotYet(why) => journal::Line::Waits(action.step, why),
+            Outcome::Failed(why) => journal::Line::Failed(action.step, why),
         };
         if outcome == Outcome::Done {
             self.steps_done += 1;
@@ -489,7 +472,7 @@ impl State {
         if let Some(transaction) = &mut self.transaction {
             transaction.note_code(&action.node, code);
         }
-        self.journal(at, Some(action.node), Some(id), &text);
+        self.journal(at, Some(action.node), Some(id), result);
         self.apply_event(Event::Ended(id, outcome), at)
     }
 
@@ -502,14 +485,14 @@ impl State {
                 start_or_forget(silent)
             ));
         }
-        let text = format!("{who}: {}", command.label());
+        let line = journal::Line::Command { who, label: command.label() };
         let time_of_day = self.time_of_day(at);
         let response = self.change(at, |transaction| match transaction.command(command, at) {
             Ok(_) => EntryResponse::Done,
             Err(why) => EntryResponse::Rejected(why.to_string()),
         });
         if response == EntryResponse::Done {
-            self.journal_at(time_of_day, None, None, &text);
+            self.journal_at(time_of_day, None, None, line);
         }
         response
     }
@@ -524,7 +507,7 @@ impl State {
             return EntryResponse::Done;
         }
         self.claimed.remove(node);
-        self.journal(at, None, None, &format!("{who}: {FORGET}{node}"));
+        self.journal(at, None, None, journal::Line::Dropped { who, node });
         self.change(at, |transaction| {
             if let Some(successor) = successor {
                 transaction.change_role(transaction.term(), RoleChange::Appoint(successor));
@@ -556,7 +539,7 @@ impl State {
         });
         if response == EntryResponse::Done {
             for check in checks {
-                self.journal(at, None, None, &format!("{who}: {WAIVE}{check}"));
+                self.journal(at, None, None, journal::Line::Waived { who, check: check.label() });
             }
         }
         response
@@ -616,7 +599,12 @@ impl State {
             ));
         }
         self.format = format;
-        self.journal(at, None, None, &format!("format level {format} is in force"));
+        self.journal(
+            at,
+            None,
+            None,
+            journal::Line::FormatLevel(&format!("format level {format} is in force")),
+        );
         EntryResponse::Done
     }
 
@@ -679,52 +667,19 @@ impl State {
             options.turned_after = self.steps_done;
         }
         let now = (transaction.phase.label(), transaction.paused.clone());
-        for (node, text) in news.into_iter().flatten() {
-            self.journal_at(at, Some(node), None, &text);
+        for (node, news) in news.into_iter().flatten() {
+            self.journal_at(at, Some(node), None, news.line());
         }
         if now.0 != phase {
-            self.journal_at(at, None, None, &format!("the transaction is {}", now.0));
+            self.journal_at(at, None, None, journal::Line::Phase(now.0));
         }
         if now.1 != paused {
             match now.1 {
-                Some(pause) => self.journal_at(at, pause.node, None, &format!("paused: {}", pause.why)),
-                None => self.journal_at(at, None, None, "no longer paused"),
+                Some(pause) => self.journal_at(at, pause.node, None, journal::Line::Paused(&pause.why)),
+                None => self.journal_at(at, None, None, journal::Line::Resumed),
             }
         }
         response
-    }
-
-    fn journal(&mut self, at: Timestamp, node: Option<PeerName>, action: Option<ActionId>, text: &str) {
-        self.journal_at(self.time_of_day(at), node, action, text);
-    }
-
-    /// Appends a journal line, dropping old lines as needed. `at` must already be in wall-clock time.
-    fn journal_at(&mut self, at: Timestamp, node: Option<PeerName>, action: Option<ActionId>, text: &str) {
-        let mut text = text.to_owned();
-        if text.len() > JOURNAL_LINE_BYTES_MAX {
-            let end = (0..=JOURNAL_LINE_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
-            text.truncate(end.unwrap_or_default());
-            text.push_str(" … (cut off)");
-        }
-        let transaction = self.transaction.as_ref().map_or(0, |transaction| transaction.id);
-        let mut bytes: usize = self.journal.iter().map(|line| line.text.len()).sum();
-        while self.journal.len() >= JOURNAL_LINES_MAX || bytes.saturating_add(text.len()) > JOURNAL_BYTES_MAX
-        {
-            let first = self.first_to_drop();
-            let Some(dropped) = self.journal.remove(first) else { break };
-            bytes = bytes.saturating_sub(dropped.text.len());
-        }
-        self.journal.push_back(JournalEntry { at, transaction, node, action, text });
-    }
-
-    /// Returns the index of the journal line to drop next, which is the oldest one that isn't a retained operator command.
-    fn first_to_drop(&self) -> usize {
-        if self.format < format::KEPT_COMMANDS {
-            return 0;
-        }
-        let is_command = |line: &JournalEntry| line.command().is_some();
-        let has_too_many = self.journal.iter().filter(|line| is_command(line)).count() > COMMANDS_KEPT_MAX;
-        self.journal.iter().position(|line| has_too_many || !is_command(line)).unwrap_or_default()
     }
 }
 

@@ -12,7 +12,7 @@ use segue_core::PeerName;
 
 use super::{
     super::{
-        format,
+        format, journal,
         plan::Command,
         request::{RequestError, UpgradeRequest},
         status::operator_commands,
@@ -262,12 +262,12 @@ fn only_the_newest_transactions_and_steps_are_kept() {
 fn the_journal_is_limited_in_lines_and_bytes() {
     let mut state = State::default();
     for number in 0..3 * JOURNAL_LINES_MAX {
-        state.journal(Timestamp(0), None, None, &number.to_string());
+        state.journal(Timestamp(0), None, None, journal::Line::Notice(&number.to_string()));
     }
     assert_eq!(state.journal.len(), JOURNAL_LINES_MAX);
     let long = "x".repeat(2 * JOURNAL_LINE_BYTES_MAX);
     for number in 0..JOURNAL_LINES_MAX {
-        state.journal(Timestamp(0), None, None, &format!("{number} {long}"));
+        state.journal(Timestamp(0), None, None, journal::Line::Notice(&format!("{number} {long}")));
     }
     let bytes: usize = state.journal.iter().map(|line| line.text.len()).sum();
     assert!(bytes <= JOURNAL_BYTES_MAX && bytes > JOURNAL_BYTES_MAX - 2 * JOURNAL_LINE_BYTES_MAX);
@@ -283,7 +283,7 @@ fn commands_of_operators_outlive_the_output_of_hooks() {
     let fill = |state: &mut State| {
         let output = "x".repeat(JOURNAL_LINE_BYTES_MAX);
         for _ in 0..2 * JOURNAL_BYTES_MAX / JOURNAL_LINE_BYTES_MAX {
-            state.journal(AT, Some("n1".into()), None, &output);
+            state.journal(AT, Some("n1".into()), None, journal::Line::Notice(&output));
         }
     };
     fill(&mut state);
@@ -292,7 +292,7 @@ fn commands_of_operators_outlive_the_output_of_hooks() {
     assert_eq!(kept, [("operator", start), ("operator", "abort")]);
 
     for number in 0..2 * COMMANDS_KEPT_MAX {
-        state.journal(AT, None, None, &format!("{number}: pause"));
+        state.journal(AT, None, None, journal::Line::Command { who: &number.to_string(), label: "pause" });
     }
     fill(&mut state);
     let newest = (2 * COMMANDS_KEPT_MAX - 1).to_string();

@@ -85,9 +85,9 @@ fn apart(transaction: &Transaction) -> Vec<String> {
 
 /// Returns the operator commands in the journal, oldest first, as tuples of timestamp in milliseconds, author and command.
 pub fn operator_commands(state: &State) -> impl Iterator<Item = (u64, &str, &str)> {
-    state.journal.iter().filter_map(|line| {
-        let (who, what) = line.command()?;
-        Some((line.at.0, who, what))
+    state.cluster_lines().filter_map(|(entry, line)| {
+        let (who, what) = entry.command_in(line)?;
+        Some((entry.at.0, who, what))
     })
 }
 

@@ -14,7 +14,7 @@ use super::{
     view::View,
 };
 use crate::{
-    diagnosis::{obstacles, outcome},
+    diagnosis::{line::all_lines, obstacles, outcome},
     wording,
 };
 
@@ -103,10 +103,10 @@ impl EventLines {
 
     fn journal_events(&mut self, status: &FullStatus) -> String {
         let unseen: Vec<_> =
-            status.journal.iter().take_while(|line| Some(*line) != self.newest.as_ref()).collect();
+            all_lines(status).take_while(|(line, _)| Some(*line) != self.newest.as_ref()).collect();
         let mut text = String::new();
-        for line in unseen.into_iter().rev() {
-            for event in self.narrator.read(line).into_iter().filter(|event| event.topic != Topic::Detail) {
+        for typed @ (line, _) in unseen.into_iter().rev() {
+            for event in self.narrator.read(typed).into_iter().filter(|event| event.topic != Topic::Detail) {
                 text += &stamped(event.at_ms, [event.describe(&self.hosts)]);
             }
             self.newest = Some(line.clone());

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::upgrade::{JournalLine, UpgradeStatus};
-use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
+use segue_api::{facts::FullStatus, upgrade::JournalLine};
+use segue_upgrade::{
+    journal::{Line, TypedLine},
+    phase_kind::PhaseKind,
+    steps::Step,
+};
 
 use super::super::{host_names::HostNames, render::seconds, table::escape_control};
-use crate::diagnosis::{
-    line::{Line, latest_lines},
-    obstacles::NORMAL_WAIT_MS_MAX,
-};
+use crate::diagnosis::{line::latest_lines, obstacles::NORMAL_WAIT_MS_MAX};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {
@@ -81,14 +82,14 @@ pub(super) struct Narrator {
 }
 
 impl Narrator {
-    pub fn read(&mut self, line: &JournalLine) -> Vec<Event> {
+    pub fn read(&mut self, (line, meaning): TypedLine<'_>) -> Vec<Event> {
         let node = line.node.clone().unwrap_or_default();
         let mut events = Vec::new();
         let mut emit = |topic, text: String| {
             events.push(Event { at_ms: line.at_ms, node: line.node.clone(), text, topic });
         };
         let just_appointed = self.just_appointed.take();
-        match Line::parse(line) {
+        match meaning {
             Line::Begins(step) => {
                 let is_switchover = step == Step::MoveMaster;
                 self.running.insert(
@@ -96,7 +97,7 @@ impl Narrator {
                     Running { began_at_ms: Some(line.at_ms), is_switchover, ..Running::default() },
                 );
             }
-            Line::Output => self.running.entry(node).or_default().output.push(line.text.clone()),
+            Line::Output(_) => self.running.entry(node).or_default().output.push(line.text.clone()),
             Line::Waits(step, why) => {
                 let running = self.running.entry(node).or_default();
                 running.last_wait = Some(why.to_owned());
@@ -116,7 +117,7 @@ impl Narrator {
                 }
             }
             Line::Phase(phase) => {
-                if let Some((topic, text)) = self.enter_phase(phase) {
+                if let Some((topic, text)) = self.enter_phase(PhaseKind::of(phase)) {
                     emit(topic, text.to_owned());
                 }
             }
@@ -130,14 +131,16 @@ impl Narrator {
                 self.just_appointed = Some(node);
                 emit(Topic::Failover, format!("became the master {}", JournalLine::UNPLANNED_FAILOVER));
             }
-            Line::FailedOver if just_appointed == line.node => {}
-            Line::FailedOver => emit(Topic::Failover, line.text.clone()),
-            Line::Command => {
+            Line::FailedOver(_) if just_appointed == line.node => {}
+            Line::FailedOver(_) => emit(Topic::Failover, line.text.clone()),
+            Line::Command { .. } => {
                 self.failures.clear();
                 emit(Topic::Detail, line.text.clone());
             }
-            Line::FormatLevel => {}
-            Line::Other => emit(Topic::Progress, line.text.clone()),
+            Line::FormatLevel(_) => {}
+            Line::Started { .. } | Line::Dropped { .. } | Line::Waived { .. } | Line::Notice(_) => {
+                emit(Topic::Progress, line.text.clone())
+            }
         }
         events
     }
@@ -161,7 +164,9 @@ impl Narrator {
     fn finish_step(&mut self, node: String, step: Step, at_ms: u64, emit: &mut impl FnMut(Topic, String)) {
         let Running { began_at_ms, output, last_wait, .. } = self.running.remove(&node).unwrap_or_default();
         let took_ms = began_at_ms.map_or(0, |began| at_ms.saturating_sub(began));
-        if let Some(why) = last_wait.filter(|_| took_ms > NORMAL_WAIT_MS_MAX) {
+        if let Some(why) = last_wait
+            && took_ms > NORMAL_WAIT_MS_MAX
+        {
             emit(Topic::Detail, format!("{} waited for {}: {why}", step.label(), seconds(took_ms / 1000)));
         }
         match step {
@@ -235,12 +240,13 @@ pub(super) struct Narration {
     pub absent_ms: BTreeMap<String, u64>,
 }
 
-/// Summarizes journal lines, which must be in chronological order.
-pub(super) fn narrate<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> Narration {
-    let mut lines: Vec<_> = lines.into_iter().collect();
+/// Summarizes journal lines, which are given newest first.
+pub(super) fn narrate<'a>(lines: impl Iterator<Item = TypedLine<'a>>) -> Narration {
+    let mut lines: Vec<_> = lines.collect();
+    lines.reverse();
     // The journal records a command after its effects, with the same time.
-    for simultaneous in lines.chunk_by_mut(|a, b| a.at_ms == b.at_ms) {
-        simultaneous.sort_by_key(|line| Line::parse(line) != Line::Command);
+    for simultaneous in lines.chunk_by_mut(|(a, _), (b, _)| a.at_ms == b.at_ms) {
+        simultaneous.sort_by_key(|(_, line)| !matches!(line, Line::Command { .. }));
     }
     let mut narrator = Narrator::default();
     let events = lines.into_iter().flat_map(|line| narrator.read(line)).collect();
@@ -248,9 +254,8 @@ pub(super) fn narrate<'a>(lines: impl IntoIterator<Item = &'a JournalLine>) -> N
 }
 
 /// Returns the events of the latest upgrade, newest first.
-pub(super) fn latest_events(status: &UpgradeStatus) -> Vec<Event> {
-    let lines: Vec<_> = latest_lines(status).collect();
-    let mut events = narrate(lines.into_iter().rev()).events;
+pub(super) fn latest_events(status: &FullStatus) -> Vec<Event> {
+    let mut events = narrate(latest_lines(status)).events;
     events.reverse();
     events
 }
@@ -258,6 +263,10 @@ pub(super) fn latest_events(status: &UpgradeStatus) -> Vec<Event> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    fn narrate(lines: &[JournalLine]) -> Narration {
+        super::narrate(segue_upgrade::journal::typed(lines.iter().rev(), &[]))
+    }
 
     pub fn of_step(at_ms: u64, node: &str, text: &str) -> JournalLine {
         let node = Some(node.to_owned());

@@ -8,7 +8,11 @@ use segue_api::{
     report::{NodeRecord, Report, Tally},
 };
 use segue_ops::client::{self, Sidecar, typed};
-use segue_upgrade::{phase_kind::PhaseKind, state::FORGET, steps::Step};
+use segue_upgrade::{
+    journal::{Line, TypedLine},
+    phase_kind::PhaseKind,
+    steps::Step,
+};
 
 use super::{
     super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
@@ -50,7 +54,7 @@ impl Record {
     }
 
     pub fn markdown(&self, hosts: &HostNames) -> String {
-        let Narration { events, absent_ms } = journal::narrate(&self.report.journal);
+        let Narration { events, absent_ms } = journal::narrate(self.lines());
         let sections = [
             ("Commands", self.commands()),
             ("Nodes", self.nodes(hosts, &absent_ms)),
@@ -69,6 +73,11 @@ impl Record {
             }
         }
         markdown
+    }
+
+    /// Returns the lines of the journal, newest first.
+    fn lines(&self) -> impl Iterator<Item = TypedLine<'_>> {
+        segue_upgrade::journal::typed(self.report.journal.iter().rev(), &self.remarks.journal_types)
     }
 
     fn title(&self, hosts: &HostNames) -> String {
@@ -105,8 +114,13 @@ impl Record {
         rows.extend(
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
-        let dropped: Vec<_> =
-            report.commands.iter().filter_map(|given| given.command.strip_prefix(FORGET)).collect();
+        let mut dropped = Vec::new();
+        for (_, line) in self.lines() {
+            if let Line::Dropped { node, .. } = line {
+                dropped.push(node);
+            }
+        }
+        dropped.reverse();
         if !dropped.is_empty() {
             rows.push(("Dropped nodes", dropped.join(", ")));
         }

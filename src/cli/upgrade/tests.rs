@@ -39,7 +39,7 @@ fn started() -> std::sync::Arc<FakeControl> {
 
 fn status_of(control: &FakeControl) -> FullStatus {
     let main = status::status(&control.node(), &control.state(), &control.consensus_status(), control.now());
-    FullStatus { main, facts: None }
+    main.into()
 }
 
 fn finalized(control: &FakeControl) -> FullStatus {

@@ -23,7 +23,7 @@ pub(in crate::cli::upgrade) fn troubled() -> FullStatus {
         status.nodes.push(UpgradeNode { id, reachable, in_sync: number != 42, ..status.nodes[2].clone() });
     }
     status.nodes[998].part.as_mut().unwrap().blocked = Some("no space".to_owned());
-    FullStatus { main: status, facts: None }
+    status.into()
 }
 
 #[track_caller]
