@@ -14,6 +14,7 @@ use segue_container::{
     front,
     login::{self, Found},
     prepare::Lock,
+    shield,
 };
 use segue_core::Protocol;
 use segue_ops::client;
@@ -44,11 +45,16 @@ pub(super) fn start(
     let live = LiveConfig { file: file.to_owned(), sidecar, directory, editing: Mutex::default() };
     let front_address = args.front.map(|ip| SocketAddr::new(ip, store.port()));
     let args = args.clone();
+    let state_dir = config.state.dir.clone();
     let keep = async move || {
         let front = async {
             let Some(address) = front_address else { return };
             let closed = live.read().ok().and_then(|mut config| config.remove("link"));
-            front::keep(&live.directory, Front { live: &live, address, closed, is_open: false }).await;
+            let listener = Front { live: &live, address, closed, is_open: false };
+            tokio::join!(
+                front::keep(&live.directory, listener),
+                shield::keep(&live.directory, &state_dir, || converted(&state_dir).is_some())
+            );
         };
         let rest = async {
             let Some(environment) = environment else { return };

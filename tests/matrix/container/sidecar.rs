@@ -29,6 +29,9 @@ fn start_sidecar(dir: &TempDir, server: &Server, metrics_port: u16) -> Result<Ch
     let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
     command.args(["run", "--store", &server.address(), "--front", POD_IP, "--state-dir", "state"]);
     command.env("REDIS_PASSWORD_FILE", "secret").env("SEGUE_METRICS_PORT", metrics_port.to_string());
+    if dir.path().join("data").exists() {
+        command.env("SEGUE_DATA_DIR", dir.path().join("data"));
+    }
     ChildProcess::spawn(command.current_dir(dir.path()).stderr(File::create(dir.path().join("log"))?))
 }
 
@@ -174,4 +177,44 @@ fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
     pod.await_that("the sidecar is in front", Pod::is_in_front)?;
     command!("CONFIG", "REWRITE").exec(&mut pod.server.client()?)?;
     pod.await_that("the config is repaired", |pod| pod.read("redis.conf").contains(&bind))
+}
+
+#[test]
+fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Result<()> {
+    let (master, server, control) =
+        (super::start("redis-8.0")?, super::start("redis-7.0")?, super::start("redis-7.0")?);
+    let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+    let originals = dir.path().join("data/segue-originals-1");
+    fs::create_dir_all(&originals)?;
+    fs::write(originals.join("segue-converted.json"), r#"{"release":"redis-7.0","has_served":false}"#)?;
+    let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
+    let loads = |pod: &Pod, how: &str| {
+        let get = || {
+            anyhow::Ok(
+                command!("CONFIG", "GET", "repl-diskless-load")
+                    .query::<[String; 2]>(&mut pod.server.client()?)?,
+            )
+        };
+        get().is_ok_and(|[_, value]| value == how)
+    };
+
+    command!("CONFIG", "SET", "repl-diskless-sync-delay", 1000).exec(&mut master.client()?)?;
+    for replica in [&pod.server, &control] {
+        command!("SET", "key", 1).exec(&mut replica.client()?)?;
+        replica.replicate_from(master.port())?;
+    }
+    pod.await_that("the replica is protected", |pod| loads(pod, "swapdb"))?;
+    command!("CONFIG", "SET", "repl-diskless-sync-delay", 0).exec(&mut master.client()?)?;
+    let has_failed_often = || Ok((master.info("stats")?.number("sync_full")? >= 6).then_some(()));
+    wait_for(SYNC_TIME_MAX, has_failed_often)?.context("the replicas don't retry")?;
+    drop(master);
+    for (replica, expected) in [(&pod.server, 1), (&control, 0)] {
+        let keys =
+            wait_for(SYNC_TIME_MAX, || Ok(command!("DBSIZE").query::<u8>(&mut replica.client()?).ok()))?;
+        assert_eq!(keys, Some(expected));
+    }
+
+    let readable = super::start("redis-7.0")?;
+    pod.server.replicate_from(readable.port())?;
+    pod.await_that("the setting is restored", |pod| loads(pod, "disabled"))
 }

@@ -11,6 +11,7 @@
 //! | [`login`] | finds credentials that the server accepts |
 //! | [`ready`] | decides whether a rollout may continue |
 //! | [`front`] | lets the sidecar take over the server's address where connections can't be intercepted |
+//! | [`shield`] | keeps a converted replica from being emptied in that mode |
 //! | [`inject`] | adds these components to a pod |
 //! | [`survey`] | checks a namespace before a rollout |
 
@@ -22,6 +23,7 @@ pub mod inject;
 pub mod login;
 pub mod prepare;
 pub mod ready;
+pub mod shield;
 pub mod survey;
 
 pub use command::{Access, Given, Login, ServerCommand};

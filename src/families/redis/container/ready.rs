@@ -93,7 +93,7 @@ fn judge(replica: &Info, master: &Master) -> Readiness {
 }
 
 /// Returns whether a replica can sync from this server, because it is either a master or connected to one.
-fn serves(info: &Info) -> bool {
+pub(crate) fn serves(info: &Info) -> bool {
     info.status().is_some_and(|status| status.is_master || status.link_up)
 }
 

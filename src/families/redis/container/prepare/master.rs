@@ -102,7 +102,7 @@ async fn is_redirected(master: &StoreAddress) -> bool {
 }
 
 /// Returns whether a sidecar in front of the master would translate for a replica, by asking as a replica's sidecar does.
-async fn has_sidecar(master: &ConnectOptions) -> bool {
+pub async fn has_sidecar(master: &ConnectOptions) -> bool {
     let Ok(mut connection) = Connection::open(master).await else { return false };
     let mut handshake = redis::pipe();
     handshake.cmd("REPLCONF").arg(&["capa", "eof", "capa", "psync2"]).cmd("REPLCONF").arg(&["segue", "1"]);

@@ -44,6 +44,7 @@ use decide::{Ignored, Plan};
 pub use lock::Lock;
 use lock::Waiting;
 use master::Master;
+pub(crate) use master::has_sidecar;
 use observe::Target;
 pub use predecessor::Predecessor;
 use swap::Swap;
