@@ -52,7 +52,7 @@ pub(super) fn start(
             let closed = live.read().ok().and_then(|mut config| config.remove("link"));
             let listener = Front { live: &live, address, closed, is_open: false };
             tokio::join!(
-                front::keep(&live.directory, listener),
+                front::keep(&live.directory, &state_dir, listener),
                 shield::keep(&live.directory, &state_dir, || converted(&state_dir).is_some())
             );
         };

@@ -132,8 +132,12 @@ fn remote_clients_never_count_as_local() -> Result<()> {
 
 #[test]
 fn a_server_that_announces_no_address_gets_its_own_back_when_a_sentinel_appears() -> Result<()> {
-    let pod = Pod::start(&[])?;
+    let mut pod = Pod::start(&[])?;
+    fs::remove_file(pod.dir.path().join("secret"))?;
     pod.await_that("the sidecar is in front", Pod::is_in_front)?;
+    pod.sidecar.kill()?;
+    pod.sidecar = start_sidecar(&pod.dir, &pod.server, pod.metrics_port)?;
+    pod.await_that("the sidecar is in front again", Pod::is_in_front)?;
     let mut sentinel = pod.server.client()?;
     let mut subscription = sentinel.as_pubsub();
     subscription.subscribe("__sentinel__:hello")?;

@@ -20,9 +20,10 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 /// recognize a rebound server without credentials: such a server listens on this address, but not on the pod's.
 const MARK: Ipv4Addr = Ipv4Addr::new(127, 73, 46, 1);
 const MOVED_BIND: &str = "127.0.0.1 -::1 127.73.46.1";
-/// The server's default `bind`, used as a fallback when a previous sidecar process rebound the server and the original value is
-/// lost.
+/// The server's default `bind`, which is assumed if the server was rebound by a sidecar that didn't save the original.
 const DEFAULT_BIND: &str = "* -::*";
+/// The file in the state directory that keeps the original `bind` across restarts of the sidecar.
+const ORIGINAL_BIND: &str = "original-bind";
 /// Interval between connection attempts while the server is starting. Until one succeeds, connections bypass the sidecar.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 /// Polling interval for a server that has been rebound to loopback.
@@ -45,8 +46,10 @@ pub trait Listener {
 
 /// Keeps the sidecar listening at the server's original address while the server is running. The listener is closed whenever the
 /// server is down, because a starting server must be able to bind that address itself.
-pub async fn keep(directory: &NodeDirectory, listener: impl Listener) {
-    let mut keeper = Keeper { listener, original_bind: DEFAULT_BIND.to_owned(), config: None };
+pub async fn keep(directory: &NodeDirectory, state_dir: &Path, listener: impl Listener) {
+    let bind_file = state_dir.join(ORIGINAL_BIND);
+    let original_bind = fs::read_to_string(&bind_file).unwrap_or_else(|_| DEFAULT_BIND.to_owned());
+    let mut keeper = Keeper { listener, original_bind, bind_file, config: None };
     let mut logged = String::new();
     while let Ok(own) = directory.own_options().await {
         let served = match Connection::open(&own).await {
@@ -71,6 +74,7 @@ pub async fn keep(directory: &NodeDirectory, listener: impl Listener) {
 struct Keeper<L> {
     listener: L,
     original_bind: String,
+    bind_file: PathBuf,
     config: Option<ConfigFile>,
 }
 
@@ -123,6 +127,8 @@ impl<L: Listener> Keeper<L> {
     async fn move_server(&mut self, mut server: Connection) -> Result<Connection, String> {
         check(&mut server, self.listener.address()).await?;
         self.original_bind = server.setting("bind").await.map_err(text)?.unwrap_or_default();
+        fs::write(&self.bind_file, &self.original_bind)
+            .map_err(|error| Error::cannot("write", &self.bind_file)(error).to_string())?;
         bind(&mut server, MOVED_BIND).await?;
         if let Err(why) = self.listener.set(true).await {
             bind(&mut server, &self.original_bind).await?;
