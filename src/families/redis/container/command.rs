@@ -111,7 +111,7 @@ impl ServerCommand {
         let parsed = Self::parse(command, cwd);
         let lines: Vec<_> = command.iter().map(|word| word.to_string_lossy().replace("\\\n", " ")).collect();
         let statements = lines.iter().flat_map(|line| line.split(['\n', ';', '&', '|']));
-        let constants = constants(statements.clone());
+        let constants = constants(&lines.join("\n"));
         let expand = |word: Word| OsString::from_vec(constants.get(&word).cloned().unwrap_or(word));
         let calls: Vec<_> = statements
             .filter_map(|statement| split(statement.as_bytes()))
@@ -250,18 +250,19 @@ impl ServerCommand {
     }
 }
 
-/// Finds the shell variables that a script assigns exactly once, to a literal. The result maps both `$NAME` and `${NAME}` to the
+/// Finds the shell variables that a script assigns exactly once, unconditionally and to a literal. The result maps both `$NAME` and `${NAME}` to the
 /// value.
-fn constants<'a>(statements: impl Iterator<Item = &'a str>) -> BTreeMap<Word, Word> {
-    let mut assigned = BTreeMap::<&str, Vec<&str>>::new();
-    for (before, value) in statements.filter_map(|statement| statement.split_once('=')) {
+fn constants(script: &str) -> BTreeMap<Word, Word> {
+    let mut assigned = BTreeMap::<&str, Vec<Option<&str>>>::new();
+    for (statement, always_runs) in statements(script) {
+        let Some((before, value)) = statement.split_once('=') else { continue };
         let name = before.rsplit(char::is_whitespace).next().unwrap_or_default();
-        assigned.entry(name).or_default().push(value.trim().trim_matches(['"', '\'']));
+        assigned.entry(name).or_default().push(always_runs.then(|| value.trim().trim_matches(['"', '\''])));
     }
     let is_literal = |value: &str| !value.contains(['$', '`', ' ', '"', '\'', '\\']);
     let mut constants = BTreeMap::new();
     for (name, values) in assigned {
-        if let [value] = values[..]
+        if let [Some(value)] = values[..]
             && is_literal(value)
         {
             let references = [format!("${name}"), format!("${{{name}}}")];
@@ -269,6 +270,31 @@ fn constants<'a>(statements: impl Iterator<Item = &'a str>) -> BTreeMap<Word, Wo
         }
     }
     constants
+}
+
+/// Splits a script into statements, each with whether it is outside all conditions, loops and functions.
+fn statements(script: &str) -> Vec<(&str, bool)> {
+    const ENDS: [char; 4] = ['\n', ';', '&', '|'];
+    let mut found = Vec::new();
+    let mut depth = 0_usize;
+    let mut follows_operator = false;
+    for terminated in script.split_inclusive(ENDS) {
+        let statement = terminated.trim_end_matches(ENDS).trim();
+        let Some(keyword) = statement.split_whitespace().find(|word| !["then", "else", "do"].contains(word))
+        else {
+            continue;
+        };
+        if ["fi", "esac", "done", "}"].contains(&keyword) {
+            depth = depth.saturating_sub(1);
+        } else if ["if", "case", "for", "while", "until"].contains(&keyword)
+            || statement.split_whitespace().any(|word| word.ends_with('{'))
+        {
+            depth += 1;
+        }
+        found.push((statement, depth == 0 && !follows_operator));
+        follows_operator = terminated.ends_with(['&', '|']);
+    }
+    found
 }
 
 /// Reads the secret from each of the environment variables that is set. A variable's `_FILE` variant takes precedence.
@@ -396,6 +422,22 @@ mod tests {
         fn an_option_keeps_its_value_whatever_precedes_it(before in prop::collection::vec("(--)?[a-z -]{0,6}", 0..5), value in "[a-z]\\PC{0,9}") {
             let words: Vec<&str> = ["redis-server"].into_iter().chain(before.iter().map(|word| &**word)).chain(["--requirepass", &value]).collect();
             prop_assert_eq!(parse(&words, "/nowhere".as_ref()).text("requirepass"), Some(value.clone()));
+        }
+    }
+
+    #[test]
+    fn only_an_assignment_that_always_runs_gives_a_value() {
+        for script in ["P=1", "export P=1; x", "if a; then b; fi\nP=1", "a && b\nP=1", "f() { a; }; P=1"] {
+            assert_eq!(constants(script).get(b"$P".as_slice()), Some(&b"1".to_vec()), "{script}");
+        }
+        for script in [
+            "if a; then P=1; fi",
+            "a && P=1",
+            "a ||\n P=1",
+            "if a; then if b; then c; fi; P=1; fi",
+            "f() {\nP=1\n}",
+        ] {
+            assert_eq!(constants(script).get(b"$P".as_slice()), None, "{script}");
         }
     }
 }
