@@ -50,12 +50,15 @@ pub async fn run(
     check_addresses: impl AsyncFn(&Config, &dyn Store) -> Result<(), Error>,
     progress: &Progress,
 ) -> Result<Report, Error> {
-    check_no_upgrade(config).await?;
+    let left_over = check_no_upgrade(config).await?;
     let mut report = Report { left: None, has_bus: config.links.iter().any(|link| link.bus) };
     if let Some(driver) = (servers.driver)(config)? {
         check_releases(config, servers, &*driver).await?;
         check_addresses(config, &*driver).await?;
-        // A cluster tells its replicas itself whom to follow.
+        if left_over == LeftOver::Switchover {
+            end_switchover(&*driver).await?;
+        }
+        // In a sharded cluster, the servers repoint their replicas themselves.
         if !report.has_bus {
             report.left = leave_sidecars(config, &*driver, accepts_full_sync, progress).await?;
         }
@@ -128,10 +131,29 @@ async fn still_needed(config: &Config, servers: &Servers, progress: &Progress) -
     check_dependents(config, progress).await
 }
 
+/// What remains of an upgrade that can't be finished.
+#[derive(PartialEq, Eq)]
+enum LeftOver {
+    Nothing,
+    Switchover,
+}
+
+/// Lifts the pause that an abandoned switchover may have left on the remaining server, which the operator must have made master.
+async fn end_switchover(driver: &dyn Store) -> Result<(), Error> {
+    if !driver.status().await.map_err(Error::failed)?.is_master {
+        let command =
+            driver.setup().promotion_command().map(|command| format!(" ({command})")).unwrap_or_default();
+        return Err(Error::failed(format_args!(
+            "a switchover was interrupted: make this server the master{command}, and try again"
+        )));
+    }
+    driver.promote().await.map_err(Error::failed)
+}
+
 /// Checks that the last upgrade has finished. While one is running, the sidecars would point the servers back at their links.
-async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
+async fn check_no_upgrade(config: &Config) -> Result<LeftOver, Error> {
     if config.mesh.is_none() && config.etcd.is_none() {
-        return Ok(());
+        return Ok(LeftOver::Nothing);
     }
     let admin = Sidecar::of_config(config.admin.clone().into());
     let response = client::get(&admin, "/v1/upgrade").await.map_err(|error| {
@@ -141,12 +163,15 @@ async fn check_no_upgrade(config: &Config) -> Result<(), Error> {
     })?;
     let status: UpgradeStatus = typed(response)?;
     let Some(open) = status.transaction.as_ref().filter(|transaction| !transaction.over) else {
-        return Ok(());
+        return Ok(LeftOver::Nothing);
     };
-    // By removing the peer from the config, the operator has declared it lost. A switchover could leave this server paused.
-    let is_switching = open.pending.iter().any(|pending| pending.step == Step::MoveMaster.label());
-    if lost_partner(&status).is_some() && config.peers.is_empty() && !is_switching {
-        return Ok(());
+    // By removing the partner from the config, the operator has declared it lost.
+    let is_listed = |partner: &str| {
+        config.mesh.iter().flat_map(|mesh| &mesh.members).any(|member| *member.id == *partner)
+    };
+    if lost_partner(&status).is_some_and(|partner| !is_listed(partner)) {
+        let is_switching = open.pending.iter().any(|pending| pending.step == Step::MoveMaster.label());
+        return Ok(if is_switching { LeftOver::Switchover } else { LeftOver::Nothing });
     }
     let remedy = match PhaseKind::of(&open.phase) {
         _ if open.paused.is_some() => "it is paused, and segue upgrade explain shows how to continue",
