@@ -115,7 +115,7 @@ pub fn remove(
     // `segue leave` makes these checks, but runs only where a sidecar is active.
     if any_is(SidecarState::Stopped) && !any_is(SidecarState::Active) {
         check_no_upgrade(&mut fleet)?;
-        check_same_release(&mut fleet, &remaining, progress)?;
+        check_same_release(&mut fleet, &remaining)?;
     }
     let mut refused = Vec::new();
     for (id, shell) in fleet.0.iter_mut().filter(|(id, _)| states.get(id) == Some(&SidecarState::Active)) {
@@ -179,25 +179,40 @@ fn check_no_upgrade(fleet: &mut Fleet) -> Result<(), Error> {
     Ok(())
 }
 
-/// Fails if the servers run different releases, and warns of those that can't be queried.
-fn check_same_release(fleet: &mut Fleet, cluster: &Cluster, progress: &Progress) -> Result<(), Error> {
+/// Describes why the links between the servers may still need Segue. An unknown release may be a different one.
+fn need_for_translation(releases: &BTreeMap<&str, Option<Release>>) -> Option<String> {
+    let distinct = BTreeSet::from_iter(releases.values());
+    if releases.len() <= 1 || distinct.len() == 1 && !distinct.contains(&None) {
+        return None;
+    }
+    let describe = |(id, release): (&&str, &Option<Release>)| match release {
+        Some(release) => format!("{id} runs {release}"),
+        None => format!("{id} can't be queried for its release"),
+    };
+    let listed = releases.iter().map(describe).collect::<Vec<_>>().join(", ");
+    Some(if distinct.contains(&None) {
+        format!(
+            "{listed}, so their links may need Segue, and nothing was removed: start the servers and the sidecars"
+        )
+    } else {
+        format!(
+            "{listed}, so their links need Segue, and nothing was removed: start the sidecars, and run segue upgrade start --to RELEASE"
+        )
+    })
+}
+
+/// Fails unless the servers that still have a sidecar are known to run the same release.
+fn check_same_release(fleet: &mut Fleet, cluster: &Cluster) -> Result<(), Error> {
     let mut releases = BTreeMap::new();
     for (id, shell) in &mut fleet.0 {
         let Some(host) = cluster.hosts.iter().find(|host| host.id == *id && !host.is_witness()) else {
             continue;
         };
-        if let Some(release) = running_release(shell, host) {
-            releases.insert(&host.id, release.short().to_string());
-        } else {
-            progress(Event::Warning(format!(
-                "{id}: the server's release can't be determined; without Segue, it may be unable to sync from a newer one"
-            )));
+        if shell.run(&format!("test -e {}", shell.instance.config()))?.code == 0 {
+            releases.insert(&*host.id, running_release(shell, host).map(|release| release.short()));
         }
     }
-    if BTreeSet::from_iter(releases.values()).len() <= 1 {
-        return Ok(());
-    }
-    let listed: Vec<_> = releases.iter().map(|(id, release)| format!("{id} runs {release}")).collect();
+    let Some(need) = need_for_translation(&releases) else { return Ok(()) };
     let mut instances = BTreeMap::<_, Vec<_>>::new();
     for host in &cluster.hosts {
         instances.entry(&host.ssh.host).or_default().push(host.instance);
@@ -205,9 +220,7 @@ fn check_same_release(fleet: &mut Fleet, cluster: &Cluster, progress: &Progress)
     let commands: String =
         instances.iter().map(|(host, own)| format!("\n  {host}: {}", manual_removal(own))).collect();
     Err(Error::failed(format_args!(
-        "{}, so their links need Segue, and nothing was removed: start the sidecars, and run segue upgrade start --to RELEASE. To \
-         remove Segue anyway, run these commands as root, and then repeat segue remove:{commands}",
-        listed.join(", ")
+        "{need}. To remove Segue anyway, run these commands as root, and then repeat segue remove:{commands}"
     )))
 }
 
@@ -239,4 +252,23 @@ fn leave(
         output
     };
     Ok((output.code != 0).then(|| output.reason()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_that_cannot_be_queried_does_not_count_as_the_same() {
+        let is_needed = |releases: &[&str]| {
+            let nodes = ["db1", "db2"].into_iter().zip(releases.iter().map(|release| release.parse().ok()));
+            need_for_translation(&nodes.collect()).is_some()
+        };
+        assert!(!is_needed(&["redis-7.0", "redis-7.0"]) && !is_needed(&["?"]));
+        assert!(
+            is_needed(&["redis-7.0", "redis-8.0"])
+                && is_needed(&["redis-7.0", "?"])
+                && is_needed(&["?", "?"])
+        );
+    }
 }
