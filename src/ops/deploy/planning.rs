@@ -125,16 +125,22 @@ fn attach_instead(
     Ok(Intent::Attach { cluster, reason: error.to_string() })
 }
 
-/// Returns the nodes with a leftover sidecar, which is one that neither the local inventory nor any other host lists as a member.
+/// Returns the nodes with a leftover sidecar, which is one that no other host lists as a member. The local inventory counts only
+/// if none of the sidecar's peers is deployed, because another machine may have dropped the node.
 fn left_over(hosts: &[Named], known: Option<&Cluster>) -> BTreeSet<String> {
-    let peers = hosts.iter().flat_map(|named| &named.host.members.peer).map(|peer| &peer.id);
-    let remembered = known.iter().flat_map(|cluster| &cluster.hosts).map(|host| &host.id);
-    let members: BTreeSet<_> = peers.chain(remembered).collect();
-    // The sidecar of a single server is nobody's peer.
-    let deployed = hosts
-        .iter()
-        .filter(|named| named.host.inspection.config.is_some() && !named.host.members.is_single());
-    deployed.map(|named| &named.id).filter(|id| !members.contains(id)).cloned().collect()
+    let deployed = || hosts.iter().filter(|named| named.host.inspection.config.is_some());
+    let deployed_ids: BTreeSet<_> = deployed().map(|named| &named.id).collect();
+    let listed: BTreeSet<_> =
+        hosts.iter().flat_map(|named| &named.host.members.peer).map(|peer| &peer.id).collect();
+    let is_left_over = |Named { id, host, .. }: &&Named| {
+        // The sidecar of a single server is nobody's peer.
+        if host.members.is_single() || listed.contains(id) {
+            return false;
+        }
+        let is_remembered = known.is_some_and(|cluster| cluster.hosts.iter().any(|host| host.id == *id));
+        !is_remembered || host.members.peer.iter().any(|peer| deployed_ids.contains(&peer.id))
+    };
+    deployed().filter(is_left_over).map(|named| named.id.clone()).collect()
 }
 
 fn admin_port(host: &Visited, planned: u16) -> u16 {
