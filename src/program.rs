@@ -86,18 +86,14 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Remote => wait(cli::deploy::answer()),
         Command::Init(args) => wait(cli::init::run(&args, &known, operator().asks)),
         Command::Run(args) => run(args, &known),
-        Command::Check(Placed { args, place }) => {
-            match place.resolve(!args.config.is_default(), &operator())? {
-                Some(target) => cli::on_hosts::check(&args, &target, &operator()),
-                None => wait(check(&args, &known)),
-            }
-        }
-        Command::Rehearse(Placed { args, place }) => {
-            match place.resolve(!args.config.is_default(), &operator())? {
-                Some(target) => cli::on_hosts::rehearse(&args, &target, &operator()),
-                None => wait(cli::rehearse::execute(args, &known, &own_program()?)),
-            }
-        }
+        Command::Check(Placed { args, place }) => match place.resolve(place.has_config, &operator())? {
+            Some(target) => cli::on_hosts::check(&args, &target, &operator()),
+            None => wait(check(&args, &known)),
+        },
+        Command::Rehearse(Placed { args, place }) => match place.resolve(place.has_config, &operator())? {
+            Some(target) => cli::on_hosts::rehearse(&args, &target, &operator()),
+            None => wait(cli::rehearse::execute(args, &known, &own_program()?)),
+        },
         Command::Sidecar(command) => wait(command.run(&operator())),
         Command::Leave(args) => wait(cli::leave::run(&args, &known)),
         Command::Intercept(args) => cli::intercept::run(&args, &known),

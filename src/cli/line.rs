@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::{
     CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ContextValue},
+    parser::ValueSource,
 };
 
 use super::{
@@ -111,7 +112,12 @@ pub fn parse(
     words: impl IntoIterator<Item: Into<std::ffi::OsString> + Clone>,
 ) -> Result<Command, clap::Error> {
     let given = definition().try_get_matches_from(words).map_err(with_upgrade_hint)?;
-    Ok(Line::from_arg_matches(&given)?.command)
+    let mut command = Line::from_arg_matches(&given)?.command;
+    if let Command::Check(Placed { place, .. }) | Command::Rehearse(Placed { place, .. }) = &mut command {
+        place.has_config = given.subcommand().and_then(|(_, own)| own.value_source("config"))
+            == Some(ValueSource::CommandLine);
+    }
+    Ok(command)
 }
 
 /// Suggests `upgrade rollback` for `segue rollback`, and likewise for the other subcommands of `upgrade`.
@@ -162,5 +168,11 @@ mod tests {
         ] {
             assert_eq!(parse(line.split(' ')).err().map(|error| error.to_string()), None, "{line}");
         }
+    }
+
+    #[test]
+    fn the_default_config_counts_as_given_if_it_is_spelled_out() {
+        let has_config = |line: &str| matches!(parse(line.split(' ')), Ok(Command::Check(check)) if check.place.has_config);
+        assert!(has_config("segue check --config /etc/segue/segue.toml") && !has_config("segue check"));
     }
 }

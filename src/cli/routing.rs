@@ -163,23 +163,25 @@ async fn finalize_with_sentinels(
     operator: &Operator,
 ) -> Result<(), Failure> {
     let witnesses: Vec<_> = cluster.hosts.iter().filter(|host| host.is_witness()).collect();
-    if witnesses.is_empty() {
+    if witnesses.is_empty() || upgrade::fetch_status(sidecar).await?.managers.is_empty() {
         return finalize.await;
     }
     let final_release = async || {
         let status = upgrade::fetch_status(sidecar).await?.main;
         let done =
             status.transaction.filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Done);
-        Ok::<_, Failure>(
-            done.filter(|_| !status.managers.is_empty()).and_then(|done| done.to.parse::<Release>().ok()),
-        )
+        Ok::<_, Failure>(done.and_then(|done| done.to.parse::<Release>().ok()))
     };
     if final_release().await?.is_none() {
         finalize.await?;
     } else if json {
         print(&format!("{:#}\n", client::get(sidecar, "/v1/upgrade").await?))?;
     }
-    let Some(release) = final_release().await? else { return Ok(()) };
+    let Some(release) = final_release().await? else {
+        return Err(Failure::failed(
+            "the Sentinels on the witnesses are not upgraded yet: run segue upgrade finalize again",
+        ));
+    };
     let questions = Prompts::new(operator.asks);
     Ok(upgrade_sentinels(cluster, &witnesses, &release, &questions, &progress::on_stderr())?)
 }

@@ -33,6 +33,9 @@ pub struct Place {
     /// Node of the deployed cluster to run the command on.
     #[arg(long, value_name = "NAME", global = true, help_heading = super::CONNECTION, display_order = 0)]
     pub node: Option<String>,
+    /// Whether `--config` was given, which a default value would hide.
+    #[arg(skip)]
+    pub has_config: bool,
 }
 
 /// A deployed cluster, or one of its nodes.
@@ -42,10 +45,14 @@ pub struct Target {
 }
 
 impl Place {
+    pub const fn is_given(&self) -> bool {
+        self.cluster.is_some() || self.node.is_some()
+    }
+
     /// Returns `None` if the command runs locally: it `specifies_sidecar` with `--admin` or `--config`, this host has its own
     /// sidecar, or no cluster was deployed from here.
     pub fn resolve(&self, specifies_sidecar: bool, operator: &Operator) -> Result<Option<Target>, Failure> {
-        let is_given = self.cluster.is_some() || self.node.is_some();
+        let is_given = self.is_given();
         if is_given && specifies_sidecar {
             return Err(
                 Error::invalid("--cluster and --node can't be combined with --admin or --config").into()

@@ -25,7 +25,7 @@ impl Target {
         let own = innermost(given);
         let value = |id| own.try_get_one::<String>(id).ok().flatten().cloned();
         let is_given = |id| has(own, id) && own.value_source(id) == Some(ValueSource::CommandLine);
-        let place = Place { cluster: value("cluster"), node: value("node") };
+        let place = Place { cluster: value("cluster"), node: value("node"), ..Place::default() };
         place.resolve(is_given("admin") || is_given("config"), operator)
     }
 
