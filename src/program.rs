@@ -103,7 +103,18 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Pods(args) => cli::container::pods::run(args),
         Command::DescribePod(args) => wait(cli::container::pods::describe(&args)),
         Command::Ready(args) => wait(cli::container::ready(&args, &known, &variable)),
-        Command::HandOver(args) => wait(cli::container::move_role(&args, &known, &variable)),
+        Command::HandOver(Placed { args, place }) => {
+            // Without the flags, this command has always meant the local server.
+            let target = if place.is_given() {
+                place.resolve(args.args.target.config.is_some(), &operator())?
+            } else {
+                None
+            };
+            match target {
+                Some(target) => cli::on_hosts::hand_over(&args, &target, &operator(), &variable),
+                None => wait(cli::container::move_role(&args, &known, &variable)),
+            }
+        }
         Command::SetUpPod(args) => cli::container::set_up_pod(&args, &own_program()?),
         Command::Verdicts(args) => verdicts(&args),
         Command::Protocol(args) => cli::protocol::run(&args),

@@ -1,10 +1,19 @@
-//! Runs `check --live` and `rehearse` on the hosts of a deployed cluster.
+//! Runs `check --live`, `rehearse` and `hand-over` on the hosts of a deployed cluster.
 
-use segue_ops::{Error, deploy::Fleet};
+use segue_container::Environment;
+use segue_ops::{
+    Error,
+    deploy::{Fleet, Output},
+};
 
 use super::{
-    CheckArgs, Exit, Failure, findings::print_findings, init::questions::Prompts, operator::Operator, print,
-    progress, rehearse, target::Target,
+    CheckArgs, Exit, Failure,
+    container::{HandOver, server::ServerArgs},
+    findings::print_findings,
+    init::questions::Prompts,
+    operator::Operator,
+    print, progress, rehearse,
+    target::Target,
 };
 
 pub fn check(args: &CheckArgs, target: &Target, operator: &Operator) -> Result<(), Failure> {
@@ -21,12 +30,43 @@ pub fn check(args: &CheckArgs, target: &Target, operator: &Operator) -> Result<(
 }
 
 pub fn rehearse(args: &rehearse::Arguments, target: &Target, operator: &Operator) -> Result<(), Failure> {
+    pass_on(open(target, operator)?.rehearse(&args.words(), &progress::on_stderr())?)
+}
+
+pub(crate) fn hand_over(
+    HandOver { args, json }: &HandOver,
+    target: &Target,
+    operator: &Operator,
+    environment: Environment<'_>,
+) -> Result<(), Failure> {
+    if args.target.server != ServerArgs::default() || args.log.is_some() || !args.command.is_empty() {
+        return Err(Error::invalid(
+            "--cluster and --node can be combined only with --to, --timeout and --json",
+        )
+        .into());
+    }
+    let mut words = vec![format!("--timeout={}ms", args.timeout.as_millis())];
+    words.extend(args.to.as_ref().map(|to| format!("--to={to}")));
+    words.extend(json.then(|| "--json".to_owned()));
+    let save_roles = environment("SEGUE_SAVE_ROLES").unwrap_or_default();
+    let output = open(target, operator)?.hand_over(&words, &save_roles, &progress::on_stderr())?;
+    if output.code == 0 {
+        output.stderr.lines().for_each(progress::notify);
+    }
+    pass_on(output)
+}
+
+/// Logs in to the target's hosts, and reports those that can't be reached.
+fn open(target: &Target, operator: &Operator) -> Result<Fleet, Failure> {
     let hosts = target.cluster.select(target.node.as_deref())?;
-    let (mut fleet, failures) = Fleet::open(&hosts, &Prompts::new(operator.asks));
+    let (fleet, failures) = Fleet::open(&hosts, &Prompts::new(operator.asks));
     for failure in failures {
         progress::notify(&format!("segue: {}", failure.text));
     }
-    let output = fleet.rehearse(&args.words(), &progress::on_stderr())?;
+    Ok(fleet)
+}
+
+fn pass_on(output: Output) -> Result<(), Failure> {
     print(&output.stdout)?;
     match output.code {
         0 => Ok(()),

@@ -77,6 +77,7 @@ pub struct ReadyArgs {
 Examples:
   segue hand-over                     under Sentinel, or in a Redis Cluster
   segue hand-over --to 10.0.0.2:6379  to this replica, also without Sentinel
+  segue hand-over --cluster cache     on the master of a deployed cluster
 
 A replica, or a master that has no replica, is left as it is.
 

@@ -193,4 +193,44 @@ impl Fleet {
         let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
         shell.run(&format!("{PROGRAM} rehearse --config {} {}", shell.instance.config(), arguments.join(" ")))
     }
+
+    /// Runs `segue hand-over` on the only master among the nodes. `save_roles` is the value of `SEGUE_SAVE_ROLES`.
+    ///
+    /// # Errors
+    /// There is no single master, an upgrade is moving the roles, or the connection is lost.
+    pub fn hand_over(
+        &mut self,
+        arguments: &[String],
+        save_roles: &str,
+        progress: &Progress,
+    ) -> Result<Output, Error> {
+        let status = self
+            .status()
+            .ok_or_else(|| Error::failed("no sidecar answers, so the master is unknown: see segue status"))?;
+        if status.transaction.is_some_and(|upgrade| !upgrade.over && !upgrade.pending.is_empty()) {
+            return Err(Error::failed(
+                "an upgrade is changing the nodes: wait for it, or run segue upgrade pause",
+            ));
+        }
+        let is_master = |id: &str| {
+            status.nodes.iter().any(|node| node.id == id && node.role == NodeRole::Master && node.reachable)
+        };
+        let mut masters: Vec<_> = self.0.iter_mut().filter(|(id, _)| is_master(id)).collect();
+        let (id, shell) = match &mut *masters {
+            [only] => &mut **only,
+            [] => {
+                return Err(Error::failed(
+                    "none of the selected nodes is a master that answers: see segue status",
+                ));
+            }
+            _ => return Err(Error::invalid("the cluster has several masters: select one with --node")),
+        };
+        progress(Event::Step(format!("handing over the role of {id}")));
+        let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
+        let (save_roles, config) = (quote(save_roles), shell.instance.config());
+        shell.run(&format!(
+            "SEGUE_SAVE_ROLES={save_roles} {PROGRAM} hand-over --config {config} {}",
+            arguments.join(" ")
+        ))
+    }
 }

@@ -54,7 +54,7 @@ pub use naming::is_numbered;
 pub use planning::plan;
 pub use removal::{drop_host, manual_removal, remove};
 pub use sentinels::upgrade_sentinels;
-pub use ssh::{Destination, Shell};
+pub use ssh::{Destination, Output, Shell};
 use trust::Trust;
 pub use tunnel::{LastingTunnel, Tunnel};
 

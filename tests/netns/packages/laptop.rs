@@ -204,6 +204,7 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
     let declined = "echo n | script -qec 'segue upgrade finalize' /dev/null";
     site.expect(declined, 1, &["no longer roll back to redis-7.0", "nothing was changed"])?;
     site.expect("segue upgrade finalize", 0, &["Success"])?;
+    site.expect("segue hand-over --cluster db1 --json", 0, &["\"moved\": true"])?;
     let parts = [
         "| operator | finalize |",
         "| redis-7.0.15 | valkey-8.1.",
