@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use segue_ops::deploy::{Cluster, is_numbered};
+use segue_ops::deploy::{Cluster, TunnelEnd, is_numbered};
 
 use super::{brief::names, table::escape_control};
 
@@ -10,6 +10,7 @@ use super::{brief::names, table::escape_control};
 #[derive(Clone, Debug, Default)]
 pub struct HostNames {
     pub cluster: Option<String>,
+    pub tunnel: Option<TunnelEnd>,
     /// The SSH host of each node.
     hosts: BTreeMap<String, String>,
 }
@@ -17,7 +18,7 @@ pub struct HostNames {
 impl HostNames {
     pub fn of(cluster: &Cluster) -> Self {
         let hosts = cluster.hosts.iter().map(|host| (host.id.clone(), host.ssh.host.clone())).collect();
-        Self { cluster: Some(cluster.name.clone()), hosts }
+        Self { cluster: Some(cluster.name.clone()), tunnel: None, hosts }
     }
 
     fn host_of(&self, node: &str) -> Option<&str> {
@@ -48,7 +49,7 @@ mod tests {
     fn a_host_is_shown_beside_an_id_that_hides_it() {
         let hosts = [("n1", "db1"), ("db2-7001", "db2.example.org"), ("db3", "10.0.0.3"), ("w1", "app")];
         let hosts = hosts.map(|(node, host)| (node.to_owned(), host.to_owned())).into();
-        let names = HostNames { cluster: None, hosts };
+        let names = HostNames { tunnel: None, cluster: None, hosts };
         assert_eq!(["n1", "db2-7001", "n9"].map(|node| names.label(node)), ["n1 (db1)", "db2-7001", "n9"]);
         assert_eq!(names.legend().unwrap(), "n1 is db1, w1 is app");
     }

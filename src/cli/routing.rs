@@ -142,9 +142,10 @@ async fn run_upgrade(
     action.adapt_to(cluster);
     let sidecar = connection.sidecar();
     let hosts = cluster.select(node.as_deref())?.into_iter().cloned().collect();
-    let _tunnel = connection.tunnel.keep_open(connection.shell, hosts);
-    let run =
-        upgrade::execute(&action, Caller { until: Until::Decision, hosts: HostNames::of(cluster), ..caller });
+    let tunnel = connection.tunnel.keep_open(connection.shell, hosts);
+    let mut hosts = HostNames::of(cluster);
+    hosts.tunnel = Some(tunnel.end.clone());
+    let run = upgrade::execute(&action, Caller { until: Until::Decision, hosts, ..caller });
     match &action {
         Action::Finalize { args, .. } => {
             finalize_with_sentinels(cluster, run, args.action.json, &sidecar, operator).await

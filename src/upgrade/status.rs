@@ -451,9 +451,10 @@ fn describe_restart(action: &Action, transaction: &Transaction) -> Option<String
     let restart = transaction.strategy.master_restart?;
     let Transaction { from, to, .. } = transaction;
     match action.step {
-        Step::Stop if is_master => {
-            Some(format!("stop the master: clients wait, for at most {}", rounded(restart.time_max)))
-        }
+        Step::Stop if is_master => Some(format!(
+            "stop the master: clients are not served, for at most {}",
+            rounded(restart.time_max)
+        )),
         Step::CatchUp if is_master && restart.is_one_way => {
             Some(format!("wait until it serves; no rollback then: {from} can't read data of {to}"))
         }

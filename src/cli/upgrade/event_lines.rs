@@ -165,11 +165,13 @@ fn stamped(at_ms: u64, lines: impl IntoIterator<Item = String>) -> String {
     lines.into_iter().map(|line| format!("{time} {line}\n")).collect()
 }
 
-/// Returns the message for a failed status poll. For a deployed cluster, it gives the cluster's name, because the original error
+/// Returns the message for a failed status poll. For a deployed cluster, it gives the host, because the original error
 /// would show only the local end of an SSH tunnel.
 pub(super) fn describe_silence(failure: &Failure, hosts: &HostNames) -> String {
-    match &hosts.cluster {
-        Some(cluster) => format!("no status from cluster {cluster}; segue status tries every host"),
+    match &hosts.tunnel {
+        Some(tunnel) => {
+            format!("{}; segue status tries every host", escape_control(&tunnel.explain_silence()))
+        }
         None => failure.message.clone(),
     }
 }

@@ -114,8 +114,12 @@ pub(super) fn end(plan: &PlanStatus) -> String {
         Some(master) => format!("until {} serves with the new release", escape_control(master)),
         None => "until finalize".to_owned(),
     };
+    let has_choice = plan.batches.concat().len() > 2
+        && plan.steps.iter().any(|step| step.step == Step::MoveMaster.label());
+    let choice =
+        if has_choice { "\nAnother replica is promoted if it is further ahead by then." } else { "" };
     format!(
-        "\nNothing was changed. To begin, run this command with start instead of plan; a rollback is possible {until}.\n"
+        "{choice}\nNothing was changed. To begin, run this command with start instead of plan; a rollback is possible {until}.\n"
     )
 }
 

@@ -56,7 +56,7 @@ pub use removal::{drop_host, manual_removal, remove};
 pub use sentinels::upgrade_sentinels;
 pub use ssh::{Destination, Output, Shell};
 use trust::Trust;
-pub use tunnel::{LastingTunnel, Tunnel};
+pub use tunnel::{LastingTunnel, Tunnel, TunnelEnd};
 
 /// The options of `segue deploy`. See the command's help for details.
 pub struct DeployOptions {

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
     process::Stdio,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         mpsc::{self, RecvTimeoutError},
     },
     thread::{self, JoinHandle},
@@ -34,8 +34,30 @@ pub struct Tunnel {
 
 /// A tunnel that reconnects whenever its SSH connection is lost, until this value is dropped.
 pub struct LastingTunnel {
+    pub end: TunnelEnd,
     stop: mpsc::Sender<()>,
     thread: Option<JoinHandle<()>>,
+}
+
+/// The host that a [`LastingTunnel`] currently leads to, or why it leads nowhere.
+#[derive(Clone, Debug)]
+pub struct TunnelEnd(Arc<Mutex<Result<String, String>>>);
+
+impl TunnelEnd {
+    /// Explains why a request through the tunnel got no answer.
+    #[must_use]
+    pub fn explain_silence(&self) -> String {
+        match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            Ok(host) => {
+                format!("the sidecar on {host} doesn't answer, or the SSH connection to that host is lost")
+            }
+            Err(why) => why.clone(),
+        }
+    }
+
+    fn set(&self, end: Result<String, String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = end;
+    }
 }
 
 impl Tunnel {
@@ -64,6 +86,8 @@ impl Tunnel {
     #[must_use]
     pub fn keep_open(self, shell: Shell, mut hosts: Vec<Host>) -> LastingTunnel {
         let (stop, stopped) = mpsc::channel();
+        let end = TunnelEnd(Arc::new(Mutex::new(Ok(self.destination.host.clone()))));
+        let current = end.clone();
         let watch = move || {
             let (mut tunnel, mut shell) = (self, shell);
             while stopped.recv_timeout(CHECK_PERIOD) == Err(RecvTimeoutError::Timeout) {
@@ -71,12 +95,16 @@ impl Tunnel {
                     continue;
                 }
                 hosts.rotate_left(1);
-                if let Ok(reopened) = Self::open_in(tunnel.directory.clone(), &hosts[0], false) {
-                    (tunnel, shell) = reopened;
+                match Self::open_in(tunnel.directory.clone(), &hosts[0], false) {
+                    Ok(reopened) => {
+                        (tunnel, shell) = reopened;
+                        current.set(Ok(tunnel.destination.host.clone()));
+                    }
+                    Err(error) => current.set(Err(error.to_string())),
                 }
             }
         };
-        LastingTunnel { stop, thread: Some(thread::spawn(watch)) }
+        LastingTunnel { end, stop, thread: Some(thread::spawn(watch)) }
     }
 }
 

@@ -220,7 +220,7 @@ fn the_only_master_is_upgraded_in_its_place_and_then_the_chunkservers() -> Resul
     // The table breaks its lines.
     let plan = plan.split_whitespace().collect::<Vec<_>>().join(" ");
     let one_way = format!("no rollback then: moosefs-3.0 can't read data of {to}");
-    for text in ["clients wait, for at most 30s", &one_way] {
+    for text in ["clients are not served, for at most 30s", &one_way] {
         ensure!(plan.contains(text), "the plan does not tell {text:?}:\n{plan}");
     }
 

@@ -43,9 +43,9 @@ pub async fn hold(master: &mut Connection, successor_run: &str, pause_time_max: 
 pub async fn resume(server: &mut Connection) {
     let resumed = async {
         let info = server.info().await?;
-        match info.get("run_id").filter(|_| info.is_master()) {
-            Some(run) => notify(server, MASTER, run, ACKNOWLEDGE_TIME_MAX).await,
-            None => Ok(false),
+        match info.get("run_id") {
+            Some(run) if info.is_master() => notify(server, MASTER, run, ACKNOWLEDGE_TIME_MAX).await,
+            _ => Ok(false),
         }
     };
     if let Err(error) = resumed.await {
