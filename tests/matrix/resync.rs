@@ -59,6 +59,8 @@ pub fn cut_by_replica(cluster: &Cluster) -> Result<()> {
 /// Cuts a link under load four times, and checks that the replica resumes each time without a full sync.
 fn assert_resumes(replica: &str, seed: u64, mut cut: impl FnMut(&mut Cluster) -> Result<()>) -> Result<()> {
     let cluster = under_load(replica, seed, |cluster| {
+        // Redis 6.0 forgets its offset if the connection closes while it awaits the reply to PSYNC, with or without a sidecar.
+        cluster.await_link_up()?;
         let (_, before) = cluster.syncs()?;
         cut(cluster)?;
         await_syncs(cluster, |(_, partial)| partial > before)
