@@ -270,7 +270,9 @@ pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usi
     for (_, address, bus) in others {
         command!("CLUSTER", "MEET", address.ip().to_string(), address.port(), *bus).exec(first)?;
     }
-    await_views(&mut servers, |nodes| nodes.lines().count() == ids.len() && !nodes.contains("handshake"))?;
+    await_views(&mut servers, |nodes| {
+        ids.iter().all(|id| nodes.contains(id)) && !nodes.contains("handshake")
+    })?;
     for ((replica, ..), master) in servers.iter_mut().skip(masters).zip(&ids) {
         command!("CLUSTER", "REPLICATE", master).exec(replica)?;
     }
@@ -290,7 +292,9 @@ fn await_views(servers: &mut [(Connection, SocketAddr, u16)], is_new: impl Fn(&s
     for (server, address, _) in servers {
         let mut nodes = String::new();
         let learned = wait_for(SYNC_TIME_MAX, || {
-            nodes = command!("CLUSTER", "NODES").query(server)?;
+            // Without Segue, Valkey lists the random secret of a Redis 8 node as its address.
+            let listed: Vec<u8> = command!("CLUSTER", "NODES").query(server)?;
+            nodes = String::from_utf8_lossy(&listed).into_owned();
             Ok(is_new(&nodes).then_some(()))
         })?;
         learned.with_context(|| format!("{address} has an outdated view of the cluster:\n{nodes}"))?;

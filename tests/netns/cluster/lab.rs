@@ -228,7 +228,9 @@ impl Node {
     }
 
     pub fn nodes_text(&self) -> Result<String> {
-        self.cluster(&["NODES"])
+        // Without Segue, Valkey lists the random secret of a Redis 8 node as its address.
+        let listed: Vec<u8> = redis::cmd("CLUSTER").arg("NODES").query(&mut self.client()?)?;
+        Ok(String::from_utf8_lossy(&listed).into_owned())
     }
 }
 
