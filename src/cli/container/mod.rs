@@ -233,6 +233,7 @@ pub(crate) async fn move_role(
             time_max: args.timeout,
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
+            dials: config.peers.into_iter().filter_map(|peer| Some((peer.store, peer.dial?))).collect(),
             saves_roles: !is_off("SEGUE_SAVE_ROLES", environment),
         };
         let await_signal = async {

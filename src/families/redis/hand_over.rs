@@ -4,13 +4,14 @@
 //! point; see `docs/switchover.md` for the consequences.
 
 use std::{
+    collections::HashMap,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use segue_base::boot_time;
+use segue_base::{boot_time, net};
 use segue_config::{Credentials, StoreAddress};
 use segue_ops::{Error, Event, Progress};
 use segue_store::{
@@ -46,6 +47,8 @@ pub struct HandOverOptions {
     pub sentinel_login: Option<Credentials>,
     /// Whether the servers rewrite their config files with their new roles.
     pub saves_roles: bool,
+    /// For each server that has one, the address at which its sidecar accepts replicas.
+    pub dials: HashMap<StoreAddress, StoreAddress>,
 }
 
 pub enum Outcome {
@@ -72,8 +75,11 @@ pub async fn run(
     let until = Instant::now() + options.time_max;
     let info = read_when_free(&own, until).await;
     let info = info.map_err(|error| Error::failed(format_args!("{}: {error}", own.address)))?;
+    let is_successor = |source: &StoreAddress| {
+        options.to.as_ref().is_some_and(|to| to == source || options.dials.get(to) == Some(source))
+    };
     let is_interrupted =
-        info.follows() == Some(parking_address()) || options.to.is_some() && info.follows() == options.to;
+        info.follows().is_some_and(|source| source == parking_address() || is_successor(&source));
     if !info.is_master() && !is_interrupted {
         return Ok(Outcome::Skipped("the server is not a master"));
     }
@@ -164,7 +170,8 @@ impl HandOver<'_> {
             cluster::fail_over([own, &self.options_of(&to)], self).await?;
             return Ok(to);
         }
-        let switchover = Switchover { to: to.clone(), dial: to.clone(), pause_time_max: PAUSE_TIME_MAX };
+        let switchover =
+            Switchover { to: to.clone(), dial: self.dial(&to).await, pause_time_max: PAUSE_TIME_MAX };
         let (moved, ()) = {
             let is_over = Mutex::new(false);
             let moving = async {
@@ -172,7 +179,7 @@ impl HandOver<'_> {
                 *is_over.lock() = true;
                 moved
             };
-            tokio::join!(moving, self.redirect_replicas(replicas, &to, &is_over))
+            tokio::join!(moving, self.redirect_replicas(replicas, &switchover, &is_over))
         };
         moved?.notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
         if self.options.saves_roles {
@@ -183,6 +190,18 @@ impl HandOver<'_> {
             ));
         }
         Ok(to)
+    }
+
+    /// Returns the address from which the other servers will replicate: that of the successor's sidecar, if it is running.
+    async fn dial(&self, successor: &StoreAddress) -> StoreAddress {
+        let Some(dial) = self.options.dials.get(successor) else { return successor.clone() };
+        if let Err(error) = net::dial(&dial.to_string(), self.own.limit).await {
+            (self.progress)(Event::Warning(format!(
+                "the sidecar at {dial} can't be reached ({error}), so replication from {successor} won't be translated"
+            )));
+            return successor.clone();
+        }
+        dial.clone()
     }
 
     /// Has the other replicas save their new master in their config files.
@@ -205,7 +224,7 @@ impl HandOver<'_> {
     async fn redirect_replicas(
         &self,
         replicas: &[(StoreAddress, Info)],
-        to: &StoreAddress,
+        Switchover { to, dial, .. }: &Switchover,
         is_over: &Mutex<bool>,
     ) {
         loop {
@@ -224,7 +243,7 @@ impl HandOver<'_> {
                 continue;
             }
             self.driver.directory.share_login(address);
-            if let Err(error) = async { self.driver.open(Some(address)).await?.follow(to).await }.await {
+            if let Err(error) = async { self.driver.open(Some(address)).await?.follow(dial).await }.await {
                 (self.progress)(Event::Warning(format!(
                     "a replica still replicates from the old master: {error}"
                 )));

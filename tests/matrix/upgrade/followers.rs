@@ -88,3 +88,21 @@ fn a_waived_check_stops_neither_the_preflight_nor_the_gates() -> Result<()> {
     ensure!(report.contains("waived: 0 bytes are free at /proc"), "{report}");
     Ok(())
 }
+
+#[test]
+fn replicas_keep_using_the_sidecars_after_a_hand_over() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    let successor = lab.stores[1].port;
+    let (exit, output) =
+        super::leave::segue(&lab, 0, &["hand-over", "--json", "--to", &format!("127.0.0.1:{successor}")])?;
+    ensure!(exit == 0 && output.contains("\"moved\": true"), "{output}");
+    for replica in [0, 2] {
+        let info: String =
+            command!("INFO", "replication").query(&mut client::connect(lab.stores[replica].port)?)?;
+        ensure!(
+            info.contains("role:slave") && !info.contains(&format!("master_port:{successor}\r")),
+            "{info}"
+        );
+    }
+    Ok(())
+}
