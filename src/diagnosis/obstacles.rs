@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use segue_api::{
+    cause_code::CauseCode,
     code::Code,
     facts::FullStatus,
     upgrade::{NodeRole, PendingStatus, TransactionStatus, UpgradeNode},
@@ -20,7 +21,7 @@ use super::{
     outcome::{decision, rollback_command},
     problems,
 };
-use crate::wording::{capitalized, since};
+use crate::wording::{capitalized, names, since};
 
 /// The longest wait expected in a healthy upgrade, such as for a restarted Sentinel's first hello message. Shorter waits are not
 /// reported.
@@ -120,12 +121,30 @@ fn unfinished_step(step: &PendingStatus, status: &FullStatus) -> Cause {
     let code = step.waits_for.as_ref().and_then(|why| causes::of_node(status, &step.node, why));
     let remedy = match &code {
         Some(code) if is_slow(step, status) => {
-            format!("{} Otherwise, {timeout}", code.remedy().replace('`', ""))
+            format!(
+                "{}{} Otherwise, {timeout}",
+                replicas_to_repair(code, status),
+                code.remedy().replace('`', "")
+            )
         }
         _ => format!("nothing yet; {timeout}"),
     };
     let general = if step.waits_for.is_some() { Code::StepWaiting } else { Code::StepRunning };
     Cause::new(code.unwrap_or(general.into()).label(), pending(step, status, true), remedy).on(&step.node)
+}
+
+/// Identifies the replicas that are out of sync, if that is what a step is waiting for.
+fn replicas_to_repair(code: &CauseCode, status: &FullStatus) -> String {
+    let replicas = status.nodes.iter().filter(|node| node.role == NodeRole::Secondary);
+    let behind: Vec<_> =
+        replicas.filter(|node| !(node.reachable && node.in_sync)).map(|node| &node.id).collect();
+    if behind.is_empty() || ![CauseCode::MIN_REPLICAS, Code::GateUnlinked.into()].contains(code) {
+        return String::new();
+    }
+    format!(
+        "Not in sync: {}; the server's log there may show why, such as a wrong masterauth. ",
+        names(behind)
+    )
 }
 
 /// Lists the servers that don't answer, except those that the upgrade is restarting.

@@ -140,7 +140,11 @@ async fn show_plan(args: &RequestArgs, waived: &[CauseCode]) -> Result<(), Failu
     }
     let view = View { details: args.details };
     let Remarked::<PlanStatus> { main: plan, remarks } = typed(response)?;
-    print_prose(&(confirm::remarks_text(&remarks) + &view.plan(&plan) + &view.rehearsal(&status))).map(drop)
+    let mut text = confirm::remarks_text(&remarks) + &view.plan(&plan) + &view.rehearsal(&status);
+    if remarks.checks.iter().any(|check| !check.waived) {
+        text += "\nFirst fix the checks at the top, or the upgrade will fail its preflight.\n";
+    }
+    print_prose(&text).map(drop)
 }
 
 async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
@@ -154,10 +158,14 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
     let before = settle::await_replicas(&admin).await?;
     let view = View { details: args.details };
     if (args.watch || waiting.wait) && is_heading_for(&before, &args.to) {
-        progress::notify("this upgrade has already started, and keeps its options");
-        let is_waived = |check| before.facts.as_ref().is_some_and(|facts| facts.waived.contains(check));
-        if !start.waive.iter().all(is_waived) {
-            post_action(&admin, "waive", json!({ "who": caller.user, "waive": start.waive })).await?;
+        progress::notify(
+            "this upgrade has already started, and keeps its options; only new waivers are added",
+        );
+        let is_waived =
+            |check: &CauseCode| before.facts.as_ref().is_some_and(|facts| facts.waived.contains(check));
+        let added: Vec<_> = start.waive.iter().filter(|check| !is_waived(check)).collect();
+        if !added.is_empty() {
+            post_action(&admin, "waive", json!({ "who": caller.user, "waive": added })).await?;
         }
         return match Waiting::for_running(*waiting, &before, &caller.hosts) {
             Some(waiting) => waiting.run(&admin, Goal::UPGRADED, args.json).await,
