@@ -89,6 +89,8 @@ impl Transaction {
         let is_hurt = must_wait && next == Some(Step::Stop) && self.down_in_shard_of(name, index).is_some();
         let is_stranded = self.is_stranded(name);
         let must_stop = moves_role && self.must_stop(name);
+        // Below format level 11, the wait for a successor can still time out during the switchover to it.
+        let resets_wait = self.facts().is_some();
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
         // During a pause, nodes that are disturbed already go on to their end, and a single node may still return to the
@@ -124,6 +126,9 @@ impl Transaction {
             if successor.is_none() {
                 progress.waits_since.get_or_insert(now);
                 return None;
+            }
+            if resets_wait {
+                progress.waits_since = None;
             }
             new_master = successor;
         }

@@ -53,6 +53,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         425_652_883,
         2_983_222_601,
         2_101_624_267,
+        3_151_293_926,
         3_996_329_683,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
