@@ -69,11 +69,16 @@ impl View {
         Ok(Self { hello, sentinel, master: Instance(master), replicas })
     }
 
-    /// Fails if the Sentinel lists the same server, identified by its run ID, at two different addresses.
+    /// Fails if the Sentinel lists the same server, identified by its run ID, twice.
     pub fn check_run_ids(&self) -> Result<(), String> {
         let Some([one, other]) = same_server(std::iter::once(&self.master).chain(&self.replicas)) else {
             return Ok(());
         };
+        if one == other {
+            return Err(self.alias(&format!(
+                "the master {one} as a replica too, because a replica that lacks replica-announce-ip has appeared at that address"
+            )));
+        }
         Err(self.alias(&format!("one server under two addresses, {one} and {other}")))
     }
 
