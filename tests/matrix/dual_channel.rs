@@ -258,7 +258,8 @@ fn assert_losses_are_remembered(plan: Plan<'_>, newer: Newer) -> Result<()> {
     command!("REPLICAOF", "NO", "ONE").exec(&mut cluster.replica.client()?)?;
     command!("SET", "own", 1).exec(&mut cluster.replica.client()?)?;
     cluster.replicate()?;
-    has_acknowledged()?;
+    // The sidecar may learn that only from the second acknowledgement, and has recorded it when it passes on the third.
+    (0..3).try_for_each(|_| has_acknowledged())?;
     let (again, partial) = cluster.syncs()?;
     ensure!(again > full, "the replica got no full sync after it had data of its own");
     set_loss("refuse")?;
