@@ -51,7 +51,7 @@ checks! {
     ADDRESS = "sentinels", THOROUGH, on_server!(address) =>
         "Sentinels see the server's real address.";
     ROLES = "roles", THOROUGH, on_server!(readiness) =>
-        "The server can replicate from every node, and replace its master.",
+        "The server can take every role that the plan may give it.",
         waiver CauseCode::of(Code::RoleUnfit) => "Whatever the messages state, on all nodes. That can include lost writes; `ignore_settings` is narrower.";
     MIN_REPLICAS = "min-replicas", EVERY_STAGE, on_server!(quorum) =>
         "As master, the server accepts writes while any batch restarts. Without `--to`, only warns.",

@@ -23,7 +23,7 @@ pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
 
 pub(super) async fn address(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let is_watched = server.is_watched || !server.driver.managers().known().is_empty();
-    check_address(subject.config, server.driver, is_watched).await.map_err(StepError::Failed)?;
+    examine_address(subject.config, server.driver, is_watched).await?;
     Ok(Vec::new())
 }
 
@@ -36,12 +36,25 @@ pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Che
 
     let mut verdicts: Vec<_> = notes.iter().map(|note| Verdict::warning(note, NO_ACTION)).collect();
     if obstacles.is_empty() {
-        verdicts.push(Verdict::Passed(
-            "the server can replicate from every node, and replace its master".to_owned(),
-        ));
+        verdicts.push(Verdict::Passed(describe_roles(&roles)));
     }
     verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
     Ok(verdicts)
+}
+
+/// States what the readiness check has covered.
+fn describe_roles(Roles { peers, replaces, .. }: &Roles<'_>) -> String {
+    let sources: Vec<&str> = peers.iter().map(|source| &*source.node).collect();
+    if sources.is_empty() {
+        return "the server keeps its role".to_owned();
+    }
+    let replicates = format!("the server can replicate from {}", sources.join(", "));
+    match replaces {
+        Some(master) if sources.contains(&&**master) => {
+            format!("{replicates}, and replace {master} as master")
+        }
+        _ => replicates,
+    }
 }
 
 /// Applies the guard's rule for a stop to the largest batch of the plan.
@@ -129,14 +142,18 @@ pub fn roles<'a>(
 /// # Errors
 /// A cause for the operator, if `redirect` mode would hide the address and the server doesn't announce one.
 pub async fn check_address(config: &Config, driver: &dyn Store, is_watched: bool) -> Result<(), Cause> {
+    examine_address(config, driver, is_watched).await.map_err(StepError::into_cause)
+}
+
+async fn examine_address(config: &Config, driver: &dyn Store, is_watched: bool) -> Result<(), StepError> {
     let hides_address =
         config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Redirect);
     if !is_watched || !hides_address {
         return Ok(());
     }
-    let announced = driver.setup().announced().await.map_err(|error| StepError::from(error).into_cause())?;
+    let announced = driver.setup().announced().await?;
     if announced.iter().any(|(setting, _)| setting.ends_with("-ip")) {
         return Ok(());
     }
-    Err(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned()))
+    Err(StepError::Failed(Cause::Family(Code::ManagerAddress, driver.managers().hidden_address().to_owned())))
 }

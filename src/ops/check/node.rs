@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 
 use segue_agent::{
-    checks::{Check, NO_ACTION, Server, Stage, Subject, list},
+    checks::{CORRECT_IT, Check, NO_ACTION, Server, Stage, Subject, list},
     placeholders::ReleaseValues,
 };
 use segue_config::{Config, Upgrade};
@@ -128,7 +128,7 @@ async fn check_start(
         Some((problem, lines)) => {
             findings.failed(&list::START, node, problem, format!("add the lines below\n{lines}"))
         }
-        None => findings.result(&list::START, node, problem, &fine, "correct that before the upgrade"),
+        None => findings.result(&list::START, node, problem, &fine, CORRECT_IT),
     }
     Ok(())
 }
@@ -152,7 +152,7 @@ async fn try_start_hook(
     let release = values.release;
     let problem = ended.err().map(|why| config.hide_secrets(&format!("{release} would not start: {why}")));
     let fine = format!("the hook check_start accepts {release}");
-    findings.result(&list::START, &config.node.id, problem, &fine, "correct that before the upgrade");
+    findings.result(&list::START, &config.node.id, problem, &fine, CORRECT_IT);
     Ok(())
 }
 

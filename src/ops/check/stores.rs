@@ -5,7 +5,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures_util::future::join_all;
 use segue_agent::{
-    checks::{self, list},
+    checks::{self, CORRECT_IT, list},
     fixed_address,
 };
 use segue_base::net;
@@ -238,7 +238,7 @@ async fn check_cluster(
         Err(why) if !is_complete => {
             findings.unchecked(&list::SHARDS, node, Outcome::Note, why, "check again once all servers answer")
         }
-        Err(why) => findings.failed(&list::SHARDS, node, why, "correct that before the upgrade"),
+        Err(why) => findings.failed(&list::SHARDS, node, why, CORRECT_IT),
     }
     true
 }
