@@ -121,8 +121,10 @@ pub use metrics::Metrics;
 use node_report::NodeReport;
 pub use old_store::FILE as OPEN_UPGRADE_FILE;
 use problems::RecentChanges;
+pub use problems::node_at;
 use roles::RoleReport;
 use shards::KnownShards;
+pub use shards::place as place_in_shards;
 use switchover_record::SwitchoverRecord;
 
 /// Interval at which the agent polls this node's server and checks the agreed state.

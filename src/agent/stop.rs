@@ -254,7 +254,7 @@ impl Agent {
     }
 }
 
-pub(super) fn direct_replicas<'a>(
+fn direct_replicas<'a>(
     transaction: &'a Transaction,
     master: &'a PeerName,
 ) -> impl Iterator<Item = &'a PeerName> {

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Instant};
 
 use async_trait::async_trait;
 use segue_config::{Credentials, StoreAddress};
-use segue_core::{Protocol, Release, Verdict};
+use segue_core::{PeerName, Protocol, Release, Verdict};
 
 use crate::{
     cause::{DriverError, StepError},
@@ -219,6 +219,12 @@ pub trait Managers: Send + Sync {
     /// Queries the manager processes that [`Managers::watch`] has discovered.
     #[doc(hidden)]
     async fn processes(&self) -> Vec<ManagerProcess> {
+        Vec::new()
+    }
+
+    /// Returns the nodes whose hosts run one of those processes.
+    #[doc(hidden)]
+    async fn hosts(&self) -> Vec<PeerName> {
         Vec::new()
     }
 

@@ -251,6 +251,13 @@ impl NodeDirectory {
         self.nodes.load().peers.iter().any(|peer| self.hosts.is_at(peer.store.host(), ip))
     }
 
+    /// Returns the peers whose servers are at this IP address.
+    pub fn peers_at(&self, ip: IpAddr) -> Vec<PeerName> {
+        let nodes = self.nodes.load();
+        let found = nodes.peers.iter().filter(|peer| self.hosts.is_at(peer.store.host(), ip));
+        found.map(|peer| peer.name.clone()).collect()
+    }
+
     /// Resolves the host names in the config, so that [`Self::by_address`] and [`Self::any_at`] recognize their IP addresses.
     pub async fn resolve_names(&self) {
         let nodes = self.nodes.load_full();

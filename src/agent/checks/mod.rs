@@ -16,7 +16,7 @@ use segue_store::{
 
 pub use host::lacks_rules;
 pub use server::{check_address, comparison_obstacle, roles};
-pub use subject::{Server, Subject};
+pub use subject::{Outline, Server, Subject};
 
 /// The remedy of a warning that is purely informational.
 pub const NO_ACTION: &str = "nothing, unless that is not what you want";

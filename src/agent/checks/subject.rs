@@ -1,14 +1,13 @@
 //! What the checks examine.
 
-use std::ffi::OsStr;
+use std::{collections::BTreeSet, ffi::OsStr};
 
 use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
 use segue_store::{cause::DriverError, control::Store, driver::StoreStatus};
-use segue_upgrade::transaction::Transaction;
+use segue_upgrade::{topology::Topology, transaction::Transaction};
 
 use super::Stage;
-use crate::stop::direct_replicas;
 
 /// A node that has a server.
 pub struct Subject<'a> {
@@ -41,6 +40,16 @@ pub struct Server<'a> {
     pub leaving: usize,
 }
 
+/// The parts of a plan that determine a server's part in it.
+pub struct Outline<'a> {
+    pub topology: &'a Topology,
+    pub batches: &'a [Vec<PeerName>],
+    /// The replicas that replicate from another replica.
+    pub chained: BTreeSet<&'a PeerName>,
+    /// Whether the server's master is restarted in place.
+    pub master_keeps_role: bool,
+}
+
 impl<'a> Server<'a> {
     pub(crate) fn in_plan(
         plan: &Transaction,
@@ -49,23 +58,38 @@ impl<'a> Server<'a> {
         status: &'a StoreStatus,
     ) -> Self {
         let topology = &plan.topology;
+        let outline = Outline {
+            topology,
+            batches: &plan.batches,
+            chained: topology.members.keys().filter(|node| plan.source_of(node).is_some()).collect(),
+            master_keeps_role: topology.master_of(node).is_some_and(|master| plan.keeps_role(master)),
+        };
+        Self::in_outline(&outline, node, driver, status)
+    }
+
+    pub fn in_outline(
+        outline: &Outline<'_>,
+        node: &PeerName,
+        driver: &'a dyn Store,
+        status: &'a StoreStatus,
+    ) -> Self {
+        let Outline { topology, batches, chained, .. } = outline;
         let group =
             topology.members.keys().filter(|other| topology.shard_of(other) == topology.shard_of(node));
-        let master = topology.master_of(node);
-        let replicas: Vec<_> = master.into_iter().flat_map(|master| direct_replicas(plan, master)).collect();
-        let in_batch =
-            |batch: &Vec<PeerName>| batch.iter().filter(|node| replicas.binary_search(node).is_ok()).count();
+        let is_direct_replica = |other: &&PeerName| !topology.is_master(other) && !chained.contains(other);
+        let replicas: BTreeSet<_> = group.clone().filter(is_direct_replica).collect();
+        let in_batch = |batch: &Vec<PeerName>| batch.iter().filter(|node| replicas.contains(node)).count();
         Self {
             driver,
             status,
             has_shards: topology.has_shards(),
             is_watched: false,
             group: group.cloned().collect(),
-            master: master.cloned(),
-            master_keeps_role: master.is_some_and(|master| plan.keeps_role(master)),
-            is_chained: plan.source_of(node).is_some(),
+            master: topology.master_of(node).cloned(),
+            master_keeps_role: outline.master_keeps_role,
+            is_chained: chained.contains(node),
             replicas: replicas.len(),
-            leaving: plan.batches.iter().map(in_batch).max().unwrap_or_default(),
+            leaving: batches.iter().map(in_batch).max().unwrap_or_default(),
         }
     }
 

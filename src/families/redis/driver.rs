@@ -11,7 +11,7 @@ use redis::{RedisResult, Value};
 use segue_api::code::Code;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Credentials, StoreAddress};
-use segue_core::{Protocol, Release};
+use segue_core::{PeerName, Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
     control::{DataPlan, ManagerProcess, Managers, Setup, StartRole, Store, WriteQuorum},
@@ -377,6 +377,10 @@ impl Managers for RedisDriver {
 
     async fn processes(&self) -> Vec<ManagerProcess> {
         super::sentinels::processes(&self.sentinels.groups(), &self.directory).await
+    }
+
+    async fn hosts(&self) -> Vec<PeerName> {
+        super::sentinels::hosts(&self.sentinels.groups(), &self.directory).await
     }
 
     fn are_on_own_host(&self) -> bool {

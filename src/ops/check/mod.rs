@@ -5,12 +5,14 @@
 //! |---|---|
 //! | `host` | the config's tables, and access to the admin API |
 //! | `stores` | credentials, permissions, roles, releases, clocks, links to the servers, and their managers |
+//! | `layout` | nothing; it plans from what `stores` has found |
 //! | `node` | those of [`segue_agent::checks`] that the preflight makes too, and that both releases start |
 //! | `start` | the preconditions for starting an upgrade |
 //! | `mesh` | connectivity to the other sidecars, and certificates in both client and server roles |
 
 mod findings;
 mod host;
+mod layout;
 mod mesh;
 mod node;
 mod start;

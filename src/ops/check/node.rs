@@ -12,14 +12,11 @@ use segue_hosts::{
     helper::{Event, Request, Task},
     hooks,
 };
-use segue_store::{
-    control::Store,
-    driver::{DriverError, StoreStatus},
-};
+use segue_store::driver::DriverError;
 
 use super::{
     findings::{Findings, Outcome},
-    stores::Layout,
+    layout::Layout,
 };
 use crate::{Error, Servers};
 
@@ -38,7 +35,7 @@ pub async fn check(
         None => Err(DriverError::Failed("its protocol has no driver".to_owned())),
     };
     let server = match &answer {
-        Ok((driver, own)) => Ok(infer_part(config, upgrade, *driver, own, layout).await),
+        Ok((driver, own)) => Ok(layout.own_part(config, upgrade, *driver, own).await),
         Err(error) => Err(error.clone()),
     };
     let subject = Subject { stage: Stage::Live, config, upgrade, search_path, to, server };
@@ -50,32 +47,6 @@ pub async fn check(
     let Ok(server) = &subject.server else { return Ok(()) };
     note_shared_host(config, &server.group, server.master.as_ref(), findings);
     check_start(&subject, server, servers, findings).await
-}
-
-async fn infer_part<'a>(
-    config: &Config,
-    upgrade: &Upgrade,
-    driver: &'a dyn Store,
-    own: &'a StoreStatus,
-    layout: &Layout,
-) -> Server<'a> {
-    let (group, master) = shard(config, driver).await;
-    let source = own.follows.as_ref().and_then(|source| config.peer_at(source));
-    let replicas = group.iter().filter(|node| Some(*node) != master.as_ref()).count();
-    // Nodes restart one at a time within a shard, and usually beside Sentinels.
-    let batch = if layout.has_shards || layout.is_watched { 1 } else { upgrade.strategy.batch };
-    Server {
-        driver,
-        status: own,
-        has_shards: layout.has_shards,
-        is_watched: layout.is_watched,
-        master_keeps_role: upgrade.strategy.master_restart.is_some(),
-        is_chained: source.is_some_and(|source| Some(&source.id) != master.as_ref()),
-        replicas,
-        leaving: batch.min(replicas),
-        group,
-        master,
-    }
 }
 
 /// Checks that the running release and the target would start.
@@ -169,28 +140,6 @@ fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerNam
         );
         findings.note(&list::HOSTS, &config.node.id, text, "give it a replica on another host");
     }
-}
-
-/// Returns the nodes in this node's shard or replication group, and their master.
-async fn shard(config: &Config, driver: &dyn Store) -> (Vec<PeerName>, Option<PeerName>) {
-    let own = config.node.store.iter().map(|store| (config.node.id.clone(), store.clone()));
-    let nodes: Vec<_> =
-        own.chain(config.peers.iter().map(|peer| (peer.id.clone(), peer.store.clone()))).collect();
-    if let Some(cluster) = driver.cluster() {
-        let mut shards = cluster.shards(&nodes).await.unwrap_or_default().into_iter();
-        if let Some(shard) =
-            shards.find(|shard| shard.master == config.node.id || shard.replicas.contains(&config.node.id))
-        {
-            return (shard.replicas, Some(shard.master));
-        }
-    }
-    let mut master = None;
-    for (node, store) in &nodes {
-        if master.is_none() && driver.status_of(store).await.is_ok_and(|status| status.is_master) {
-            master = Some(node.clone());
-        }
-    }
-    (nodes.into_iter().map(|(node, _)| node).collect(), master)
 }
 
 #[cfg(test)]

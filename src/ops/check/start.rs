@@ -6,18 +6,12 @@ use segue_core::{PeerName, Release};
 use segue_upgrade::{
     plan::check_masters,
     request::{RequestError, source_release},
-    topology::{NodeView, Role, Topology},
 };
 
-use super::findings::Findings;
-
-/// The observed state of a server that responded.
-pub struct Seen {
-    pub node: PeerName,
-    pub release: Option<Release>,
-    pub is_master: bool,
-    pub is_linked: bool,
-}
+use super::{
+    findings::Findings,
+    layout::{Layout, Seen},
+};
 
 /// Checks that the servers run at most one release other than the target release `to`.
 pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings: &mut Findings) {
@@ -29,21 +23,9 @@ pub fn check_releases(config: &Config, servers: &[Seen], to: &Release, findings:
 }
 
 /// Checks that the master of an unsharded replication group can be upgraded.
-pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, findings: &mut Findings) {
+pub fn check_master(config: &Config, layout: &Layout, to: Option<&Release>, findings: &mut Findings) {
     let Some(upgrade) = &config.upgrade else { return };
-    let member = |(number, server): (u32, &Seen)| {
-        let view = NodeView {
-            number,
-            role: if server.is_master { Role::Master } else { Role::Secondary },
-            reachable: true,
-            in_sync: server.is_master || server.is_linked,
-            offset: 0,
-            shard: None,
-            hosts_manager: false,
-        };
-        (server.node.clone(), view)
-    };
-    let topology = Topology { members: (0..).zip(servers).map(member).collect(), ..Topology::default() };
+    let servers = &layout.seen;
     let is_upgraded = |node: &PeerName| {
         let release =
             servers.iter().find(|server| server.node == *node).and_then(|server| server.release.as_ref());
@@ -53,7 +35,7 @@ pub fn check_master(config: &Config, servers: &[Seen], to: Option<&Release>, fin
             None => servers.iter().any(|other| other.release.as_ref() != Some(release)),
         })
     };
-    if let Err(why) = check_masters(&topology, &upgrade.strategy, is_upgraded) {
+    if let Err(why) = check_masters(&layout.topology(&[]), &upgrade.strategy, is_upgraded) {
         let remedy =
             "add a replica that is in sync, or accept an outage with restart_master_within in [upgrade]";
         findings.failed(&list::PLAN, &config.node.id, why, remedy);

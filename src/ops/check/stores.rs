@@ -13,13 +13,14 @@ use segue_config::{Config, Credentials, Peer, StoreAddress, intercept::Intercept
 use segue_core::{PeerName, Release, Verdict};
 use segue_store::{
     control::Store,
-    driver::{ClusterDriver, ClusterLimits, ClusterNode, DriverError, StoreStatus, Survey},
+    driver::{ClusterDriver, ClusterLimits, ClusterNode, DriverError, Shard, StoreStatus, Survey},
     family::Wording,
 };
 
 use super::{
     findings::{Findings, Outcome},
-    start::{self, Seen},
+    layout::{Layout, Seen},
+    start,
 };
 use crate::{Error, Servers};
 
@@ -38,14 +39,6 @@ struct Server<'a> {
     credentials: Option<&'a Credentials>,
     /// The config table that defines the server, for use in messages.
     table: String,
-}
-
-/// What the survey of the servers has revealed.
-#[derive(Default)]
-pub struct Layout {
-    pub has_shards: bool,
-    /// Whether managers, such as Sentinels, monitor any of them.
-    pub is_watched: bool,
 }
 
 pub async fn check(
@@ -75,7 +68,7 @@ pub async fn check(
     let statuses = join_all(stores.iter().map(|store| driver.status_of(store.address))).await;
     let answered =
         stores.iter().zip(&statuses).filter_map(|(store, status)| Some((store, status.as_ref().ok()?)));
-    let seen: Vec<_> = answered.map(|(store, status)| seen(servers, store, status)).collect();
+    let seen: Vec<_> = answered.map(|(store, status)| seen(config, servers, store, status)).collect();
     let masters: Vec<_> =
         seen.iter().filter(|server| server.is_master).map(|server| server.node.to_string()).collect();
     let is_complete = statuses.iter().all(Result::is_ok);
@@ -110,8 +103,10 @@ pub async fn check(
     if let Some(to) = to {
         start::check_releases(config, &seen, to, findings);
     }
-    if is_own_up && check_cluster(config, &*driver, is_complete, findings).await {
-        return Ok(Layout { has_shards: true, is_watched });
+    let shards = if is_own_up { check_cluster(config, &*driver, is_complete, findings).await } else { None };
+    let layout = Layout { seen, shards, is_watched };
+    if layout.shards.is_some() {
+        return Ok(layout);
     }
     start::check_missing_dials(config, findings);
     check_ways_to_master(config, is_watched, wording, findings);
@@ -120,15 +115,16 @@ pub async fn check(
         check_masters(config, &*driver, &masters, is_complete, findings);
     }
     if is_complete && masters.len() == 1 {
-        start::check_master(config, &seen, to, findings);
+        start::check_master(config, &layout, to, findings);
     }
-    Ok(Layout { has_shards: false, is_watched })
+    Ok(layout)
 }
 
-fn seen(servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
+fn seen(config: &Config, servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
     let release =
         servers.protocol.as_deref().and_then(|protocol| protocol.recognize(&status.store, &status.version));
-    Seen { node: store.node.into(), release, is_master: status.is_master, is_linked: status.link_up }
+    let source = status.follows.as_ref().and_then(|source| segue_agent::node_at(config, source));
+    Seen { node: store.node.into(), release, is_master: status.is_master, is_linked: status.link_up, source }
 }
 
 /// Returns the destination port that a peer's firewall sees for connections to `address`. In `redirect` mode, the port is
@@ -201,18 +197,18 @@ async fn check_dials(
     Ok(())
 }
 
-/// Checks the shards the same way an upgrade's preflight does. Returns false if this node's server is not part of a sharded
-/// cluster.
+/// Checks the shards the same way an upgrade's preflight does, and returns them. Returns `None` if this node's server is not part of
+/// a sharded cluster.
 async fn check_cluster(
     config: &Config,
     driver: &dyn Store,
     is_complete: bool,
     findings: &mut Findings,
-) -> bool {
+) -> Option<Vec<Shard>> {
     // By its status, the driver learns whether this node's server is one.
     let (Some(cluster), Ok(_), Some(own)) = (driver.cluster(), driver.status().await, &config.node.store)
     else {
-        return false;
+        return None;
     };
     let peers = config.peers.iter().map(|peer| (peer.id.clone(), peer.store.clone()));
     let nodes: Vec<ClusterNode> = [(config.node.id.clone(), own.clone())].into_iter().chain(peers).collect();
@@ -227,7 +223,7 @@ async fn check_cluster(
     };
     let node = &*config.node.id;
     match found {
-        Ok(0) => return false,
+        Ok(0) => return None,
         Ok(shards) => {
             findings.ok(
                 &list::SHARDS,
@@ -240,7 +236,7 @@ async fn check_cluster(
         }
         Err(why) => findings.failed(&list::SHARDS, node, why, CORRECT_IT),
     }
-    true
+    Some(cluster.shards(&nodes).await.unwrap_or_default())
 }
 
 /// Checks the cluster's health once, and returns its number of shards, or 0 if the deployment is not sharded.

@@ -106,3 +106,21 @@ fn replicas_keep_using_the_sidecars_after_a_hand_over() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_chained_replica_counts_for_no_quorum_and_is_not_said_to_replace_the_master() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    let [_, second, third] = lab.ports();
+    command!("CONFIG", "SET", "min-replicas-to-write", 1).exec(&mut client::connect(second)?)?;
+    let row = |node, check: &str| -> Result<String> {
+        let (_, found) = super::leave::segue(&lab, node, &["check", "--live", "--to", "redis-8.0"])?;
+        Ok(found.lines().filter(|row| row.split_whitespace().any(|word| word == check)).collect())
+    };
+    assert!(!row(1, "min-replicas")?.contains("FAILED"));
+
+    command!("REPLICAOF", "127.0.0.1", second).exec(&mut client::connect(third)?)?;
+    assert!(row(1, "min-replicas")?.contains("FAILED"));
+    let roles = row(2, "roles")?;
+    ensure!(roles.ends_with("can replicate from n1, n2"), "{roles}");
+    Ok(())
+}

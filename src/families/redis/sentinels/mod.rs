@@ -27,7 +27,7 @@ pub use check::count;
 pub use hello::{CHANNEL, Hello};
 pub use inform::{await_adoption, check_way, confirm, tell};
 pub use priority::OldPriority;
-pub use processes::processes;
+pub use processes::{hosts, processes};
 pub use view::{address_of, check_at_rest};
 
 /// Maximum age at which a hello is still considered current. Sentinels send one every 2 s.

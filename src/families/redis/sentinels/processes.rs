@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
+use segue_core::PeerName;
 use segue_store::{control::ManagerProcess, directory::NodeDirectory, driver::ConnectOptions};
 use tokio::{net::lookup_host, time::timeout};
 
@@ -36,11 +37,31 @@ async fn describe(
     let address = &heard.hello.sentinel;
     let query = async { open(&heard.hello, group, own).await.ok()?.info().await.ok()?.version() };
     let version = timeout(ANSWER_TIME_MAX, query).await.ok().flatten();
-    let resolved = timeout(ANSWER_TIME_MAX, lookup_host(address.to_string())).await.into_iter().flatten();
-    let is_at_peer = resolved.flatten().any(|at| directory.any_at(at.ip()));
     ManagerProcess {
         name: format!("the Sentinel at {address}"),
         version: version.map(|version| format!("{}-{}", version.store, version.version)),
-        is_beside_server: heard.is_on_own_host || is_at_peer,
+        is_beside_server: !nodes_beside(heard, directory).await.is_empty(),
     }
+}
+
+/// Returns the nodes that share their host with a Sentinel.
+pub async fn hosts(groups: &[SentinelGroup], directory: &NodeDirectory) -> Vec<PeerName> {
+    directory.resolve_names().await;
+    let mut nodes = Vec::new();
+    for group in groups {
+        for heard in &group.heard {
+            nodes.extend(nodes_beside(heard, directory).await);
+        }
+    }
+    nodes
+}
+
+async fn nodes_beside(heard: &ReceivedHello, directory: &NodeDirectory) -> Vec<PeerName> {
+    let resolved = timeout(ANSWER_TIME_MAX, lookup_host(heard.hello.sentinel.to_string())).await;
+    let addresses = resolved.into_iter().flatten().flatten();
+    let mut nodes: Vec<_> = addresses.flat_map(|address| directory.peers_at(address.ip())).collect();
+    if heard.is_on_own_host {
+        nodes.push(directory.own_name().clone());
+    }
+    nodes
 }
