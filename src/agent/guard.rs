@@ -56,7 +56,8 @@ pub struct Master {
 pub struct Promotion {
     pub successor: PeerName,
     pub is_saving: bool,
-    pub lacks_rules: bool,
+    /// `None` if the successor has not reported on its interception rules.
+    pub lacks_rules: Option<bool>,
     /// Why the old master could not replicate from the successor.
     pub unreachable: Option<Cause>,
     pub quorum: Result<Quorum, DriverError>,
@@ -177,8 +178,13 @@ impl Promotion {
             let why = format!("{successor} is still writing its data files");
             object(Cause::Coded(CauseCode::SAVING, why), step_time_max / 2);
         }
-        if self.lacks_rules {
-            let why = format!("the interception rules of {successor} are not installed");
+        if self.lacks_rules != Some(false) {
+            let why = match self.lacks_rules {
+                Some(_) => format!("the interception rules of {successor} are not installed"),
+                None => format!(
+                    "the sidecar of {successor} has not reported whether its interception rules are installed"
+                ),
+            };
             object(Cause::Coded(CauseCode::RULES_MISSING, why), Duration::MAX);
         }
         if let Some(cause) = self.unreachable {
@@ -240,9 +246,10 @@ mod tests {
                 quorum,
             })
         };
-        assert_eq!(wait(promotion(false, 2, 2)), None);
-        assert_eq!(wait(promotion(false, 1, 0)), None, "the old master refuses writes too");
-        assert_eq!(wait(promotion(false, 2, 1)), FOREVER);
-        assert_eq!(wait(promotion(true, 0, 2)), FOREVER);
+        assert_eq!(wait(promotion(Some(false), 2, 2)), None);
+        assert_eq!(wait(promotion(Some(false), 1, 0)), None, "the old master refuses writes too");
+        assert_eq!(wait(promotion(Some(false), 2, 1)), FOREVER);
+        assert_eq!(wait(promotion(Some(true), 0, 2)), FOREVER);
+        assert_eq!(wait(promotion(None, 0, 2)), FOREVER);
     }
 }

@@ -181,7 +181,7 @@ impl Agent {
         let StepContext { driver, upgrade, transaction } = context;
         let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
         let report = match self.report_of(master).await {
-            Ok(report) => report,
+            Ok(report) => report.unwrap_or_default(),
             Err(cause) => return Some(cause),
         };
         let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {

@@ -152,8 +152,8 @@ impl Agent {
         self.state().running().is_some() && checks::lacks_rules(&self.config())
     }
 
-    /// Returns another node's latest report, which is empty if there is none.
-    pub(super) async fn report_of(&self, node: &PeerName) -> Result<NodeReport, Cause> {
+    /// Returns another node's latest report, if there is one.
+    pub(super) async fn report_of(&self, node: &PeerName) -> Result<Option<NodeReport>, Cause> {
         if !self.consensus.fetch_reports(Some(node)).await {
             return Err(Cause::Coded(
                 CauseCode::AWAITING_MESH,
@@ -161,7 +161,7 @@ impl Agent {
             ));
         }
         let received = self.idle_reports().into_iter().find(|received| received.node == *node);
-        Ok(received.map(|received| received.report).unwrap_or_default())
+        Ok(received.map(|received| received.report))
     }
 
     /// Returns the node that this node's server replicates from.

@@ -203,11 +203,18 @@ impl Mover<'_> {
                 own.followers.unwrap_or_default(),
             ))
         };
-        let problems = agent.report_of(target).await.map_err(StepError::NotYet)?.problems;
+        let lacks_rules = match agent.report_of(target).await.map_err(StepError::NotYet)? {
+            Some(report) => {
+                Some(report.problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()))
+            }
+            // Older sidecars never report this, and explicit links need no rules.
+            None if agent.state().format < format::FACTS || agent.config().intercept.is_none() => Some(false),
+            None => None,
+        };
         Ok(Promotion {
             successor: target.clone(),
             is_saving: driver.status_of(to).await?.is_saving,
-            lacks_rules: problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()),
+            lacks_rules,
             unreachable: agent.check_dial(target, dial).await.err(),
             quorum: quorum.await,
         })
