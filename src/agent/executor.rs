@@ -12,6 +12,7 @@ use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
     added::AddedEntry,
     format,
+    journal::Measurement,
     state::{Entry, State},
     steps::{Action, ActionId, Outcome, Step},
     topology::Topology,
@@ -164,6 +165,16 @@ impl Agent {
                 return;
             }
             self.clock.sleep(PERIOD).await;
+        }
+    }
+
+    /// Journals a measurement, if the mesh's format level can store it.
+    pub(super) async fn journal(&self, measurement: Measurement) {
+        if self.state().format >= format::FACTS
+            && let Ok(entry) =
+                (AddedEntry::Measured { node: self.node.clone(), measurement }).wrap(self.now())
+        {
+            let _logged = self.propose(entry).await;
         }
     }
 

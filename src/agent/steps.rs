@@ -52,6 +52,8 @@ pub struct StepRun<'a> {
     pub output: Vec<String>,
     /// True once the step's hook has succeeded.
     pub hook_done: bool,
+    /// When this process first tried the stop step.
+    pub stop_tried_at: Option<Instant>,
     /// True once [`Agent::prepare_stop`] has succeeded.
     pub stop_prepared: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
@@ -75,6 +77,7 @@ impl<'a> StepRun<'a> {
             is_examined: false,
             output: Vec::new(),
             hook_done: false,
+            stop_tried_at: None,
             stop_prepared: false,
             stopped_run: None,
             has_settings: false,

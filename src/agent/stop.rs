@@ -11,6 +11,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     added::AddedEntry,
+    journal::Measurement,
     transaction::{Phase, Transaction},
 };
 
@@ -20,12 +21,16 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
+/// The resolution at which a node's time out of service is reported.
+const NOTICEABLE_WAIT: Duration = Duration::from_secs(1);
+
 impl Agent {
     pub(super) async fn stop_store(
         &self,
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
+        let first_tried_at = *run.stop_tried_at.get_or_insert(self.clock.now());
         self.yield_leadership().await;
         if !run.hook_done {
             self.check_role_has_moved(context)?;
@@ -34,8 +39,10 @@ impl Agent {
                 Err(_) => self.await_clearance_in_silence(context, run).await?,
             };
             run.output.extend(overridden.iter().map(|cause| format!("stopping the server although {cause}")));
+            // The step may have begun under an earlier process of this sidecar.
+            let waited = self.clock.since(first_tried_at).max(self.time_waited(run.action, context));
+            self.run_stop_hook(waited, context, run).await?;
         }
-        self.run_once(&context.upgrade.hooks.stop, context, run).await?;
         match context.driver.status().await {
             Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
                 Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
@@ -43,6 +50,22 @@ impl Agent {
             Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
             Err(_) => Ok(()),
         }
+    }
+
+    /// Stops the server. It was in service while the step `waited`, so the journal then gets the moment at which that ended.
+    async fn run_stop_hook(
+        &self,
+        waited: Duration,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let began_at = self.clock.now();
+        self.run_once(&context.upgrade.hooks.stop, context, run).await?;
+        if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {
+            let ms = self.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);
+            self.journal(Measurement::Stopped { ms }).await;
+        }
+        Ok(())
     }
 
     fn check_role_has_moved(&self, context: &StepContext) -> Result<(), StepError> {

@@ -32,6 +32,9 @@ pub struct LineType {
     pub step: Option<String>,
     /// The byte offset at which the line's variable part begins, such as a reason or a command.
     pub at: usize,
+    /// The duration that the line reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +55,8 @@ pub enum LineKind {
     Dropped,
     Waived,
     FormatLevel,
+    Stopped,
+    RefusedWrites,
     /// Also stands for the kinds of later releases.
     #[serde(other)]
     Notice,

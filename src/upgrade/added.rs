@@ -10,6 +10,7 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    journal::{Line, Measurement},
     state::{Entry, EntryResponse, State},
     steps::{ActionId, Outcome, Timestamp},
 };
@@ -32,6 +33,8 @@ pub enum AddedEntry {
     Obstructed { id: ActionId, outcome: Outcome, output: Vec<String>, code: CauseCode },
     /// Waives checks for the running transaction, or for the one that `start` begins. Requires format level 11.
     Waive { who: String, checks: Vec<CauseCode>, start: Option<Box<Entry>> },
+    /// Adds a node's measurement to the journal of the running transaction. Requires format level 11.
+    Measured { node: PeerName, measurement: Measurement },
 }
 
 impl AddedEntry {
@@ -56,6 +59,11 @@ impl AddedEntry {
         match self {
             Self::Forget { who, node } => state.forget(&who, &node, at),
             Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
+            Self::Measured { .. } if state.running().is_none() => EntryResponse::Stale,
+            Self::Measured { node, measurement } => {
+                state.journal(at, Some(node), None, Line::Measured(measurement));
+                EntryResponse::Done
+            }
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Obstructed { id, outcome, output, code } => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::{facts::FullStatus, upgrade::JournalLine};
 use segue_upgrade::{
-    journal::{Line, TypedLine},
+    journal::{Line, Measurement, TypedLine},
     phase_kind::PhaseKind,
     steps::Step,
 };
@@ -44,6 +44,8 @@ impl Event {
 #[derive(Default)]
 struct Running {
     began_at_ms: Option<u64>,
+    /// When the server was told to stop, if that was later.
+    stopped_at_ms: Option<u64>,
     is_switchover: bool,
     output: Vec<String>,
     last_wait: Option<String>,
@@ -137,10 +139,15 @@ impl Narrator {
                 self.failures.clear();
                 emit(Topic::Detail, line.text.clone());
             }
-            Line::FormatLevel(_) => {}
-            Line::Started { .. } | Line::Dropped { .. } | Line::Waived { .. } | Line::Notice(_) => {
-                emit(Topic::Progress, line.text.clone())
+            Line::Measured(Measurement::Stopped { ms }) => {
+                self.running.entry(node).or_default().stopped_at_ms = Some(line.at_ms.saturating_sub(ms));
             }
+            Line::FormatLevel(_) => {}
+            Line::Measured(Measurement::RefusedWrites { .. })
+            | Line::Started { .. }
+            | Line::Dropped { .. }
+            | Line::Waived { .. }
+            | Line::Notice(_) => emit(Topic::Progress, line.text.clone()),
         }
         events
     }
@@ -162,7 +169,8 @@ impl Narrator {
     }
 
     fn finish_step(&mut self, node: String, step: Step, at_ms: u64, emit: &mut impl FnMut(Topic, String)) {
-        let Running { began_at_ms, output, last_wait, .. } = self.running.remove(&node).unwrap_or_default();
+        let Running { began_at_ms, stopped_at_ms, output, last_wait, .. } =
+            self.running.remove(&node).unwrap_or_default();
         let took_ms = began_at_ms.map_or(0, |began| at_ms.saturating_sub(began));
         if let Some(why) = last_wait
             && took_ms > NORMAL_WAIT_MS_MAX
@@ -182,7 +190,7 @@ impl Narrator {
                 emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
             }
             Step::Stop => {
-                let stopped_at_ms = began_at_ms.unwrap_or(at_ms);
+                let stopped_at_ms = stopped_at_ms.or(began_at_ms).unwrap_or(at_ms);
                 self.absences.entry(node).or_insert(Absence { stopped_at_ms, caught_up_at_ms: None });
                 self.emit_output(step, output, emit);
             }
@@ -314,6 +322,19 @@ pub(super) mod tests {
             (63_100, "notify is done"),
         ];
         assert_eq!(narrate(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text))).absent_ms["n2"], 23_000);
+    }
+
+    #[test]
+    fn a_server_is_in_service_while_its_stop_waits() {
+        let lines = [
+            (0, Line::Begins(Step::Stop)),
+            (60_500, Line::Measured(Measurement::Stopped { ms: 500 })),
+            (60_600, Line::Done(Step::Stop)),
+            (63_000, Line::Done(Step::Notify)),
+        ];
+        let lines = lines.map(|(at_ms, meaning)| (of_step(at_ms, "n2", ""), meaning));
+        let narration = super::narrate(lines.iter().rev().map(|(line, meaning)| (line, *meaning)));
+        assert_eq!(narration.absent_ms["n2"], 3000);
     }
 
     #[test]

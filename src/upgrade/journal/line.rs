@@ -1,6 +1,7 @@
 //! The typed lines of the journal. Their wording is frozen, because sidecars of all releases must write identical text.
 
 use segue_api::facts::{LineKind, LineType};
+use serde::{Deserialize, Serialize};
 
 use crate::steps::{Generation, Step};
 
@@ -44,7 +45,18 @@ pub enum Line<'a> {
         check: &'a str,
     },
     FormatLevel(&'a str),
+    Measured(Measurement),
     Notice(&'a str),
+}
+
+/// A duration that a node has measured, and that ends at the time of its line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Measurement {
+    /// How long it took to stop the server, in a step that had to wait first.
+    Stopped { ms: u64 },
+    /// For how long the master refused writes.
+    RefusedWrites { ms: u64 },
 }
 
 impl<'a> Line<'a> {
@@ -70,9 +82,21 @@ impl<'a> Line<'a> {
             Self::Dropped { who, node } => plain(LineKind::Dropped, &format!("{who}: {FORGET}"), node),
             Self::Waived { who, check } => plain(LineKind::Waived, &format!("{who}: {WAIVE}"), check),
             Self::FormatLevel(text) => plain(LineKind::FormatLevel, "", text),
+            Self::Measured(Measurement::Stopped { ms }) => {
+                plain(LineKind::Stopped, &format!("stopping the server took {ms} ms"), "")
+            }
+            Self::Measured(Measurement::RefusedWrites { ms }) => plain(
+                LineKind::RefusedWrites,
+                &format!("refused writes for about {} s", ms.saturating_add(500) / 1000),
+                "",
+            ),
             Self::Notice(text) => plain(LineKind::Notice, "", text),
         };
-        let line_type = LineType { kind, step: step.map(|step| step.label().to_owned()), at: head.len() };
+        let ms = match self {
+            Self::Measured(Measurement::Stopped { ms } | Measurement::RefusedWrites { ms }) => Some(ms),
+            _ => None,
+        };
+        let line_type = LineType { kind, step: step.map(|step| step.label().to_owned()), at: head.len(), ms };
         (head + detail, line_type)
     }
 
@@ -82,7 +106,7 @@ impl<'a> Line<'a> {
         Self::fitting(text, line_type).unwrap_or(Self::Notice(text))
     }
 
-    fn fitting(text: &'a str, LineType { kind, step, at }: &LineType) -> Option<Self> {
+    fn fitting(text: &'a str, LineType { kind, step, at, ms }: &LineType) -> Option<Self> {
         let (head, detail) = text.split_at_checked(*at)?;
         let step = step.as_deref().and_then(step_labelled);
         let author = |verb: &str| head.strip_suffix(verb)?.strip_suffix(": ");
@@ -102,6 +126,8 @@ impl<'a> Line<'a> {
             LineKind::Dropped => Self::Dropped { who: author(FORGET)?, node: detail },
             LineKind::Waived => Self::Waived { who: author(WAIVE)?, check: detail },
             LineKind::FormatLevel => Self::FormatLevel(detail),
+            LineKind::Stopped => Self::Measured(Measurement::Stopped { ms: (*ms)? }),
+            LineKind::RefusedWrites => Self::Measured(Measurement::RefusedWrites { ms: (*ms)? }),
             LineKind::Notice => Self::Notice(text),
         })
     }

@@ -6,7 +6,7 @@ mod untyped;
 use segue_api::{facts::LineType, upgrade::JournalLine};
 use segue_core::PeerName;
 
-pub use line::Line;
+pub use line::{Line, Measurement};
 use untyped::Scope;
 
 use super::{
@@ -171,6 +171,16 @@ mod tests {
                 let beyond = LineType { at: stored.len() + 1, ..line_type };
                 assert_eq!(read(&stored, Some(&beyond), scope), Line::Notice(&stored));
             }
+        }
+    }
+
+    #[test]
+    fn a_measurement_keeps_its_exact_value() {
+        for line in
+            [Measurement::Stopped { ms: 7 }, Measurement::RefusedWrites { ms: u64::MAX }].map(Line::Measured)
+        {
+            let (stored, line_type) = line.encode();
+            assert_eq!(Line::of(&stored, &line_type), line);
         }
     }
 
