@@ -154,6 +154,8 @@ pub struct Agent {
     losses: Arc<LossCounters>,
     reconnecting: Mutex<Reconnecting>,
     switchovers: SwitchoverRecord,
+    /// Held during each attempt to move the master role from this node's server.
+    switching_over: Mutex<()>,
     role_file: role_file::RoleFile,
     /// Lock that serializes starting and stopping the interception of the server's client connections.
     fixed_address: Mutex<()>,
@@ -201,6 +203,7 @@ impl Agent {
             reconnecting: Mutex::default(),
             switchovers: SwitchoverRecord::open(&config.state.dir),
             role_file: role_file::RoleFile::default(),
+            switching_over: Mutex::default(),
             fixed_address: Mutex::default(),
             shards: KnownShards::default(),
             metrics,

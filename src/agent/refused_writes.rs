@@ -5,7 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Agent, PERIOD};
+use segue_upgrade::{journal::Measurement, outage};
+
+use super::Agent;
 
 /// Records refusals in the running upgrade. This has its own task, because a proposal must not delay the polls.
 pub async fn run(agent: Arc<Agent>) {
@@ -13,20 +15,17 @@ pub async fn run(agent: Arc<Agent>) {
     let mut refusal = None;
     while polls.changed().await.is_ok() {
         let refuses = *polls.borrow_and_update();
-        let state = agent.state();
-        let Some(running) = state.running() else {
+        if agent.state().running().is_none() {
             refusal = None;
-            continue;
-        };
-        // A switchover may block writes in the same way, and measures that itself.
-        let length = if refuses && !running.is_moving_master() {
+        } else if refuses {
             let now = agent.clock.now();
-            refusal.get_or_insert_with(|| Refusal::new(now)).extend(now)
-        } else {
-            refusal.take().and_then(|ended| ended.length())
-        };
-        if let Some(length) = length {
+            if let Some(length) = refusal.get_or_insert_with(|| Refusal::new(now)).extend(now) {
+                agent.record_pause(length).await;
+            }
+        } else if let Some(length) = refusal.take().and_then(|ended| ended.length()) {
             agent.record_pause(length).await;
+            let ms = length.as_millis().try_into().unwrap_or(u64::MAX);
+            agent.journal(Measurement::RefusedWrites { ms }).await;
         }
     }
 }
@@ -49,16 +48,15 @@ impl Refusal {
         Some(self.reported)
     }
 
-    /// On average, half a period is missed at either end. A single poll gives no estimate.
     fn length(&self) -> Option<Duration> {
-        let seen_for = self.last_seen - self.first_seen;
-        (seen_for >= PERIOD / 2).then_some(seen_for + PERIOD)
+        outage::estimate(self.last_seen - self.first_seen)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PERIOD;
 
     #[test]
     fn a_refusal_of_an_hour_takes_few_log_entries() {

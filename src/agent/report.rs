@@ -63,7 +63,9 @@ pub async fn report_loop(agent: Arc<Agent>) {
 
         if let (Some(driver), Some(store)) = (&agent.driver, &report.store) {
             let refuses_writes = store.is_master && agent.refuses_writes(&**driver).await;
-            agent.refuses_writes.send_replace(refuses_writes);
+            if !(refuses_writes && agent.is_switching_over()) {
+                agent.refuses_writes.send_replace(refuses_writes);
+            }
             let shard = agent.shards.of(&agent.node).map(|(number, _)| number);
             agent.metrics.observe_store(store, refuses_writes, shard, &driver.managers().known());
         }
@@ -178,9 +180,9 @@ impl Agent {
     async fn refuses_writes(&self, driver: &dyn Store) -> bool {
         let asked = self.clock.timeout(TIMERS.probe, driver.write_refusal()).await;
         let Some(reason) = asked.and_then(Result::ok).flatten() else { return false };
-        // A sidecar that moves the master's role may block writes by the same settings.
-        let is_moving = self.state().running().is_some_and(|running| running.is_moving_master());
-        if !is_moving && let Some(unsaid) = self.log_allowed("writes refused") {
+        if !self.is_switching_over()
+            && let Some(unsaid) = self.log_allowed("writes refused")
+        {
             tracing::error!(reason, unsaid, "the server is a master and refuses the writes of its clients");
         }
         true

@@ -89,6 +89,11 @@ impl Agent {
         }
     }
 
+    /// Returns whether this sidecar may be blocking its server's writes. The switchover measures that pause itself.
+    pub(super) fn is_switching_over(&self) -> bool {
+        self.switching_over.try_lock().is_err()
+    }
+
     /// Checks that this node's server could reach `peer` at the `dial` address in order to replicate from it.
     pub(super) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
         let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
@@ -183,6 +188,7 @@ impl Mover<'_> {
             // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
         }
+        let _switching_over = agent.switching_over.lock().await;
         driver.switch_over(switchover, self).await
     }
 

@@ -65,8 +65,9 @@ impl Outage {
     }
 }
 
-/// Estimates an outage from the time between the first and the last poll that found no master.
-fn estimate(between_polls: Duration) -> Option<Duration> {
+/// Estimates an outage from the time between the first and the last poll that observed it.
+#[must_use]
+pub fn estimate(between_polls: Duration) -> Option<Duration> {
     // A planned switchover triggers extra polls in quick succession. Its own sidecar measures that pause exactly.
     if between_polls < TIMERS.poll / 2 {
         return None;

@@ -71,10 +71,18 @@ fn a_replica_that_the_master_needs_is_stopped_only_with_a_waiver() -> Result<()>
     lab.await_status("the stop waits", |status| status["causes"][0]["code"] == "min-replicas")?;
     command!("SET", "key", "value").exec(&mut client::connect(lab.stores[0].port)?)?;
 
+    lab.stores[2].block("start")?;
     lab.command(1, &["waive", "min-replicas"])?;
+    lab.await_status("the refusal counts", |status| status["transaction"]["longest_pause_ms"].is_u64())?;
+    require(0)?;
+    lab.await_status("its end is journalled", |status| {
+        status["journal"].to_string().contains("refused writes")
+    })?;
+    lab.stores[2].unblock("start")?;
     lab.await_phase("rolled-back")?;
     let report = lab.command(0, &["report"])?;
     ensure!(report.contains("| Waived checks | gate-losses, min-replicas |"), "{report}");
+    ensure!(report.contains("refused writes for about"), "{report}");
     Ok(())
 }
 
