@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use segue_config::StoreAddress;
+use segue_core::Release;
+use segue_redis::releases;
 use segue_store::{
     dataset::Dataset,
     driver::{ServerVersion, StoreStatus},
@@ -54,6 +56,17 @@ impl Info {
         let server = self.text.split("\r\n\r\n").next().unwrap_or_default();
         let products = server.lines().filter_map(|line| line.split_once(':')?.0.strip_suffix("_version"));
         products.into_iter().any(|product| !OWN.contains(&product))
+    }
+
+    pub fn release(&self) -> Option<Release> {
+        let version = self.version()?;
+        releases::recognize(&version.store, &version.version)
+    }
+
+    /// Returns whether a replica that runs `reader` is known to load this server's snapshots without translation.
+    pub fn is_readable_by(&self, reader: &Release) -> bool {
+        self.release()
+            .is_some_and(|own| own.short() == reader.short() || releases::reads_snapshots(&own, reader))
     }
 
     /// Returns whether the server supports `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three were added in Redis

@@ -5,12 +5,10 @@
 
 use std::time::Duration;
 
-use segue_core::Release;
 use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
-use segue_redis::releases;
 use segue_store::driver::ConnectOptions;
 
 /// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
@@ -99,21 +97,12 @@ pub(crate) fn serves(info: &Info) -> bool {
 
 /// Returns whether the server is in sync with a master whose snapshots it can load without translation.
 pub async fn has_readable_master(own: &ConnectOptions) -> bool {
-    let both = async {
+    let is_readable = async {
         let replica = read(own).await.ok().filter(serves)?;
         let master = read(&ConnectOptions { address: replica.follows()?, ..own.clone() }).await.ok()?;
-        release_of(&master).zip(release_of(&replica))
+        Some(master.is_readable_by(&replica.release()?))
     };
-    both.await.is_some_and(|(master, replica)| is_readable(&master, &replica))
-}
-
-pub(crate) fn is_readable(master: &Release, replica: &Release) -> bool {
-    master.short() == replica.short() || releases::reads_snapshots(master, replica)
-}
-
-pub(crate) fn release_of(info: &Info) -> Option<Release> {
-    let version = info.version()?;
-    releases::recognize(&version.store, &version.version)
+    is_readable.await.unwrap_or(false)
 }
 
 pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {

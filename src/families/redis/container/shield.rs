@@ -13,7 +13,10 @@ use segue_family_redis::{
 use segue_store::{directory::NodeDirectory, driver::ConnectOptions};
 use tokio::time::sleep;
 
-use crate::{prepare::has_sidecar, ready};
+use crate::{
+    prepare::{Master, examine_at},
+    ready,
+};
 
 const SETTING: &str = "repl-diskless-load";
 const KEEPS_DATA: &str = "swapdb";
@@ -105,7 +108,6 @@ impl Shield<'_> {
 }
 
 async fn can_sync(replica: &Info, master: &ConnectOptions) -> bool {
-    let Ok(info) = ready::read(master).await else { return false };
-    let releases = ready::release_of(&info).zip(ready::release_of(replica));
-    releases.is_some_and(|(writer, reader)| ready::is_readable(&writer, &reader)) || has_sidecar(master).await
+    let Some(own) = replica.release() else { return false };
+    matches!(examine_at(master, &own).await, Master::Readable | Master::Translated)
 }

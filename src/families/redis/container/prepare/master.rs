@@ -7,6 +7,7 @@ use segue_base::{
     tls::{AuthClients, Files, Keys, TlsOptions},
 };
 use segue_config::{Credentials, Secret, StoreAddress, intercept::OUTBOUND_LISTEN_PORT_DEFAULT};
+use segue_core::Release;
 use segue_family_redis::connection::Connection;
 use segue_store::driver::ConnectOptions;
 
@@ -16,7 +17,7 @@ use crate::{ServerCommand, ready};
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[derive(PartialEq, Eq)]
-pub(super) enum Master {
+pub(crate) enum Master {
     /// The server's options specify none, or there is no need to query it.
     Irrelevant,
     /// The replica can read what it sends.
@@ -40,11 +41,20 @@ impl Master {
 
 pub(super) async fn examine(target: &Target) -> Master {
     let Some(options) = options(&target.command) else { return Master::Irrelevant };
-    let (address, own) = (&options.address, &target.release);
-    let release = ready::read(&options).await.map(|info| ready::release_of(&info));
-    match release {
-        Ok(Some(release)) if ready::is_readable(&release, own) => Master::Readable,
-        _ if is_redirected(address).await || has_sidecar(&options).await => Master::Translated,
+    examine_at(&options, &target.release).await
+}
+
+/// Finds out whether a replica that runs `own` could sync from this master.
+pub(crate) async fn examine_at(master: &ConnectOptions, own: &Release) -> Master {
+    let address = &master.address;
+    let info = ready::read(master).await;
+    if info.as_ref().is_ok_and(|info| info.is_readable_by(own)) {
+        return Master::Readable;
+    }
+    if is_redirected(address).await || has_sidecar(master).await {
+        return Master::Translated;
+    }
+    match info.map(|info| info.release()) {
         Ok(Some(release)) => Master::Unreadable(format!(
             "the master {address} runs {release}, and nothing translates for {own}, so a sync would empty this replica. \
              Give the master this image too, or add a sidecar that translates"
@@ -102,7 +112,7 @@ async fn is_redirected(master: &StoreAddress) -> bool {
 }
 
 /// Returns whether a sidecar in front of the master would translate for a replica, by asking as a replica's sidecar does.
-pub async fn has_sidecar(master: &ConnectOptions) -> bool {
+async fn has_sidecar(master: &ConnectOptions) -> bool {
     let Ok(mut connection) = Connection::open(master).await else { return false };
     let mut handshake = redis::pipe();
     handshake.cmd("REPLCONF").arg(&["capa", "eof", "capa", "psync2"]).cmd("REPLCONF").arg(&["segue", "1"]);

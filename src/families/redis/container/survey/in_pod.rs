@@ -10,7 +10,6 @@ use segue_family_redis::{
     info::Info,
 };
 use segue_ops::Error;
-use segue_redis::releases;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
@@ -76,8 +75,7 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     let info = server.info().await.map_err(unanswered)?;
     let mut report = Report { state: State::of(&info), ..Report::default() };
     let Some(Question { to, modules, includes_memory, prepared_dir }) = question else { return Ok(report) };
-    let from = info.version().and_then(|version| releases::recognize(&version.store, &version.version));
-    let from = &from.ok_or_else(|| Error::failed("the server reports no version"))?;
+    let from = &info.release().ok_or_else(|| Error::failed("the server reports no version"))?;
     let preview = Preview { from, to, modules };
     let settings = file_settings(&mut server).await;
     if includes_memory {
