@@ -170,8 +170,12 @@ impl HandOver<'_> {
             cluster::fail_over([own, &self.options_of(&to)], self).await?;
             return Ok(to);
         }
-        let switchover =
-            Switchover { to: to.clone(), dial: self.dial(&to).await, pause_time_max: PAUSE_TIME_MAX };
+        let others: Vec<_> = replicas.iter().map(|(_, info)| info).chain([before]).collect();
+        let switchover = Switchover {
+            to: to.clone(),
+            dial: self.dial(&to, &others).await?,
+            pause_time_max: PAUSE_TIME_MAX,
+        };
         let (moved, ()) = {
             let is_over = Mutex::new(false);
             let moving = async {
@@ -192,16 +196,31 @@ impl HandOver<'_> {
         Ok(to)
     }
 
-    /// Returns the address from which the other servers will replicate: that of the successor's sidecar, if it is running.
-    async fn dial(&self, successor: &StoreAddress) -> StoreAddress {
-        let Some(dial) = self.options.dials.get(successor) else { return successor.clone() };
-        if let Err(error) = net::dial(&dial.to_string(), self.own.limit).await {
-            (self.progress)(Event::Warning(format!(
-                "the sidecar at {dial} can't be reached ({error}), so replication from {successor} won't be translated"
-            )));
-            return successor.clone();
-        }
-        dial.clone()
+    /// Returns the address from which the `others` will replicate: that of the successor's sidecar. A sidecar that is down is
+    /// bypassed only if they can all read the successor's snapshots.
+    async fn dial(&self, successor: &StoreAddress, others: &[&Info]) -> Result<StoreAddress, StepError> {
+        let Some(dial) = self.options.dials.get(successor) else { return Ok(successor.clone()) };
+        let Err(error) = net::dial(&dial.to_string(), self.own.limit).await else { return Ok(dial.clone()) };
+        let unreachable = format!("the sidecar at {dial} can't be reached ({error})");
+        let options = self.options_of(successor);
+        let target = read(&options).await.map_err(crate::connection::not_yet(&options))?;
+        let mut releases = others.iter().filter_map(|server| server.release());
+        let (address, consequence) = match releases.find(|release| !target.is_readable_by(release)) {
+            None => (successor, "won't be translated"),
+            // An attempt that has demoted the master must be finished.
+            Some(_) if read(self.own).await.is_ok_and(|own| !own.is_master()) => {
+                (dial, "waits until it is started")
+            }
+            Some(release) => {
+                return Err(StepError::not_yet(format!(
+                    "{unreachable}, and without it a sync from {successor} would empty the servers that run {release}: start that sidecar"
+                )));
+            }
+        };
+        (self.progress)(Event::Warning(format!(
+            "{unreachable}, so replication from {successor} {consequence}"
+        )));
+        Ok(address.clone())
     }
 
     /// Has the other replicas save their new master in their config files.

@@ -132,3 +132,16 @@ fn a_chained_replica_counts_for_no_quorum_and_is_not_said_to_replace_the_master(
     ensure!(roles.ends_with("can replicate from n1, n2"), "{roles}");
     Ok(())
 }
+
+#[test]
+fn a_hand_over_does_not_bypass_a_sidecar_that_must_translate() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    lab.command(0, &["start", "--to", "redis-8.0", "--hold-before-master"])?;
+    lab.await_status("the master is next", |status| status["transaction"]["paused"]["cause"] == "barrier")?;
+    lab.nodes[1].sidecar.kill9()?;
+    let successor = format!("127.0.0.1:{}", lab.stores[1].port);
+    let (exit, output) = super::leave::segue(&lab, 0, &["hand-over", "--timeout", "1s", "--to", &successor])?;
+    ensure!(exit == 1 && output.contains("would empty the servers that run redis-7.0"), "{output}");
+    assert_eq!(lab.master()?, 0);
+    Ok(())
+}
