@@ -156,8 +156,8 @@ pub async fn ready(
             Ok(())
         }
         (Readiness::NoServer(reason) | Readiness::Unknown(reason), Some(converted)) => Err(format!(
-            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. To continue at \
-             the risk that a newer master empties it, delete {}",
+            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. Its data is outdated \
+             meanwhile, so don't let a failover promote it. To continue at the risk that a newer master empties it, delete {}",
             converted.file.display()
         )),
         (Readiness::NotReady(reason), _) => Err(reason),

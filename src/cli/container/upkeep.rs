@@ -14,7 +14,7 @@ use segue_container::{
     front,
     login::{self, Found},
     prepare::Lock,
-    shield,
+    shield::Shield,
 };
 use segue_core::Protocol;
 use segue_ops::client;
@@ -51,16 +51,19 @@ pub(super) fn start(
             let Some(address) = front_address else { return };
             let closed = live.read().ok().and_then(|mut config| config.remove("link"));
             let listener = Front { live: &live, address, closed, is_open: false };
-            tokio::join!(
-                front::keep(&live.directory, &state_dir, listener),
-                shield::keep(&live.directory, &state_dir, || converted(&state_dir).is_some())
-            );
+            front::keep(&live.directory, &state_dir, listener).await;
+        };
+        let shield = Shield {
+            directory: &live.directory,
+            state_dir: &state_dir,
+            sees_link: front_address.is_none(),
+            note: &|| converted(&state_dir),
         };
         let rest = async {
             let Some(environment) = environment else { return };
             tokio::join!(keep_login(&live, &args, environment), hold_lock(environment));
         };
-        tokio::join!(front, rest);
+        tokio::join!(front, shield.keep(), rest);
     };
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;

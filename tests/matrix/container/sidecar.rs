@@ -185,21 +185,24 @@ fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
 
 #[test]
 fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Result<()> {
-    let (master, server, control) =
+    let (master, mut server, control) =
         (super::start("redis-8.0")?, super::start("redis-7.0")?, super::start("redis-7.0")?);
     let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+    server.stop()?;
+    fs::write(dir.path().join("redis.conf"), format!("port {}\nbind 127.0.0.1\n", server.port()))?;
+    let mut start = Command::new(Store::want("redis-7.0")?.server);
+    let _with_config =
+        ChildProcess::spawn(start.arg("redis.conf").current_dir(dir.path()).stdout(Stdio::null()))?;
+    wait_for(SYNC_TIME_MAX, || Ok(server.client().ok()))?.context("the server doesn't start")?;
     let originals = dir.path().join("data/segue-originals-1");
     fs::create_dir_all(&originals)?;
     fs::write(originals.join("segue-converted.json"), r#"{"release":"redis-7.0","has_served":false}"#)?;
     let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
-    let loads = |pod: &Pod, how: &str| {
-        let get = || {
-            anyhow::Ok(
-                command!("CONFIG", "GET", "repl-diskless-load")
-                    .query::<[String; 2]>(&mut pod.server.client()?)?,
-            )
-        };
-        get().is_ok_and(|[_, value]| value == how)
+    let has_settings = |pod: &Pod, expected: [&str; 2]| {
+        let get =
+            |name| command!("CONFIG", "GET", name).query::<[String; 2]>(&mut pod.server.client().ok()?).ok();
+        let found = ["repl-diskless-load", "replica-priority"].map(|name| get(name).map(|[_, value]| value));
+        found.map(Option::unwrap_or_default) == expected
     };
 
     command!("CONFIG", "SET", "repl-diskless-sync-delay", 1000).exec(&mut master.client()?)?;
@@ -207,7 +210,13 @@ fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Re
         command!("SET", "key", 1).exec(&mut replica.client()?)?;
         replica.replicate_from(master.port())?;
     }
-    pod.await_that("the replica is protected", |pod| loads(pod, "swapdb"))?;
+    pod.await_that("the replica is protected", |pod| has_settings(pod, ["swapdb", "0"]))?;
+    command!("CONFIG", "REWRITE").exec(&mut pod.server.client()?)?;
+    pod.await_that("the protection is not saved", |pod| {
+        let saved = pod.read("redis.conf");
+        saved.contains("replicaof") && !saved.contains("swapdb") && !saved.contains("replica-priority 0")
+    })?;
+    ensure!(has_settings(&pod, ["swapdb", "0"]));
     command!("CONFIG", "SET", "repl-diskless-sync-delay", 0).exec(&mut master.client()?)?;
     let has_failed_often = || Ok((master.info("stats")?.number("sync_full")? >= 6).then_some(()));
     wait_for(SYNC_TIME_MAX, has_failed_often)?.context("the replicas don't retry")?;
@@ -220,5 +229,5 @@ fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Re
 
     let readable = super::start("redis-7.0")?;
     pod.server.replicate_from(readable.port())?;
-    pod.await_that("the setting is restored", |pod| loads(pod, "disabled"))
+    pod.await_that("the settings are restored", |pod| has_settings(pod, ["disabled", "100"]))
 }

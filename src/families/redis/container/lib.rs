@@ -11,7 +11,8 @@
 //! | [`login`] | finds credentials that the server accepts |
 //! | [`ready`] | decides whether a rollout may continue |
 //! | [`front`] | lets the sidecar take over the server's address where connections can't be intercepted |
-//! | [`shield`] | keeps a converted replica from being emptied in that mode |
+//! | [`shield`] | keeps a converted replica from being emptied or promoted |
+//! | `overrides` | changes the server's settings for that, and restores them |
 //! | [`inject`] | adds these components to a pod |
 //! | [`survey`] | checks a namespace before a rollout |
 
@@ -21,6 +22,7 @@ pub mod front;
 mod fuzz;
 pub mod inject;
 pub mod login;
+mod overrides;
 pub mod prepare;
 pub mod ready;
 pub mod shield;

@@ -13,7 +13,7 @@ use segue_store::driver::ConnectOptions;
 
 /// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
 /// pod may not resolve yet, and masters delay full syncs.
-const MASTER_WAIT: Duration = Duration::from_secs(15);
+pub(crate) const MASTER_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Readiness {

@@ -1,113 +1,190 @@
-//! Keeps a converted replica from being emptied in front mode, where its own sidecar can't refuse its link.
+//! Keeps a converted replica that can't sync from being emptied or promoted. Without the conversion, it wouldn't be running.
 //!
-//! A replica normally flushes its data before it finds that it can't read its master's snapshot. With `repl-diskless-load swapdb`,
-//! it keeps the data until a load has succeeded. That needs memory for both, so it is set only while a sync may be unreadable.
+//! * A replica flushes its data before it finds that it can't read its master's snapshot, unless `repl-diskless-load` is `swapdb`.
+//!   That needs memory for two data sets, so it is set only while a sync may be unreadable and the sidecar can't refuse the link.
+//! * Sentinel regards a replica that has never been linked as up to date, unless its `replica-priority` is 0.
 
-use std::{fs, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
-use segue_base::atomic_file;
+use segue_config::StoreAddress;
 use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
-use segue_store::{directory::NodeDirectory, driver::ConnectOptions};
-use tokio::time::sleep;
+use segue_store::{directory::NodeDirectory, driver::ConnectOptions, switchover::parking_address};
+use tokio::time::{Instant, sleep};
 
 use crate::{
+    converted::Converted,
+    overrides::{Override, Overrides},
     prepare::{Master, examine_at},
     ready,
 };
 
-const SETTING: &str = "repl-diskless-load";
-const KEEPS_DATA: &str = "swapdb";
-/// The file in the state directory that has the original setting while it is replaced.
-const ORIGINAL: &str = "original-diskless-load";
-/// Interval between connection attempts. It is short because a replica requests its sync as soon as it has started.
-const CONNECT_PERIOD: Duration = Duration::from_millis(5);
-const POLL_PERIOD: Duration = Duration::from_millis(100);
-/// Interval between queries of a master that isn't known to be readable, and after an error.
-const RETRY_PERIOD: Duration = Duration::from_millis(500);
+const KEEPS_DATA: Override = Override { name: "repl-diskless-load", value: "swapdb" };
+const NEVER_PROMOTED: Override = Override { name: "replica-priority", value: "0" };
+/// Interval between attempts while the server starts. It is short because a replica requests its sync at once.
+const START_PERIOD: Duration = Duration::from_millis(10);
+const POLL_PERIOD: Duration = Duration::from_millis(250);
+/// Interval after an error, and between checks for a conversion. In Compose, the sidecar starts before that.
+const IDLE_PERIOD: Duration = Duration::from_secs(3);
 
-/// Protects the server for as long as it `is_converted`.
-pub async fn keep(directory: &NodeDirectory, state_dir: &Path, is_converted: impl Fn() -> bool) {
-    let original = state_dir.join(ORIGINAL);
-    let is_needed = || is_converted() || original.exists();
-    let mut has_warned = false;
-    while is_needed()
-        && let Ok(own) = directory.own_options().await
-    {
-        let watched = async {
-            let mut shield = Shield { server: Connection::open(&own).await?, original: &original };
-            shield.watch(&own, &is_needed).await
-        };
-        match watched.await {
-            Ok(()) => {}
-            Err(StoreError::Dial(_)) => sleep(CONNECT_PERIOD).await,
-            Err(error) => {
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(%error, "{SETTING} can't be set, so a newer master without Segue could empty this server");
-                }
-                sleep(RETRY_PERIOD).await;
-            }
-        }
-    }
-}
-
-struct Shield<'a> {
-    server: Connection,
-    original: &'a Path,
+pub struct Shield<'a> {
+    pub directory: &'a NodeDirectory,
+    pub state_dir: &'a Path,
+    /// Whether the server's link to its master passes through this sidecar, which it doesn't in front mode.
+    pub sees_link: bool,
+    /// Reads the note of the conversion.
+    pub note: &'a dyn Fn() -> Option<Converted>,
 }
 
 impl Shield<'_> {
-    /// Returns once the protection is no longer needed, or the server has stopped.
-    async fn watch(&mut self, own: &ConnectOptions, is_needed: impl Fn() -> bool) -> Result<(), StoreError> {
-        let mut readable_master = None;
-        while is_needed() {
-            let info = match self.server.info().await {
-                Err(StoreError::Redis(error)) if error.is_io_error() => return Ok(()),
-                answer => answer?,
-            };
-            let awaited = if ready::serves(&info) { None } else { info.follows() };
-            match awaited {
-                Some(master) if readable_master.as_ref() != Some(&master) => {
-                    self.raise().await?;
-                    if can_sync(&info, &ConnectOptions { address: master.clone(), ..own.clone() }).await {
-                        readable_master = Some(master);
-                    } else {
-                        sleep(RETRY_PERIOD).await;
+    /// Protects the server whenever its files have been converted.
+    pub async fn keep(&self) {
+        let mut overrides = Overrides::read(self.state_dir);
+        let mut has_warned = false;
+        loop {
+            if ((self.note)().is_some() || !overrides.is_empty())
+                && let Some((server, own)) = self.connect().await
+            {
+                match self.watch(server, &own, &mut overrides).await {
+                    Err(StoreError::Redis(error))
+                        if error.is_io_error() || error.code() == Some("LOADING") =>
+                    {
+                        sleep(self.start_period()).await;
+                        continue;
                     }
-                }
-                harmless => {
-                    // Once a link has been up, its master may return with another release.
-                    readable_master = harmless;
-                    self.lower().await?;
-                    sleep(POLL_PERIOD).await;
+                    Err(error) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
+                        %error,
+                        "the sidecar can't protect this converted server; if it can't sync, stop it before a failover promotes it"
+                    ),
+                    _ => {}
                 }
             }
+            sleep(IDLE_PERIOD).await;
         }
-        Ok(())
     }
 
-    async fn raise(&mut self) -> Result<(), StoreError> {
-        let Some(current) = self.server.setting(SETTING).await?.filter(|value| value != KEEPS_DATA) else {
-            return Ok(());
-        };
-        fs::write(self.original, current)?;
-        self.set(KEEPS_DATA).await
+    /// Waits until the server listens. Returns `None` if the login fails, which the readiness probe reports.
+    async fn connect(&self) -> Option<(Connection, ConnectOptions)> {
+        loop {
+            let own = self.directory.own_options().await.ok()?;
+            match Connection::open(&own).await {
+                Err(StoreError::Dial(_)) => sleep(self.start_period()).await,
+                server => return Some((server.ok()?, own)),
+            }
+        }
     }
 
-    async fn lower(&mut self) -> Result<(), StoreError> {
-        let Ok(original) = fs::read_to_string(self.original) else { return Ok(()) };
-        self.set(&original).await?;
-        Ok(atomic_file::remove(self.original)?)
+    /// Returns once the note is gone, and the server has its own settings again.
+    async fn watch(
+        &self,
+        mut server: Connection,
+        own: &ConnectOptions,
+        overrides: &mut Overrides,
+    ) -> Result<(), StoreError> {
+        let mut unlinked_since = None;
+        while let Some(note) = (self.note)() {
+            let info = server.info().await?;
+            // A server doesn't accept these settings while it loads.
+            if info.is_set("loading") || info.is_set("async_loading") {
+                sleep(if unlinked_since.is_none() { self.start_period() } else { POLL_PERIOD }).await;
+                continue;
+            }
+            let mut protection = Vec::new();
+            if let Some(address) = awaited_master(&info) {
+                // The sync may arrive before the master's answer.
+                if unlinked_since.is_none() && !self.sees_link {
+                    overrides.impose(&mut server, KEEPS_DATA).await?;
+                }
+                let is_late = unlinked_since.get_or_insert_with(Instant::now).elapsed() >= ready::MASTER_WAIT;
+                let was_barred = overrides.contains(NEVER_PROMOTED);
+                let unlinked = Unlinked {
+                    master: self.examine(&ConnectOptions { address, ..own.clone() }, &note).await,
+                    is_outdated: !note.has_served && has_never_linked(&info),
+                    is_stalled: was_barred || is_late && !info.is_set("master_sync_in_progress"),
+                };
+                protection = unlinked.protection();
+            } else {
+                unlinked_since = None;
+            }
+            for Override { name, value } in overrides.apply(&mut server, &protection).await? {
+                let file = note.file.display();
+                tracing::warn!(
+                    "this converted replica can't sync, so {name} is {value} until it can; to end that, delete {file}"
+                );
+            }
+            sleep(POLL_PERIOD).await;
+        }
+        overrides.apply(&mut server, &[]).await.map(drop)
     }
 
-    async fn set(&mut self, value: &str) -> Result<(), StoreError> {
-        self.server.ask(redis::cmd("CONFIG").arg(&["SET", SETTING, value])).await
+    async fn examine(&self, master: &ConnectOptions, note: &Converted) -> Master {
+        if self.sees_link { Master::Translated } else { examine_at(master, &note.release).await }
+    }
+
+    const fn start_period(&self) -> Duration {
+        if self.sees_link { POLL_PERIOD } else { START_PERIOD }
     }
 }
 
-async fn can_sync(replica: &Info, master: &ConnectOptions) -> bool {
-    let Some(own) = replica.release() else { return false };
-    matches!(examine_at(master, &own).await, Master::Readable | Master::Translated)
+/// Returns the master with which a replica is trying to sync.
+fn awaited_master(server: &Info) -> Option<StoreAddress> {
+    server.follows().filter(|master| !ready::serves(server) && *master != parking_address())
+}
+
+/// A converted replica whose link is down.
+struct Unlinked {
+    master: Master,
+    /// Whether its data is still that of the conversion.
+    is_outdated: bool,
+    /// Whether it has been trying to sync for longer than is normal.
+    is_stalled: bool,
+}
+
+impl Unlinked {
+    fn protection(&self) -> Vec<Override> {
+        let mut needed = Vec::new();
+        if matches!(self.master, Master::Unreadable(_) | Master::Unknown(_)) {
+            needed.push(KEEPS_DATA);
+        }
+        if self.is_outdated && (self.is_stalled || matches!(self.master, Master::Unreadable(_))) {
+            needed.push(NEVER_PROMOTED);
+        }
+        needed
+    }
+}
+
+/// Such a replica reports that its link has been down for -1 seconds, or before 6.2 since 1970.
+fn has_never_linked(replica: &Info) -> bool {
+    const FIELD: &str = "master_link_down_since_seconds";
+    replica.get(FIELD) == Some("-1") || replica.number(FIELD) > replica.number("uptime_in_seconds") + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_replica_that_is_stuck_with_its_converted_data_is_barred_from_a_failover() {
+        let protection =
+            |master, is_outdated, is_stalled| Unlinked { master, is_outdated, is_stalled }.protection();
+        assert_eq!(protection(Master::Translated, true, false), []);
+        assert_eq!(protection(Master::Translated, true, true), [NEVER_PROMOTED]);
+        assert_eq!(protection(Master::Unreadable(String::new()), true, false), [KEEPS_DATA, NEVER_PROMOTED]);
+        assert_eq!(
+            protection(Master::Unknown(String::new()), false, true),
+            [KEEPS_DATA],
+            "its master has failed"
+        );
+    }
+
+    #[test]
+    fn a_replica_that_has_never_been_linked_is_recognized_in_every_release() {
+        for (down_since, expected) in [("-1", true), ("1790000000", true), ("0", false), ("60", false)] {
+            let info =
+                Info::from(format!("uptime_in_seconds:60\nmaster_link_down_since_seconds:{down_since}\n"));
+            assert_eq!(has_never_linked(&info), expected, "{down_since}");
+        }
+    }
 }
