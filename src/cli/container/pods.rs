@@ -135,6 +135,10 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
         includes_memory: args.memory,
         prepared_dir: prepared_dir.as_deref(),
     });
-    let report = in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
+    let mut report =
+        in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
+    if let Some(state) = &mut report.state {
+        state.has_sidecar_in_front = Some(config.links.iter().any(|link| !link.listen.ip().is_loopback()));
+    }
     print(&format!("{}\n", json!(report)))
 }

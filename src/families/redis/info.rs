@@ -65,8 +65,7 @@ impl Info {
 
     /// Returns whether a replica that runs `reader` is known to load this server's snapshots without translation.
     pub fn is_readable_by(&self, reader: &Release) -> bool {
-        self.release()
-            .is_some_and(|own| own.short() == reader.short() || releases::reads_snapshots(&own, reader))
+        self.release().is_some_and(|own| is_readable(&own, reader))
     }
 
     /// Returns whether the server supports `CLIENT PAUSE … WRITE`, `CLIENT UNPAUSE` and `FAILOVER`. All three were added in Redis
@@ -260,6 +259,11 @@ impl Info {
     pub fn is_set(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value != "0")
     }
+}
+
+/// Returns whether `reader` loads the snapshots of `writer` without translation.
+pub fn is_readable(writer: &Release, reader: &Release) -> bool {
+    writer.short() == reader.short() || releases::reads_snapshots(writer, reader)
 }
 
 #[cfg(test)]

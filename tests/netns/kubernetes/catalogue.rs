@@ -1,6 +1,6 @@
 //! Tests realistic pod specs with and without Segue, and what `segue pods` reports about them.
 
-use super::*;
+use super::{set::PASSWORD, *};
 
 const READY_TIME_MAX: Duration = Duration::from_secs(240);
 
@@ -85,6 +85,22 @@ fn a_survey_lists_the_keys_that_cannot_go_back() -> Result<()> {
     survey(1, &["can't hold some of its data", "\"session\""])?;
     run(command!("HPERSIST", "session", "FIELDS", 1, "field"))?;
     survey(1, &["can't hold some of its append-only file", "BGREWRITEAOF"])
+}
+
+#[test]
+fn in_front_mode_a_rollback_without_translation_is_predicted_and_harmless() -> Result<()> {
+    let cluster = cluster()?;
+    let set = Set::install(&cluster, "front", Shape::Restricted, "redis:8.0", false)?;
+    set.await_that("both replicas have the data", |set| Ok(set.count_synced()? == 2))?;
+    set.add_segue()?;
+    expect_survey(&cluster, "-n front --to redis-7.0", 1, &["pod/redis-0: no sidecar is in front"])?;
+
+    set.set_image("redis:7.0")?;
+    set.await_that("the first replica has failed to sync, keeps its key and can't be promoted", |set| {
+        let has_failed = set.kubectl("logs redis-2 -c redis")?.contains("Can't handle RDB format");
+        let info = set.kubectl(&format!("exec redis-2 -c redis -- redis-cli -a {PASSWORD} info"))?;
+        Ok(has_failed && info.contains("slave_priority:0") && info.contains("db0:keys=1,"))
+    })
 }
 
 #[test]

@@ -13,6 +13,8 @@ pub(crate) struct Summary {
     pub container: String,
     pub port: String,
     pub has_segue: bool,
+    /// Whether its sidecar runs in front mode.
+    pub is_front: bool,
     /// The reason that the pod is exempt from injection, if it is.
     pub exemption: Option<&'static str>,
     pub sidecar_resources: Value,
@@ -41,10 +43,13 @@ impl Summary {
             mount.is_some_and(|mount| mount["name"] == volume["name"])
                 && volume["persistentVolumeClaim"].is_object()
         };
+        let sidecar = items(&spec["initContainers"]).iter().find(|container| container["name"] == NAME);
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
             port: recognize::port(pod, server),
-            has_segue: items(&spec["initContainers"]).iter().any(|container| container["name"] == NAME),
+            has_segue: sidecar.is_some(),
+            is_front: sidecar
+                .is_some_and(|sidecar| items(&sidecar["command"]).iter().any(|word| word == "--front")),
             exemption,
             sidecar_resources: resources::of_sidecar(pod, server),
             has_claim: items(&spec["volumes"]).iter().any(is_claim),

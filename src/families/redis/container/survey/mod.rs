@@ -5,10 +5,12 @@
 //! | this file | checks the servers and their data |
 //! | `kubectl` | runs `kubectl` |
 //! | [`in_pod`] | the part that runs inside each sidecar |
+//! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
 //! | `admission` | checks that each workload's next pod would be admitted |
 
 pub(crate) mod admission;
+mod front;
 pub mod in_pod;
 mod kubectl;
 mod status;
@@ -83,6 +85,8 @@ pub enum ProblemKind {
     Unchecked,
     /// Segue would not be injected into the workload's next pod.
     NoSegue,
+    /// Nothing would translate for the server's replicas.
+    Untranslated,
     Rejected,
     Quota,
     SharedClaim,
@@ -123,7 +127,8 @@ pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> R
         None => pods.iter().any(|(_, pod)| pod.has_segue),
     };
     let survey = Survey { servers: Vec::new(), problems: Vec::new(), notes: Vec::new() };
-    let mut surveyor = Surveyor { kubectl, labels, target, survey };
+    let uses_front = pods.iter().any(|(_, pod)| pod.is_front);
+    let mut surveyor = Surveyor { kubectl, labels, target, uses_front, survey };
     let injects = surveyor.check_workloads(&workloads, seems_enabled);
     for (pod, summary) in &pods {
         surveyor.add_server(pod, summary, injects);
@@ -131,6 +136,13 @@ pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> R
     surveyor.check_quotas(pods.iter().map(|(_, pod)| pod));
     if let Some(target) = target {
         surveyor.check_data(target, progress);
+        if surveyor.uses_front {
+            let Survey { servers, problems, .. } = &mut surveyor.survey;
+            let not_intercepting =
+                servers.iter().zip(&pods).filter(|(_, (_, pod))| pod.is_front || !pod.has_segue);
+            let servers: Vec<_> = not_intercepting.map(|(server, _)| server).collect();
+            problems.extend(front::check(&servers, &target.release));
+        }
     }
     Ok(surveyor.survey)
 }
@@ -149,6 +161,8 @@ struct Surveyor<'a> {
     /// The namespace's labels, or `None` if the user isn't allowed to read them.
     labels: Option<Value>,
     target: Option<&'a Target>,
+    /// Whether pods have or will get their sidecar in front mode.
+    uses_front: bool,
     survey: Survey,
 }
 
@@ -172,7 +186,9 @@ impl Surveyor<'_> {
             }
             let has_segue = match admission::dry_run(self.kubectl, &admission::next_pod(workload)) {
                 Admission::Admitted(next) => {
-                    let has_segue = Summary::of(&next).is_some_and(|next| next.has_segue);
+                    let summary = Summary::of(&next);
+                    self.uses_front |= summary.as_ref().is_some_and(|next| next.is_front);
+                    let has_segue = summary.is_some_and(|next| next.has_segue);
                     if pod.exemption.is_none() {
                         observed = Some(observed.unwrap_or(false) || has_segue);
                         if !has_segue {
