@@ -53,6 +53,9 @@ use swap::Swap;
 const RELEASE_NOTE: &str = ".segue-release";
 /// Interval between queries of a master that a replica is waiting for.
 const MASTER_PERIOD: Duration = Duration::from_secs(1);
+const UNSEEN_MASTER: &str = "if Sentinel, a cluster or a start script makes this server a replica of the previous release, an \
+                             untranslated sync will empty it. In that case, change all images together, or add a sidecar as in \
+                             docs/compose.md, before any failover";
 
 /// Options for `segue prepare`. See the command's help for details.
 pub struct Options {
@@ -184,6 +187,13 @@ impl Preparation<'_> {
         }
         self.warn(plan.warnings.into_iter().chain(staged?));
         let needs_note = !plan.conversions.is_empty() && master != Master::Readable;
+        if needs_note
+            && master == Master::Irrelevant
+            && options.master_check == MasterCheck::Strict
+            && options.start != Start::None
+        {
+            self.warn([UNSEEN_MASTER.to_owned()]);
+        }
         let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
         if let Some(originals) = swap.commit(&target.release, annotate)? {
             self.mention(&originals);
