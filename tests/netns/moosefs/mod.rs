@@ -289,9 +289,9 @@ fn old_chunkservers_decline_parts_for_erasure_coding() -> Result<()> {
     written.assert_read(&Mount::new(client, &new, master_host)?)?;
     for chunkserver in &chunkservers[..OLD_ONES] {
         ensure!(chunkserver.logged("unknown message") == 0, "an old chunkserver got an unknown command");
-        // The first two digits of a part's number are not zero.
-        let parts: Vec<_> =
-            chunkserver.chunks()?.into_iter().filter(|name| !name.starts_with("chunk_00")).collect();
+        // The first two digits of a part's number are not zero. Version 0 is the placeholder of an attempt that has yet to fail.
+        let is_part = |name: &String| !name.starts_with("chunk_00") && !name.ends_with("_00000000.mfs");
+        let parts: Vec<_> = chunkserver.chunks()?.into_iter().filter(is_part).collect();
         ensure!(parts.is_empty(), "an old chunkserver stores the parts {parts:?}");
     }
     Ok(())
