@@ -156,7 +156,7 @@ pub async fn ready(
             Ok(())
         }
         (Readiness::NoServer(reason) | Readiness::Unknown(reason), Some(converted)) => Err(format!(
-            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. Its data is outdated \
+            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. A replica falls behind \
              meanwhile, so don't let a failover promote it. To continue at the risk that a newer master empties it, delete {}",
             converted.file.display()
         )),

@@ -11,6 +11,7 @@ use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
+use serde::{Deserialize, Serialize};
 
 /// The file in the state directory that has the original values, for the sidecar's next process.
 const FILE: &str = "overridden-settings.json";
@@ -21,18 +22,22 @@ pub struct Override {
     pub value: &'static str,
 }
 
+#[derive(Default, Serialize, Deserialize)]
 pub struct Overrides {
+    #[serde(skip)]
     state_dir: PathBuf,
     originals: BTreeMap<String, String>,
-    /// The server's number of rewrites when its config file was last known to have the original values.
-    rewrites: u64,
+    /// The run ID of the server process.
+    run: String,
+    /// The server's number of rewrites when its config file was last known to have the original values, or `None` if it has others.
+    rewrites: Option<u64>,
 }
 
 impl Overrides {
     pub fn read(state_dir: &Path) -> Self {
         let advice = "restart the server to restore its settings, and delete the file";
-        let originals = atomic_file::read_json_or_log(&state_dir.join(FILE), advice).unwrap_or_default();
-        Self { state_dir: state_dir.to_owned(), originals, rewrites: 0 }
+        let saved = atomic_file::read_json_or_log(&state_dir.join(FILE), advice).unwrap_or_default();
+        Self { state_dir: state_dir.to_owned(), ..saved }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -41,6 +46,24 @@ impl Overrides {
 
     pub fn contains(&self, setting: Override) -> bool {
         self.originals.contains_key(setting.name)
+    }
+
+    /// Continues on a new connection. If the server has restarted and still has an override, that was saved in its config file.
+    pub async fn resume(&mut self, server: &mut Connection, possible: &[Override]) -> Result<(), StoreError> {
+        let run = server.info().await?.get("run_id").unwrap_or_default().to_owned();
+        if run == self.run {
+            return Ok(());
+        }
+        self.rewrites = Some(0);
+        for setting in possible {
+            if self.contains(*setting)
+                && server.setting(setting.name).await?.as_deref() == Some(setting.value)
+            {
+                self.rewrites = None;
+            }
+        }
+        self.run = run;
+        Ok(())
     }
 
     /// Puts exactly the `wanted` overrides into effect, and returns those that weren't.
@@ -80,7 +103,7 @@ impl Overrides {
             return Ok(false);
         };
         if self.is_empty() {
-            self.rewrites = count_rewrites(server).await?;
+            self.rewrites = Some(count_rewrites(server).await?);
         }
         self.originals.insert(name.to_owned(), current);
         self.save()?;
@@ -95,8 +118,7 @@ impl Overrides {
         wanted: &[Override],
     ) -> Result<(), StoreError> {
         let rewrites = count_rewrites(server).await?;
-        // A restart resets the number.
-        if rewrites <= std::mem::replace(&mut self.rewrites, rewrites) {
+        if self.rewrites.replace(rewrites).is_some_and(|before| rewrites <= before) {
             return Ok(());
         }
         let mut transaction = redis::pipe();
@@ -110,12 +132,12 @@ impl Overrides {
         }
         // If the file can't be written, the other rewrite has failed too.
         let _unwritable = server.ask_all::<()>(&transaction).await;
-        self.rewrites = count_rewrites(server).await?;
+        self.rewrites = Some(count_rewrites(server).await?);
         Ok(())
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        Ok(atomic_file::write_json(&self.state_dir, &self.state_dir.join(FILE), &self.originals)?)
+        Ok(atomic_file::write_json(&self.state_dir, &self.state_dir.join(FILE), self)?)
     }
 }
 

@@ -28,6 +28,7 @@ const START_PERIOD: Duration = Duration::from_millis(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 /// Interval after an error, and between checks for a conversion. In Compose, the sidecar starts before that.
 const IDLE_PERIOD: Duration = Duration::from_secs(3);
+const UNPROTECTED: &str = "the sidecar can't protect this converted server; if it can't sync, stop it before a failover promotes it";
 
 pub struct Shield<'a> {
     pub directory: &'a NodeDirectory,
@@ -42,47 +43,33 @@ impl Shield<'_> {
     /// Protects the server whenever its files have been converted.
     pub async fn keep(&self) {
         let mut overrides = Overrides::read(self.state_dir);
-        let mut has_warned = false;
+        let mut failures = 0_u64;
         loop {
-            if ((self.note)().is_some() || !overrides.is_empty())
-                && let Some((server, own)) = self.connect().await
-            {
-                match self.watch(server, &own, &mut overrides).await {
-                    Err(StoreError::Redis(error))
-                        if error.is_io_error() || error.code() == Some("LOADING") =>
-                    {
-                        sleep(self.start_period()).await;
-                        continue;
+            let mut pause = IDLE_PERIOD;
+            if (self.note)().is_some() || !overrides.is_empty() {
+                let Ok(own) = self.directory.own_options().await else { return };
+                let began_at = Instant::now();
+                let watched = self.watch(&own, &mut overrides).await;
+                match watched {
+                    Ok(()) => {}
+                    Err(error) if is_restarting(&error, began_at.elapsed()) => pause = self.start_period(),
+                    Err(error) => {
+                        failures += 1;
+                        // The sidecar may still have been looking for the right login.
+                        if failures == 2 {
+                            tracing::warn!(%error, "{UNPROTECTED}");
+                        }
                     }
-                    Err(error) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
-                        %error,
-                        "the sidecar can't protect this converted server; if it can't sync, stop it before a failover promotes it"
-                    ),
-                    _ => {}
                 }
             }
-            sleep(IDLE_PERIOD).await;
-        }
-    }
-
-    /// Waits until the server listens. Returns `None` if the login fails, which the readiness probe reports.
-    async fn connect(&self) -> Option<(Connection, ConnectOptions)> {
-        loop {
-            let own = self.directory.own_options().await.ok()?;
-            match Connection::open(&own).await {
-                Err(StoreError::Dial(_)) => sleep(self.start_period()).await,
-                server => return Some((server.ok()?, own)),
-            }
+            sleep(pause).await;
         }
     }
 
     /// Returns once the note is gone, and the server has its own settings again.
-    async fn watch(
-        &self,
-        mut server: Connection,
-        own: &ConnectOptions,
-        overrides: &mut Overrides,
-    ) -> Result<(), StoreError> {
+    async fn watch(&self, own: &ConnectOptions, overrides: &mut Overrides) -> Result<(), StoreError> {
+        let mut server = Connection::open(own).await?;
+        overrides.resume(&mut server, &[KEEPS_DATA, NEVER_PROMOTED]).await?;
         let mut unlinked_since = None;
         while let Some(note) = (self.note)() {
             let info = server.info().await?;
@@ -109,9 +96,8 @@ impl Shield<'_> {
                 unlinked_since = None;
             }
             for Override { name, value } in overrides.apply(&mut server, &protection).await? {
-                let file = note.file.display();
                 tracing::warn!(
-                    "this converted replica can't sync, so {name} is {value} until it can; to end that, delete {file}"
+                    "this converted replica can't sync, so {name} is {value} until it can; segue ready shows the reason"
                 );
             }
             sleep(POLL_PERIOD).await;
@@ -125,6 +111,16 @@ impl Shield<'_> {
 
     const fn start_period(&self) -> Duration {
         if self.sees_link { POLL_PERIOD } else { START_PERIOD }
+    }
+}
+
+/// A connection that is closed at once indicates another problem, such as TLS.
+fn is_restarting(error: &StoreError, connected_for: Duration) -> bool {
+    match error {
+        StoreError::Dial(_) => true,
+        StoreError::Redis(error) if error.is_io_error() => connected_for >= POLL_PERIOD,
+        StoreError::Redis(error) => error.code() == Some("LOADING"),
+        _ => false,
     }
 }
 
