@@ -15,7 +15,7 @@ use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
     Environment,
-    prepare::{self, Lock, MasterCheck, Predecessor, Start, stand_in},
+    prepare::{self, Lock, MasterCheck, Predecessor, Siblings, Start, stand_in},
 };
 use segue_ops::{Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
@@ -139,16 +139,19 @@ async fn make_fit(
     environment: Environment<'_>,
     progress: &Progress,
 ) -> Result<Lock, Failure> {
+    let working_dir = env::current_dir().unwrap_or_default();
+    let siblings = Siblings::of(&args.command, &working_dir, environment);
     let options = prepare::Options {
         dir: args.dir.clone(),
         program: args.program.clone(),
         command: args.command.clone(),
-        working_dir: env::current_dir().unwrap_or_default(),
+        working_dir,
         start,
         loss: loss.into(),
         modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
         master_check: master_check(environment),
+        siblings,
         predecessor: Predecessor::of(environment),
     };
     // The first process of a container ignores signals for which it has no handler.

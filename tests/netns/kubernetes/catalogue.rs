@@ -96,7 +96,14 @@ fn in_front_mode_a_rollback_without_translation_is_predicted_and_harmless() -> R
     expect_survey(&cluster, "-n front --to redis-7.0", 1, &["pod/redis-0: no sidecar is in front"])?;
 
     set.set_image("redis:7.0")?;
-    set.await_that("the first replica has failed to sync, keeps its key and can't be promoted", |set| {
+    set.await_that("the first replica waits with its files unchanged", |set| {
+        let log = set.kubectl("logs redis-2 -c segue-prepare")?;
+        Ok(log.contains("nothing translates") && !log.contains("originals"))
+    })?;
+
+    set.kubectl("set env statefulset/redis SEGUE_MASTER_CHECK=off")?;
+    set.kubectl("delete pod redis-2")?;
+    set.await_that("the replica has failed to sync, keeps its key and can't be promoted", |set| {
         let has_failed = set.kubectl("logs redis-2 -c redis")?.contains("Can't handle RDB format");
         let info = set.kubectl(&format!("exec redis-2 -c redis -- redis-cli -a {PASSWORD} info"))?;
         Ok(has_failed && info.contains("slave_priority:0") && info.contains("db0:keys=1,"))

@@ -108,6 +108,10 @@ fn patch(image: &str) -> Vec<Add> {
         object! { "name": "SEGUE_DATA_DIR", "value": DataDir },
         object! { "name": "SEGUE_METRICS_PORT", "value": MetricsPortText },
     ];
+    let settings = join![
+        settings,
+        choose(IsFront, list![object! { "name": "SEGUE_FRONT_PORT", "value": Port }], list![])
+    ];
     let like_server = |own: Term| {
         let shared = object! {
             "image": Image, "imagePullPolicy": PullPolicy, "workingDir": WorkingDir, "securityContext": Security,

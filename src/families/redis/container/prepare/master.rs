@@ -11,7 +11,7 @@ use segue_core::Release;
 use segue_family_redis::connection::Connection;
 use segue_store::driver::ConnectOptions;
 
-use super::{MasterCheck, observe::Target};
+use super::{MasterCheck, Siblings, observe::Target};
 use crate::{ServerCommand, ready};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -39,7 +39,12 @@ impl Master {
     }
 }
 
-pub(super) async fn examine(target: &Target) -> Master {
+pub(super) async fn examine(target: &Target, siblings: Option<&Siblings>) -> Master {
+    if let Some(siblings) = siblings
+        && let Some(danger) = siblings.danger(&target.release).await
+    {
+        return Master::Unreadable(danger);
+    }
     let Some(options) = options(&target.command) else { return Master::Irrelevant };
     examine_at(&options, &target.release).await
 }
@@ -79,22 +84,33 @@ fn options(command: &ServerCommand) -> Option<ConnectOptions> {
         password: Secret::new(password),
     });
     Some(ConnectOptions {
-        address: StoreAddress::from_parts(host, port)?,
         credentials,
         keys: if command.flag("tls-replication") == Some(true) { keys(command) } else { None },
+        ..plain(StoreAddress::from_parts(host, port)?)
+    })
+}
+
+pub(super) const fn plain(address: StoreAddress) -> ConnectOptions {
+    ConnectOptions {
+        address,
+        credentials: None,
+        keys: None,
         mark: None,
         limit: ANSWER_TIME_MAX,
         bytes_max: None,
-    })
+    }
 }
 
 fn keys(command: &ServerCommand) -> Option<Arc<Keys>> {
     let file = |option: &str| command.text(option).map(PathBuf::from);
-    let files = Files {
+    keys_in(Files {
         certificate: file("tls-client-cert-file").or_else(|| file("tls-cert-file"))?,
         key: file("tls-client-key-file").or_else(|| file("tls-key-file"))?,
         ca: file("tls-ca-cert-file")?,
-    };
+    })
+}
+
+pub(super) fn keys_in(files: Files) -> Option<Arc<Keys>> {
     Keys::read(TlsOptions { files, auth_clients: AuthClients::Yes, verify_name: false }).ok().map(Arc::new)
 }
 

@@ -13,6 +13,7 @@
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `master` | checks that a replica will be able to sync afterwards |
+//! | `siblings` | finds that master in front mode |
 //! | `predecessor` | knows whether a Deployment's previous pod may still be running |
 //! | `lock` | prevents a conversion while a server is running |
 
@@ -23,6 +24,7 @@ mod master;
 mod modules;
 mod observe;
 mod predecessor;
+mod siblings;
 pub mod stand_in;
 mod swap;
 
@@ -46,6 +48,7 @@ use lock::Waiting;
 pub(crate) use master::{Master, examine_at};
 use observe::Target;
 pub use predecessor::Predecessor;
+pub use siblings::Siblings;
 use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
@@ -69,6 +72,7 @@ pub struct Options {
     /// A hint for error messages that explains how to accept data loss in the current environment.
     pub how_to_accept: String,
     pub master_check: MasterCheck,
+    pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
 }
 
@@ -212,7 +216,7 @@ impl Preparation<'_> {
         if options.master_check == MasterCheck::Off || plan.conversions.is_empty() && earlier.is_none() {
             return Some(Master::Irrelevant);
         }
-        let master = master::examine(target).await;
+        let master = master::examine(target, options.siblings.as_ref()).await;
         if master.danger(options.master_check).is_none() {
             if master == Master::Readable
                 && let Some(earlier) = earlier
@@ -221,7 +225,9 @@ impl Preparation<'_> {
             }
             return Some(master);
         }
-        while let Some(danger) = master::examine(target).await.danger(options.master_check) {
+        while let Some(danger) =
+            master::examine(target, options.siblings.as_ref()).await.danger(options.master_check)
+        {
             waiting.explain_with(&format!("{danger}. To start anyway, set SEGUE_MASTER_CHECK=off"));
             tokio::time::sleep(MASTER_PERIOD).await;
         }
