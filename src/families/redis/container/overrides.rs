@@ -118,7 +118,8 @@ impl Overrides {
         wanted: &[Override],
     ) -> Result<(), StoreError> {
         let rewrites = count_rewrites(server).await?;
-        if self.rewrites.replace(rewrites).is_some_and(|before| rewrites <= before) {
+        if self.rewrites.is_some_and(|before| rewrites <= before) {
+            self.rewrites = Some(rewrites);
             return Ok(());
         }
         let mut transaction = redis::pipe();
@@ -130,7 +131,7 @@ impl Overrides {
         for Override { name, value } in wanted {
             transaction.add_command(set(name, value));
         }
-        // If the file can't be written, the other rewrite has failed too.
+        // If the file can't be written, the other rewrite has failed too. A lost connection fails the next query as well.
         let _unwritable = server.ask_all::<()>(&transaction).await;
         self.rewrites = Some(count_rewrites(server).await?);
         Ok(())

@@ -26,7 +26,7 @@ const NEVER_PROMOTED: Override = Override { name: "replica-priority", value: "0"
 /// Interval between attempts while the server starts. It is short because a replica requests its sync at once.
 const START_PERIOD: Duration = Duration::from_millis(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// Interval after an error, and between checks for a conversion. In Compose, the sidecar starts before that.
+/// Interval while nothing is urgent. In Compose, the conversion may even come after the sidecar's start.
 const IDLE_PERIOD: Duration = Duration::from_secs(3);
 const UNPROTECTED: &str = "the sidecar can't protect this converted server; if it can't sync, stop it before a failover promotes it";
 
@@ -43,20 +43,23 @@ impl Shield<'_> {
     /// Protects the server whenever its files have been converted.
     pub async fn keep(&self) {
         let mut overrides = Overrides::read(self.state_dir);
-        let mut failures = 0_u64;
+        let mut failures_in_a_row = 0_u64;
         loop {
             let mut pause = IDLE_PERIOD;
             if (self.note)().is_some() || !overrides.is_empty() {
                 let Ok(own) = self.directory.own_options().await else { return };
                 let began_at = Instant::now();
                 let watched = self.watch(&own, &mut overrides).await;
+                if began_at.elapsed() >= IDLE_PERIOD + own.limit {
+                    failures_in_a_row = 0;
+                }
                 match watched {
                     Ok(()) => {}
                     Err(error) if is_restarting(&error, began_at.elapsed()) => pause = self.start_period(),
                     Err(error) => {
-                        failures += 1;
+                        failures_in_a_row += 1;
                         // The sidecar may still have been looking for the right login.
-                        if failures == 2 {
+                        if failures_in_a_row == 2 {
                             tracing::warn!(%error, "{UNPROTECTED}");
                         }
                     }
@@ -97,10 +100,12 @@ impl Shield<'_> {
             }
             for Override { name, value } in overrides.apply(&mut server, &protection).await? {
                 tracing::warn!(
-                    "this converted replica can't sync, so {name} is {value} until it can; segue ready shows the reason"
+                    "this converted replica can't sync, so {name} is {value} until it can; if its master is gone for good, \
+                     REPLICAOF NO ONE promotes it with its outdated data"
                 );
             }
-            sleep(POLL_PERIOD).await;
+            let is_idle = self.sees_link && unlinked_since.is_none();
+            sleep(if is_idle { IDLE_PERIOD } else { POLL_PERIOD }).await;
         }
         overrides.apply(&mut server, &[]).await.map(drop)
     }
