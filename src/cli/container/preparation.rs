@@ -168,6 +168,8 @@ async fn make_fit(
 fn master_check(environment: Environment<'_>) -> MasterCheck {
     if is_off("SEGUE_MASTER_CHECK", environment) {
         MasterCheck::Off
+    } else if environment("SEGUE_FRONT_PORT").is_some() {
+        MasterCheck::Front
     } else if environment("SEGUE_POD").is_some() {
         MasterCheck::Lenient
     } else {

@@ -40,13 +40,16 @@ impl Master {
 }
 
 pub(super) async fn examine(target: &Target, siblings: Option<&Siblings>) -> Master {
-    if let Some(siblings) = siblings
-        && let Some(danger) = siblings.danger(&target.release).await
-    {
-        return Master::Unreadable(danger);
+    let among_siblings = match siblings {
+        Some(siblings) => siblings.examine(&target.release).await,
+        None => Master::Irrelevant,
+    };
+    match options(&target.command) {
+        Some(stated) if !matches!(among_siblings, Master::Unreadable(_)) => {
+            examine_at(&stated, &target.release).await
+        }
+        _ => among_siblings,
     }
-    let Some(options) = options(&target.command) else { return Master::Irrelevant };
-    examine_at(&options, &target.release).await
 }
 
 /// Finds out whether a replica that runs `own` could sync from this master.

@@ -57,8 +57,8 @@ const RELEASE_NOTE: &str = ".segue-release";
 /// Interval between queries of a master that a replica is waiting for.
 const MASTER_PERIOD: Duration = Duration::from_secs(1);
 const UNSEEN_MASTER: &str = "if Sentinel, a cluster or a start script makes this server a replica of the previous release, an \
-                             untranslated sync will empty it. In that case, change all images together, or add a sidecar as in \
-                             docs/compose.md, before any failover";
+                             untranslated sync will empty it. In that case, change all images together, or give every server \
+                             a sidecar, before any failover";
 
 /// Options for `segue prepare`. See the command's help for details.
 pub struct Options {
@@ -82,6 +82,8 @@ pub enum MasterCheck {
     Off,
     /// Only while the master is known to be unreadable. In a pod, the sidecar starts later and guards the link itself.
     Lenient,
+    /// The same in front mode, where the sidecar doesn't see the link.
+    Front,
     /// Until the master is known to be readable or translated.
     Strict,
 }
@@ -193,7 +195,7 @@ impl Preparation<'_> {
         let needs_note = !plan.conversions.is_empty() && master != Master::Readable;
         if needs_note
             && master == Master::Irrelevant
-            && options.master_check == MasterCheck::Strict
+            && matches!(options.master_check, MasterCheck::Front | MasterCheck::Strict)
             && options.start != Start::None
         {
             self.warn([UNSEEN_MASTER.to_owned()]);

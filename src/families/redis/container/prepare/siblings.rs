@@ -43,9 +43,12 @@ impl Siblings {
         Some(Self { service, own_ip, access: command.access(given, environment).ok()? })
     }
 
-    /// Returns the reason to wait, if one of the servers may be a master whose sync would empty a replica that runs `own`.
-    pub(super) async fn danger(&self, own: &Release) -> Option<String> {
-        let addresses = lookup_host((&*self.service, self.access.address.port())).await.ok()?;
+    /// Finds out whether a replica that runs `own` could sync from each of the servers that may be its master.
+    pub(super) async fn examine(&self, own: &Release) -> Master {
+        let mut found = Master::Irrelevant;
+        let Ok(addresses) = lookup_host((&*self.service, self.access.address.port())).await else {
+            return found;
+        };
         let keys = self.access.tls.clone().and_then(|entries| {
             let [certificate, key, ca, _auth_clients] = entries.map(|(_, value)| PathBuf::from(value));
             master::keys_in(Files { certificate, key, ca })
@@ -58,14 +61,17 @@ impl Siblings {
                 Ok(info) => info.is_master() && info.is_set("repl_backlog_active"),
                 Err(error) => !matches!(error, StoreError::Dial(_)),
             };
-            if may_be_master
-                && let Master::Unreadable(danger) | Master::Unknown(danger) =
-                    master::examine_at(&sibling, own).await
-            {
-                return Some(danger);
+            if !may_be_master {
+                continue;
+            }
+            match master::examine_at(&sibling, own).await {
+                // This server is running, so waiting for it can't block a cold start.
+                Master::Unreadable(danger) | Master::Unknown(danger) => return Master::Unreadable(danger),
+                // It isn't certain to be this server's master, so even a readable one doesn't end the protection.
+                _ => found = Master::Translated,
             }
         }
-        None
+        found
     }
 
     async fn log_in(&self, mut sibling: ConnectOptions) -> ConnectOptions {
