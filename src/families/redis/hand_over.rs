@@ -225,8 +225,14 @@ impl HandOver<'_> {
 
     /// Has the other replicas save their new master in their config files.
     async fn save_replicas(&self, replicas: &[(StoreAddress, Info)], master: &StoreAddress) {
-        for (address, _) in replicas {
+        for (address, info) in replicas {
             if same_address(address, master).await {
+                if info.get("config_file").is_some_and(|file| !file.is_empty()) {
+                    (self.progress)(Event::Step(format!(
+                        "CONFIG REWRITE changes only the main config file: if {master} gets a fixed replicaof from its command line or \
+                         an include, remove it, or that server will start as a replica again"
+                    )));
+                }
                 continue;
             }
             let rewritten = async {
