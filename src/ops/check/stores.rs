@@ -78,7 +78,7 @@ pub async fn check(
         match status {
             Ok(status) => {
                 check_status(servers, &store, &status, &seen, findings);
-                run_ids.extend(status.run_id.map(|run_id| (store.address, run_id)));
+                run_ids.insert(store.address, status.run_id);
                 is_watched |= check_survey(config, &*driver, &store, wording, findings).await;
             }
             Err(error) => {
@@ -159,7 +159,7 @@ async fn check_buses(config: &Config, findings: &mut Findings) {
 async fn check_dials(
     config: &Config,
     servers: &Servers,
-    run_ids: &HashMap<&StoreAddress, String>,
+    run_ids: &HashMap<&StoreAddress, Option<String>>,
     findings: &mut Findings,
 ) -> Result<(), Error> {
     // The sidecar passes the login on to the server.
@@ -179,10 +179,20 @@ async fn check_dials(
             None
         } else {
             match driver.status_of(dial).await {
+                Err(error) if !run_ids.contains_key(&peer.store) => {
+                    findings.unchecked(
+                        &list::DIAL,
+                        id,
+                        Outcome::Note,
+                        error,
+                        "check again once its server answers",
+                    );
+                    continue;
+                }
                 Err(error) => Some(format!("no server answers through the sidecar of {id}: {error}")),
                 Ok(status) => {
-                    let is_other =
-                        run_ids.get(&peer.store).zip(status.run_id).is_some_and(|(own, found)| *own != found);
+                    let expected = run_ids.get(&peer.store).and_then(Option::as_ref);
+                    let is_other = expected.zip(status.run_id).is_some_and(|(own, found)| *own != found);
                     is_other.then(|| {
                         format!("{dial} leads to another server than the one of {id} at {}", peer.store)
                     })
