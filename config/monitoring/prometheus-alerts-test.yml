@@ -434,5 +434,5 @@ tests:
           - exp_labels: { severity: warning, instance: n1 }
             exp_annotations:
               summary: "n1: the server rejects the sidecar's password"
-              description: "No upgrade can proceed. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
+              description: "No upgrade can proceed, and a link to the master may miss a failover. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
               runbook: "docs/troubleshooting.md#segueloginrejected"

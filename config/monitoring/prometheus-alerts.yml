@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: the server rejects the sidecar's password"
-          description: "No upgrade can proceed. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
+          description: "No upgrade can proceed, and a link to the master may miss a failover. Run `segue deploy` again, or update password_file on every node and reload the sidecars. In a pod, set SEGUE_PASSWORD."
           runbook: "docs/troubleshooting.md#segueloginrejected"
 
       - alert: SegueNoWritableMaster

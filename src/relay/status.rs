@@ -10,6 +10,7 @@ use segue_api::{
     CertificateStatus, ConfigStatus, LimitStatus, LinkStatus, NodeStatus, Status, TranslationStatus,
 };
 use segue_base::{net::rlimit, tls::Validity};
+use segue_config::LinkTarget;
 use segue_core::{PeerName, Release, Verdict};
 
 use super::{
@@ -67,7 +68,7 @@ pub fn status(context: &RelayContext) -> Status {
                 .warnings
                 .iter()
                 .map(ToString::to_string)
-                .chain(context.directory.login_problem())
+                .chain(login_warning(context))
                 .collect(),
             ..context.config_status().clone()
         },
@@ -78,6 +79,16 @@ pub fn status(context: &RelayContext) -> Status {
         refusals: context.sessions.refusals.recent(),
         certificates: certificates(context),
     }
+}
+
+fn login_warning(context: &RelayContext) -> Option<String> {
+    let mut warning = context.directory.login_problem()?;
+    if context.config().links.iter().any(|link| link.to == LinkTarget::Master) {
+        warning.push_str(
+            "; until then, its link to the master may miss a failover, and writes through it may be lost",
+        );
+    }
+    Some(warning)
 }
 
 fn certificates(context: &RelayContext) -> Vec<CertificateStatus> {
