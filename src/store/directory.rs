@@ -252,6 +252,7 @@ impl NodeDirectory {
     }
 
     /// Returns the peers whose servers are at this IP address.
+    #[doc(hidden)]
     pub fn peers_at(&self, ip: IpAddr) -> Vec<PeerName> {
         let nodes = self.nodes.load();
         let found = nodes.peers.iter().filter(|peer| self.hosts.is_at(peer.store.host(), ip));
