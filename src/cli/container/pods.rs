@@ -1,7 +1,5 @@
 //! `segue pods`, and the hidden `describe-pod` command that it runs in each sidecar container.
 
-use std::{fs, path::PathBuf};
-
 use clap::Args;
 use segue_config::KnownProtocol;
 use segue_container::survey::{
@@ -13,7 +11,7 @@ use segue_ops::Error;
 use segue_redis::{Redis, releases};
 use serde_json::json;
 
-use super::{TargetArgs, load, server::PREPARED_DIR};
+use super::{TargetArgs, load, server::prepared_dir};
 use crate::cli::{
     Failure, print, progress,
     table::{Align, escape_control, table},
@@ -127,7 +125,7 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
     let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let redis: &dyn Protocol = &Redis;
     let (config, directory, _state) = load(&args.target, &[KnownProtocol::from(redis)], &environment)?;
-    let prepared_dir = fs::read_to_string(config.state.dir.join(PREPARED_DIR)).ok().map(PathBuf::from);
+    let prepared_dir = prepared_dir(&config.state.dir);
     let modules: Vec<_> = args.release.modules.iter().filter(|name| !name.is_empty()).cloned().collect();
     let question = args.release.to.as_ref().map(|to| Question {
         to,

@@ -76,7 +76,12 @@ pub(super) fn loss_or_default(environment: Environment<'_>, progress: &Progress)
 
 /// Returns the note of a conversion in the data directory of the sidecar that has this state directory.
 pub(crate) fn converted(state_dir: &Path) -> Option<Converted> {
-    Converted::find(fs::read_to_string(state_dir.join(PREPARED_DIR)).ok()?.as_ref())
+    Converted::find(&prepared_dir(state_dir)?)
+}
+
+/// Returns the data directory of the sidecar's server, if the sidecar has access to it.
+pub(super) fn prepared_dir(state_dir: &Path) -> Option<PathBuf> {
+    fs::read_to_string(state_dir.join(PREPARED_DIR)).ok().map(PathBuf::from)
 }
 
 impl ServerArgs {

@@ -23,7 +23,7 @@ use segue_store::directory::NodeDirectory;
 use tokio::sync::Mutex;
 use toml::{Table, Value};
 
-use super::server::{PodArgs, converted, link, set_login, write};
+use super::server::{PodArgs, converted, link, prepared_dir, set_login, write};
 use crate::cli::{Failure, store_access};
 
 /// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
@@ -53,11 +53,12 @@ pub(super) fn start(
             let listener = Front { live: &live, address, closed, is_open: false };
             front::keep(&live.directory, &state_dir, listener).await;
         };
+        let data_dir = prepared_dir(&state_dir);
         let shield = Shield {
             directory: &live.directory,
             state_dir: &state_dir,
             sees_link: front_address.is_none(),
-            note: &|| converted(&state_dir),
+            data_dir: data_dir.as_deref(),
         };
         let rest = async {
             let Some(environment) = environment else { return };

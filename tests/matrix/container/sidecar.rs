@@ -197,7 +197,7 @@ fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Re
     let originals = dir.path().join("data/segue-originals-1");
     fs::create_dir_all(&originals)?;
     fs::write(originals.join("segue-converted.json"), r#"{"release":"redis-7.0","has_served":false}"#)?;
-    let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
+    let mut pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
     let has_settings = |pod: &Pod, expected: [&str; 2]| {
         let get =
             |name| command!("CONFIG", "GET", name).query::<[String; 2]>(&mut pod.server.client().ok()?).ok();
@@ -226,6 +226,14 @@ fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Re
             wait_for(SYNC_TIME_MAX, || Ok(command!("DBSIZE").query::<u8>(&mut replica.client()?).ok()))?;
         assert_eq!(keys, Some(expected));
     }
+
+    // The config file is rewritten while the sidecar is down, and the next one has no state.
+    pod.sidecar.kill()?;
+    command!("CONFIG", "REWRITE").exec(&mut pod.server.client()?)?;
+    ensure!(pod.read("redis.conf").contains("replica-priority 0"));
+    fs::remove_dir_all(pod.dir.path().join("state"))?;
+    pod.sidecar = start_sidecar(&pod.dir, &pod.server, pod.metrics_port)?;
+    pod.await_that("the config is repaired", |pod| !pod.read("redis.conf").contains("replica-priority 0"))?;
 
     let readable = super::start("redis-7.0")?;
     pod.server.replicate_from(readable.port())?;

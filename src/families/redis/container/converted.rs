@@ -31,15 +31,19 @@ struct Stored {
     has_served: bool,
 }
 
+/// Returns the directories with original files in a data directory.
+pub(crate) fn originals_in(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let originals = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ORIGINALS));
+    originals.map(|entry| entry.path()).collect()
+}
+
 impl Converted {
     /// Reads the note in a data directory, if there is one.
     #[must_use]
     pub fn find(dir: &Path) -> Option<Self> {
-        let entries = fs::read_dir(dir).ok()?.flatten();
-        let mut originals =
-            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ORIGINALS));
-        originals.find_map(|entry| {
-            let file = entry.path().join(FILE);
+        originals_in(dir).into_iter().find_map(|originals| {
+            let file = originals.join(FILE);
             let Stored { release, has_served } = atomic_file::read_json(&file).ok()??;
             Some(Self { file, release: release.parse().ok()?, has_served })
         })

@@ -13,7 +13,10 @@ use segue_family_redis::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The file in the state directory that has the original values, for the sidecar's next process.
+use crate::converted::originals_in;
+
+/// The file that has the original values, for the sidecar's next process. It is in the state directory, with a copy on the volume,
+/// because a config file there outlives the pod.
 const FILE: &str = "overridden-settings.json";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub struct Override {
 pub struct Overrides {
     #[serde(skip)]
     state_dir: PathBuf,
+    #[serde(skip)]
+    data_dir: Option<PathBuf>,
     originals: BTreeMap<String, String>,
     /// The run ID of the server process.
     run: String,
@@ -34,18 +39,19 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    pub fn read(state_dir: &Path) -> Self {
+    pub fn read(state_dir: &Path, data_dir: Option<&Path>) -> Self {
         let advice = "restart the server to restore its settings, and delete the file";
-        let saved = atomic_file::read_json_or_log(&state_dir.join(FILE), advice).unwrap_or_default();
-        Self { state_dir: state_dir.to_owned(), ..saved }
+        let mut dirs = [state_dir.to_owned()].into_iter().chain(data_dir.into_iter().flat_map(originals_in));
+        let saved = dirs.find_map(|dir| atomic_file::read_json_or_log(&dir.join(FILE), advice));
+        Self {
+            state_dir: state_dir.to_owned(),
+            data_dir: data_dir.map(Path::to_owned),
+            ..saved.unwrap_or_default()
+        }
     }
 
     pub fn is_empty(&self) -> bool {
         self.originals.is_empty()
-    }
-
-    pub fn contains(&self, setting: Override) -> bool {
-        self.originals.contains_key(setting.name)
     }
 
     /// Continues on a new connection. If the server has restarted and still has an override, that was saved in its config file.
@@ -56,14 +62,17 @@ impl Overrides {
         }
         self.rewrites = Some(0);
         for setting in possible {
-            if self.contains(*setting)
-                && server.setting(setting.name).await?.as_deref() == Some(setting.value)
-            {
+            if !self.originals.contains_key(setting.name) {
+                continue;
+            }
+            if server.setting(setting.name).await?.as_deref() == Some(setting.value) {
                 self.rewrites = None;
+            } else {
+                self.originals.remove(setting.name);
             }
         }
         self.run = run;
-        Ok(())
+        self.save()
     }
 
     /// Puts exactly the `wanted` overrides into effect, and returns those that weren't.
@@ -138,6 +147,14 @@ impl Overrides {
     }
 
     fn save(&self) -> Result<(), StoreError> {
+        for dir in self.data_dir.as_deref().into_iter().flat_map(originals_in) {
+            let copy = dir.join(FILE);
+            if self.is_empty() {
+                let _read_only = atomic_file::remove(&copy);
+            } else if let Err(error) = atomic_file::write_json(&dir, &copy, self) {
+                tracing::warn!(%error, "if this container is replaced before its replica syncs, check replica-priority in the server's config file");
+            }
+        }
         Ok(atomic_file::write_json(&self.state_dir, &self.state_dir.join(FILE), self)?)
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps a converted replica that can't sync from being emptied or promoted. Without the conversion, it wouldn't be running.
+//! Keeps a converted replica that hasn't synced from being emptied or promoted. Without the conversion, it wouldn't be running.
 //!
 //! * A replica flushes its data before it finds that it can't read its master's snapshot, unless `repl-diskless-load` is `swapdb`.
 //!   That needs memory for two data sets, so it is set only while a sync may be unreadable and the sidecar can't refuse the link.
@@ -35,18 +35,18 @@ pub struct Shield<'a> {
     pub state_dir: &'a Path,
     /// Whether the server's link to its master passes through this sidecar, which it doesn't in front mode.
     pub sees_link: bool,
-    /// Reads the note of the conversion.
-    pub note: &'a dyn Fn() -> Option<Converted>,
+    /// The directory that `prepare` converts, if it is known.
+    pub data_dir: Option<&'a Path>,
 }
 
 impl Shield<'_> {
     /// Protects the server whenever its files have been converted.
     pub async fn keep(&self) {
-        let mut overrides = Overrides::read(self.state_dir);
+        let mut overrides = Overrides::read(self.state_dir, self.data_dir);
         let mut failures_in_a_row = 0_u64;
         loop {
             let mut pause = IDLE_PERIOD;
-            if (self.note)().is_some() || !overrides.is_empty() {
+            if self.note().is_some() || !overrides.is_empty() {
                 let Ok(own) = self.directory.own_options().await else { return };
                 let began_at = Instant::now();
                 let watched = self.watch(&own, &mut overrides).await;
@@ -73,41 +73,43 @@ impl Shield<'_> {
     async fn watch(&self, own: &ConnectOptions, overrides: &mut Overrides) -> Result<(), StoreError> {
         let mut server = Connection::open(own).await?;
         overrides.resume(&mut server, &[KEEPS_DATA, NEVER_PROMOTED]).await?;
-        let mut unlinked_since = None;
-        while let Some(note) = (self.note)() {
+        let mut is_unlinked = false;
+        while let Some(note) = self.note() {
             let info = server.info().await?;
             // A server doesn't accept these settings while it loads.
             if info.is_set("loading") || info.is_set("async_loading") {
-                sleep(if unlinked_since.is_none() { self.start_period() } else { POLL_PERIOD }).await;
+                sleep(if is_unlinked { POLL_PERIOD } else { self.start_period() }).await;
                 continue;
             }
             let mut protection = Vec::new();
             if let Some(address) = awaited_master(&info) {
                 // The sync may arrive before the master's answer.
-                if unlinked_since.is_none() && !self.sees_link {
+                if !is_unlinked && !self.sees_link {
                     overrides.impose(&mut server, KEEPS_DATA).await?;
                 }
-                let is_late = unlinked_since.get_or_insert_with(Instant::now).elapsed() >= ready::MASTER_WAIT;
-                let was_barred = overrides.contains(NEVER_PROMOTED);
+                is_unlinked = true;
                 let unlinked = Unlinked {
                     master: self.examine(&ConnectOptions { address, ..own.clone() }, &note).await,
                     is_outdated: !note.has_served && has_never_linked(&info),
-                    is_stalled: was_barred || is_late && !info.is_set("master_sync_in_progress"),
                 };
                 protection = unlinked.protection();
             } else {
-                unlinked_since = None;
+                is_unlinked = false;
             }
             for Override { name, value } in overrides.apply(&mut server, &protection).await? {
                 tracing::warn!(
-                    "this converted replica can't sync, so {name} is {value} until it can; if its master is gone for good, \
+                    "this converted replica is not in sync, so {name} is {value} until it is; if its master is gone for good, \
                      REPLICAOF NO ONE promotes it with its outdated data"
                 );
             }
-            let is_idle = self.sees_link && unlinked_since.is_none();
+            let is_idle = self.sees_link && note.has_served && !is_unlinked;
             sleep(if is_idle { IDLE_PERIOD } else { POLL_PERIOD }).await;
         }
         overrides.apply(&mut server, &[]).await.map(drop)
+    }
+
+    fn note(&self) -> Option<Converted> {
+        Converted::find(self.data_dir?)
     }
 
     async fn examine(&self, master: &ConnectOptions, note: &Converted) -> Master {
@@ -139,8 +141,6 @@ struct Unlinked {
     master: Master,
     /// Whether its data is still that of the conversion.
     is_outdated: bool,
-    /// Whether it has been trying to sync for longer than is normal.
-    is_stalled: bool,
 }
 
 impl Unlinked {
@@ -149,7 +149,7 @@ impl Unlinked {
         if matches!(self.master, Master::Unreadable(_) | Master::Unknown(_)) {
             needed.push(KEEPS_DATA);
         }
-        if self.is_outdated && (self.is_stalled || matches!(self.master, Master::Unreadable(_))) {
+        if self.is_outdated {
             needed.push(NEVER_PROMOTED);
         }
         needed
@@ -167,17 +167,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_replica_that_is_stuck_with_its_converted_data_is_barred_from_a_failover() {
-        let protection =
-            |master, is_outdated, is_stalled| Unlinked { master, is_outdated, is_stalled }.protection();
-        assert_eq!(protection(Master::Translated, true, false), []);
-        assert_eq!(protection(Master::Translated, true, true), [NEVER_PROMOTED]);
-        assert_eq!(protection(Master::Unreadable(String::new()), true, false), [KEEPS_DATA, NEVER_PROMOTED]);
-        assert_eq!(
-            protection(Master::Unknown(String::new()), false, true),
-            [KEEPS_DATA],
-            "its master has failed"
-        );
+    fn a_replica_is_barred_from_a_failover_for_as_long_as_it_has_only_its_converted_data() {
+        let protection = |master, is_outdated| Unlinked { master, is_outdated }.protection();
+        assert_eq!(protection(Master::Translated, false), []);
+        assert_eq!(protection(Master::Translated, true), [NEVER_PROMOTED]);
+        assert_eq!(protection(Master::Unreadable(String::new()), true), [KEEPS_DATA, NEVER_PROMOTED]);
+        assert_eq!(protection(Master::Unknown(String::new()), false), [KEEPS_DATA], "its master has failed");
     }
 
     #[test]
