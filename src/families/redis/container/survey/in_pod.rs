@@ -28,6 +28,8 @@ pub struct State {
     pub in_sync: bool,
     /// The replication ID. Servers that share one hold the same data set.
     pub replication_id: String,
+    #[serde(default)]
+    pub has_replicas: bool,
     /// Whether a sidecar listens at the server's address. Only a sidecar from 0.5 on reports that.
     pub has_sidecar_in_front: Option<bool>,
 }
@@ -41,6 +43,7 @@ impl State {
             release: format!("{}-{}", version.store, version.version),
             in_sync: status.is_master || status.link_up,
             replication_id: info.replication_id().unwrap_or_default().to_owned(),
+            has_replicas: info.is_set("connected_slaves"),
             has_sidecar_in_front: None,
         })
     }
