@@ -21,15 +21,17 @@ pub enum Found {
     Refused(String),
 }
 
+impl From<Login> for Credentials {
+    fn from(Login { user, password }: Login) -> Self {
+        Self { username: user, password_file: PathBuf::new(), password }
+    }
+}
+
 /// Tries each set of credentials in order, and finally tries connecting without any.
 pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
     let mut first_error = None;
     for login in logins.iter().map(Some).chain([None]) {
-        let credentials = login.cloned().map(|Login { user, password }| Credentials {
-            username: user,
-            password_file: PathBuf::new(),
-            password,
-        });
+        let credentials = login.cloned().map(Credentials::from);
         let options = ConnectOptions { credentials, ..own.clone() };
         match read(&options).await {
             Ok(_) => return Found::Accepted(login.cloned()),

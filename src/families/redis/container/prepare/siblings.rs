@@ -18,7 +18,7 @@ use tokio::net::lookup_host;
 
 use super::master::{self, Master};
 use crate::{
-    Access, Environment, Given, Login, ServerCommand,
+    Access, Environment, Given, ServerCommand,
     login::{self, Found},
     ready,
 };
@@ -75,11 +75,8 @@ impl Siblings {
     }
 
     async fn log_in(&self, mut sibling: ConnectOptions) -> ConnectOptions {
-        if let Found::Accepted(Some(Login { user, password })) =
-            login::find(&sibling, &self.access.logins).await
-        {
-            sibling.credentials =
-                Some(Credentials { username: user, password_file: PathBuf::new(), password });
+        if let Found::Accepted(login) = login::find(&sibling, &self.access.logins).await {
+            sibling.credentials = login.map(Credentials::from);
         }
         sibling
     }
