@@ -36,10 +36,15 @@ pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Che
 
     let mut verdicts: Vec<_> = notes.iter().map(|note| Verdict::warning(note, NO_ACTION)).collect();
     if obstacles.is_empty() {
-        verdicts.push(Verdict::Passed(describe_roles(&roles)));
+        let is_untried = roles.peers.is_empty() && server.is_group_partial;
+        verdicts.push(if is_untried { without_peers() } else { Verdict::Passed(describe_roles(&roles)) });
     }
     verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
     Ok(verdicts)
+}
+
+fn without_peers() -> Verdict {
+    Verdict::Unknown(Cause::Family(Code::GateNode, "it depends on a server that doesn't answer".to_owned()))
 }
 
 /// States what the readiness check has covered.
@@ -69,6 +74,9 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
         |own: WriteQuorum| Quorum::without(WriteQuorum { good: own.good.max(replicas), ..own }, leaving);
     let quorum = driver.write_quorum(None).await.map(planned);
     let Some(cause) = guard::shortfall(&subject.config.node.id, &quorum) else { return Ok(Vec::new()) };
+    if server.is_group_partial {
+        return Ok(vec![without_peers()]);
+    }
 
     let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
     let remedy = format!(

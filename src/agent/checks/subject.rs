@@ -30,6 +30,8 @@ pub struct Server<'a> {
     pub is_watched: bool,
     /// The nodes of its shard or replication group.
     pub group: Vec<PeerName>,
+    /// Whether a peer may be missing from that group because its server didn't answer.
+    pub is_group_partial: bool,
     pub master: Option<PeerName>,
     /// Whether that master is restarted in place.
     pub master_keeps_role: bool,
@@ -84,6 +86,7 @@ impl<'a> Server<'a> {
             status,
             has_shards: topology.has_shards(),
             is_watched: false,
+            is_group_partial: false,
             group: group.cloned().collect(),
             master: topology.master_of(node).cloned(),
             master_keeps_role: outline.master_keeps_role,

@@ -73,7 +73,8 @@ impl Layout {
             master_keeps_role: strategy.master_restart.is_some(),
         };
         let planned = Server::in_outline(&outline, &config.node.id, driver, own);
-        Server { has_shards: self.shards.is_some(), is_watched: self.is_watched, ..planned }
+        let is_group_partial = self.seen.len() <= config.peers.len();
+        Server { has_shards: self.shards.is_some(), is_watched: self.is_watched, is_group_partial, ..planned }
     }
 
     fn chained(&self, topology: &Topology) -> BTreeSet<&PeerName> {

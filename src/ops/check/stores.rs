@@ -123,7 +123,13 @@ pub async fn check(
 fn seen(config: &Config, servers: &Servers, store: &Server<'_>, status: &StoreStatus) -> Seen {
     let release =
         servers.protocol.as_deref().and_then(|protocol| protocol.recognize(&status.store, &status.version));
-    let source = status.follows.as_ref().and_then(|source| segue_agent::node_at(config, source));
+    // A loopback address means something else on each host.
+    let is_on_own_host = store.address.is_loopback() || *store.node == *config.node.id;
+    let source = status
+        .follows
+        .as_ref()
+        .filter(|source| is_on_own_host || !source.is_loopback())
+        .and_then(|source| segue_agent::node_at(config, source));
     Seen { node: store.node.into(), release, is_master: status.is_master, is_linked: status.link_up, source }
 }
 
@@ -233,13 +239,14 @@ async fn check_cluster(
     };
     let node = &*config.node.id;
     match found {
-        Ok(0) => return None,
+        Ok(shards) if shards.is_empty() => return None,
         Ok(shards) => {
             findings.ok(
                 &list::SHARDS,
                 node,
-                format_args!("the cluster is healthy; number of shards: {shards}"),
+                format_args!("the cluster is healthy; number of shards: {}", shards.len()),
             );
+            return Some(shards);
         }
         Err(why) if !is_complete => {
             findings.unchecked(&list::SHARDS, node, Outcome::Note, why, "check again once all servers answer")
@@ -249,15 +256,15 @@ async fn check_cluster(
     Some(cluster.shards(&nodes).await.unwrap_or_default())
 }
 
-/// Checks the cluster's health once, and returns its number of shards, or 0 if the deployment is not sharded.
+/// Checks the cluster's health once, and returns its shards, or none if the deployment is not sharded.
 async fn try_cluster(
     cluster: &dyn ClusterDriver,
     nodes: &[ClusterNode],
     lag_bytes_max: u64,
-) -> Result<usize, String> {
+) -> Result<Vec<Shard>, String> {
     let shards = cluster.shards(nodes).await.map_err(|error| error.to_string())?;
     if shards.is_empty() {
-        return Ok(0);
+        return Ok(shards);
     }
     let limits = ClusterLimits { nodes: nodes.len(), away: 0, lag_bytes_max };
     cluster.check(nodes, limits).await.map_err(|error| error.to_string())?;
@@ -265,7 +272,7 @@ async fn try_cluster(
         |name: &PeerName| shards.iter().any(|shard| shard.master == *name || shard.replicas.contains(name));
     match nodes.iter().find(|(name, _)| !is_placed(name)) {
         Some((outside, _)) => Err(format!("{outside} belongs to no shard: {}", cluster.join_remedy())),
-        None => Ok(shards.len()),
+        None => Ok(shards),
     }
 }
 
