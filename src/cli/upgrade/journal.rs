@@ -55,6 +55,8 @@ struct Running {
 struct Absence {
     stopped_at_ms: u64,
     caught_up_at_ms: Option<u64>,
+    /// Whether the server may have served for a part of that time, as it does while its stop waits.
+    is_upper_bound: bool,
 }
 
 impl Absence {
@@ -172,7 +174,7 @@ impl Narrator {
         let Running { began_at_ms, stopped_at_ms, output, last_wait, .. } =
             self.running.remove(&node).unwrap_or_default();
         let took_ms = began_at_ms.map_or(0, |began| at_ms.saturating_sub(began));
-        if let Some(why) = last_wait
+        if let Some(why) = &last_wait
             && took_ms > NORMAL_WAIT_MS_MAX
         {
             emit(Topic::Detail, format!("{} waited for {}: {why}", step.label(), seconds(took_ms / 1000)));
@@ -184,14 +186,23 @@ impl Narrator {
             Step::Notify => {
                 // Sidecars before 0.4 don't report the release.
                 let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
-                let away_ms = self.absences.remove(&node).map(|absence| absence.duration_ms(at_ms));
-                *self.absent_ms.entry(node).or_default() += away_ms.unwrap_or_default();
-                let away = away_ms.map(|ms| format!(" after {}", seconds(ms.div_ceil(1000))));
-                emit(Topic::Progress, format!("{state}, back in service{}", away.unwrap_or_default()));
+                let mut text = format!("{state}, back in service");
+                if let Some(absence) = self.absences.remove(&node) {
+                    let away_ms = absence.duration_ms(at_ms);
+                    *self.absent_ms.entry(node).or_default() += away_ms;
+                    let bound = if absence.is_upper_bound { "at most " } else { "" };
+                    text += &format!(" after {bound}{}", seconds(away_ms.div_ceil(1000)));
+                }
+                emit(Topic::Progress, text);
             }
             Step::Stop => {
+                let is_upper_bound = stopped_at_ms.is_none() && last_wait.is_some() && took_ms >= 1000;
                 let stopped_at_ms = stopped_at_ms.or(began_at_ms).unwrap_or(at_ms);
-                self.absences.entry(node).or_insert(Absence { stopped_at_ms, caught_up_at_ms: None });
+                self.absences.entry(node).or_insert(Absence {
+                    stopped_at_ms,
+                    caught_up_at_ms: None,
+                    is_upper_bound,
+                });
                 self.emit_output(step, output, emit);
             }
             Step::CatchUp => {
@@ -383,5 +394,12 @@ pub(super) mod tests {
                 (Topic::Detail, "install failed again for the same reason".to_owned())
             ]
         );
+    }
+
+    #[test]
+    fn without_the_moment_of_the_stop_the_time_is_an_upper_bound() {
+        let lines =
+            [(0, "stop begins"), (1, "stop waits: saving"), (8000, "stop is done"), (9000, "notify is done")];
+        assert_eq!(narrated(&lines)[0].1, "has restarted, back in service after at most 9s");
     }
 }

@@ -165,16 +165,21 @@ impl Record {
             let current = self.status.nodes.iter().find(|current| current.id == node.id);
             let role = current.map_or("unknown", |current| render::role(current.role));
             let away = node.steps.iter().filter(|done| AWAY.iter().any(|step| step.label() == done.step));
-            // The steps omit failed attempts, and a long journal has lost its first lines.
             let steps_ms: u64 = away.map(|done| done.took_ms).sum();
-            let away_ms = steps_ms.max(absent_ms.get(&node.id).copied().unwrap_or_default());
+            let journalled_ms = absent_ms.get(&node.id).copied().unwrap_or_default();
+            let time_away = if steps_ms == 0 || self.has_each_stop_of(node) && journalled_ms > 0 {
+                duration(journalled_ms)
+            } else {
+                // The steps include the wait before a stop, and only the journal has failed attempts.
+                format!("{} with waits", duration(steps_ms.max(journalled_ms)))
+            };
             [
                 hosts.label(&node.id),
                 known(node.store.as_ref()),
                 role.to_owned(),
                 known(before),
                 known(after),
-                duration(away_ms),
+                time_away,
                 node.sidecar.clone(),
             ]
         };
@@ -182,6 +187,16 @@ impl Record {
             ["Node", "Server", "Role now", "Before", "After", "Out of service", "Segue"],
             self.report.nodes.iter().map(row),
         )
+    }
+
+    /// Returns whether the journal shows when the node's server really stopped. Older sidecars don't record that, and a long
+    /// journal has lost its first lines.
+    fn has_each_stop_of(&self, node: &NodeRecord) -> bool {
+        let stops = node.steps.iter().filter(|done| done.step == Step::Stop.label()).count();
+        let is_stop = |(line, meaning): &TypedLine<'_>| {
+            line.node.as_ref() == Some(&node.id) && *meaning == Line::Begins(Step::Stop)
+        };
+        self.status.facts.is_some() && self.lines().filter(is_stop).count() >= stops
     }
 
     fn checks(&self) -> String {
