@@ -33,6 +33,7 @@ use crate::{
     handshake::{self, Announced, CommandKind},
     releases::Pair,
     resp::Command,
+    words::{self, AfterQuote},
 };
 
 impl RedisSession {
@@ -79,9 +80,11 @@ impl RedisSession {
         }
     }
 
-    /// Returns whether the input could be an inline `SYNC` or `PSYNC` that the session must intercept.
+    /// Returns whether the input could be an inline command that the session must see: a step of a replica's handshake, or a
+    /// request for data that may need translation.
     pub(super) fn may_be_inline_request(&self, input: &[u8]) -> bool {
-        (self.may_be_replica() || self.pinned_for_reader().is_some()) && begins_request(input)
+        let is_translated = self.may_be_replica() || self.pinned_for_reader().is_some();
+        begins_with_any(&STEPS, input) || is_translated && begins_with_any(&REQUESTS, input)
     }
 
     /// Forwards a tool's `SYNC` to the master and prepares to rewrite the snapshot.
@@ -103,12 +106,13 @@ pub(super) fn may_precede_sync(name: &[u8]) -> bool {
 }
 
 const REQUESTS: [&[u8]; 2] = [b"SYNC", b"PSYNC"];
+const STEPS: [&[u8]; 3] = [b"PING", b"AUTH", b"REPLCONF"];
 
-/// Returns whether the first word is `SYNC` or `PSYNC`, or an incomplete prefix of either.
-fn begins_request(input: &[u8]) -> bool {
+/// Returns whether the first word is one of these commands, or an incomplete prefix of one.
+fn begins_with_any(commands: &[&[u8]], input: &[u8]) -> bool {
     let input = input.trim_ascii_start();
     let word = input.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-    REQUESTS.iter().any(|request| {
+    commands.iter().any(|request| {
         let begin = if word.len() == input.len() { request.get(..word.len()) } else { Some(*request) };
         begin.is_some_and(|begin| begin.eq_ignore_ascii_case(word))
     })
@@ -118,8 +122,9 @@ fn begins_request(input: &[u8]) -> bool {
 pub(super) fn take_inline(input: &mut BytesMut) -> Option<(Bytes, Command)> {
     let end = input.iter().position(|&byte| byte == b'\n')?;
     let raw = input.split_to(end + 1).freeze();
-    let words = raw.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-    let command = words.map(|word| raw.slice_ref(word)).collect();
+    // The server rejects a line with unbalanced quotes itself.
+    let words = words::split(&raw, AfterQuote::WordContinues).unwrap_or_default();
+    let command = words.into_iter().map(Bytes::from).collect();
     Some((raw, command))
 }
 
@@ -130,10 +135,10 @@ mod tests {
     #[test]
     fn an_inline_request_is_recognized_from_its_first_byte() {
         for input in ["S", "sy", "SYNC", "SYNC\r\n", " sync \n", "P", "psync ? -1\r\n"] {
-            assert!(begins_request(input.as_bytes()), "{input}");
+            assert!(begins_with_any(&REQUESTS, input.as_bytes()), "{input}");
         }
         for input in ["SET k v\r\n", "SYNCH", "SY\r\n", "PING\r\n", "\x16\x03\x01"] {
-            assert!(!begins_request(input.as_bytes()), "{input}");
+            assert!(!begins_with_any(&REQUESTS, input.as_bytes()), "{input}");
         }
     }
 }

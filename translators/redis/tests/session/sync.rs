@@ -365,3 +365,16 @@ fn a_full_sync_between_upgraded_nodes_is_checked_but_not_rewritten() {
     let exceeding = sync(&with_library(&rdb, 0));
     assert!(!exceeding.sent[0].ends_with(MARK.as_bytes()), "6.0 has no functions");
 }
+
+#[test]
+fn a_replica_with_an_inline_handshake_gets_a_translated_snapshot() {
+    let mut link = Link::new(LossPolicy::Refuse);
+    for line in ["PING", "AUTH \"a b\"", "REPLCONF listening-port 6380", "REPLCONF capa eof capa psync2"] {
+        link.replica(format!("{line}\r\n"));
+        link.master("+OK\r\n");
+    }
+    link.replica("PSYNC ? -1\r\n");
+    link.master([format!("+FULLRESYNC {ID} 0\r\n${}\r\n", EMPTY_12.len()).as_bytes(), EMPTY_12].concat());
+    assert!(link.sent[0].windows(EMPTY_9.len()).any(|sent| sent == EMPTY_9));
+    assert!(!link.effects.contains(&Effect::Splice));
+}
