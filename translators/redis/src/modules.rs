@@ -32,7 +32,7 @@ const WIDESPREAD: &[Widespread] = &[
     },
     Widespread {
         names: &["search"],
-        types: &["ft_index0", "trietype0", "scdtype00"],
+        types: &["ft_index0", "trietype0", "scdtype00", "Vk-Search"],
         commands: &["FT.", "_FT."],
     },
     Widespread { names: &["timeseries"], types: &["TSDB-TYPE"], commands: &["TS."] },
@@ -61,7 +61,7 @@ const ENCODINGS: &[Encodings] = &[
     encodings("bf", "TopK-TYPE", &[(version(2, 0, 0), Some(0))]),
     encodings("bf", "TDIS-TYPE", &[(version(2, 4, 0), Some(0))]),
     // Of Valkey's module with the same name.
-    encodings("bf", "bloomfltr", &[(version(1, 0, 0), Some(0)), (version(2, 0, 0), None)]),
+    encodings("bf", "bloomfltr", &[(version(1, 0, 0), Some(1)), (version(2, 0, 0), None)]),
     encodings(
         "search",
         "ft_index0",
@@ -224,6 +224,12 @@ impl Loaded {
         }
     }
 
+    /// Returns whether the replica has the master's own module or a later version of it, in which case no table is needed.
+    fn is_same_or_newer(&self) -> bool {
+        let Some((master, Some(replica))) = self.versions else { return false };
+        self.counterpart.is_none() && replica >= master && !is_namesake(&self.name, master, replica)
+    }
+
     /// Returns the module's name on the replica.
     fn replica_name(&self) -> &str {
         self.counterpart.map_or(&self.name, |known| known.replica)
@@ -275,6 +281,9 @@ impl Loaded {
 
     /// Returns whether the replica's module can load values of the given type and encoding version.
     fn reads(&self, type_name: &str, encoding: u64) -> bool {
+        if self.is_same_or_newer() {
+            return true;
+        }
         let module = self.replica_name();
         let of_type = |own: &&Encodings| own.module == module && own.type_name == type_name;
         let replica = self.versions.and_then(|(_, replica)| replica);
@@ -401,6 +410,10 @@ impl MasterModules {
     pub fn of_type(&self, name: &str, encoding: u64) -> Support {
         if self.lacks_type(name) {
             return Support::Missing;
+        }
+        let listed = self.listed.as_deref().unwrap_or_default();
+        if !listed.is_empty() && listed.iter().all(Loaded::is_same_or_newer) {
+            return Support::Understood;
         }
         self.support(|module| module.types.contains(&name), |module| module.reads(name, encoding))
     }
@@ -588,5 +601,14 @@ mod tests {
         assert_eq!(across.of_type("bloomfltr", 0), Support::Missing);
         let loaded_by_both = compared(["valkey-8.1", "redis-7.4"], &newer, &newer);
         assert_eq!(loaded_by_both.of_type("MBbloom--", 4), Support::Understood);
+    }
+
+    #[test]
+    fn the_same_module_at_both_ends_passes_whatever_the_tables_say() {
+        for (module, type_name) in [("bf", "bloomfltr"), ("search", "Vk-Search"), ("search", "next-type")] {
+            let both = store(&[(module, 10_001)]);
+            let modules = compared(["valkey-9.1", "valkey-8.1"], &both, &both);
+            assert_eq!(modules.of_type(type_name, 7), Support::Understood, "{type_name}");
+        }
     }
 }
