@@ -22,7 +22,8 @@ pub(crate) fn for_refused_loss(kind: &str) -> Option<&'static str> {
              (databases, cluster-databases)"
         }
         "module-type" | "module-command" | "module-aux" | "key-metadata" => {
-            "load the module on the replica, in the master's version or a newer one, or delete its content on the master"
+            "load the module on the replica, in the master's version or a newer one, or delete its content on the master; \
+             between RedisJSON and valkey-json, use only the writes listed in docs/redis.md"
         }
         "function-library" => {
             "delete the functions on the master (FUNCTION DELETE), or upgrade the replica; if it lacks their engine, load \
@@ -155,8 +156,8 @@ pub(crate) const LOSSES: &[Advice] = &[
         "read these keys from the master; an upgraded replica gets them with its next full sync"),
     advice(&["database"], "The replica has fewer databases, and lacks the keys of the others.",
         "read these keys from the master, or configure the replica with as many databases (databases, cluster-databases)"),
-    advice(&["module-command"], "The replica lacks the command's module.",
-        "load the module on the replica, in the master's version or a newer one"),
+    advice(&["module-command"], "The replica lacks the command's module, or has the other product's JSON module and keeps an outdated document.",
+        "load the module on the replica, in the master's version or a newer one; a JSON document is corrected by the next full sync"),
     advice(&["hash-field-ttl"], "The hash has no field TTLs on the replica.",
         "nothing while the master stays, because it deletes expired fields on the replica, too; set the TTLs again after a rollback, or if the replica becomes master"),
     advice(&["set-member-ttl"], "The set has no member TTLs on the replica.",

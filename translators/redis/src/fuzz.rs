@@ -14,6 +14,8 @@ const LIMITS: Limits = Limits { held_bytes_max: 4096, handshake_bytes_max: 512, 
 /// series of chunks, each preceded by one byte that encodes its side and length.
 pub fn fuzz(data: &[u8]) {
     let Some((&setting, rest)) = data.split_first() else { return };
+    let json_write = rest.split(|byte| *byte == b' ').map(bytes::Bytes::copy_from_slice).collect();
+    let _exact = crate::modules::json::Dialects::new(setting & 1 == 0, None).translate(&json_write);
     let on_loss = if setting & 1 == 0 { LossPolicy::Degrade } else { LossPolicy::Refuse };
     let mut session = Redis.open(
         Hints {

@@ -6,6 +6,8 @@
 //! Each module value is tagged with its type and encoding version. A module that doesn't recognize the version reports an error,
 //! and the server then exits. A newer module version often still writes the same encoding.
 
+pub mod json;
+
 use segue_core::{Capabilities, Module, capabilities::includes};
 
 use crate::{
@@ -144,27 +146,23 @@ struct Counterpart {
     /// Exclusive upper bound on the version of the master's module. Command compatibility has only been verified for lower
     /// versions.
     compared_below: u64,
-    /// The first version of the replica's module that supports the master module's commands, except those in `lacking`.
+    /// The first version of the replica's module that has all commands that [`json`] lets pass.
     complete_from: u64,
-    /// Write commands that no version of the replica's module supports.
-    lacking: &'static [&'static str],
 }
 
-/// Known equivalent modules, compared by running `COMMAND LIST FILTERBY MODULE` on both.
+/// The JSON modules of Redis and Valkey. Their commands have the same names, but not always the same meaning.
 const COUNTERPARTS: &[Counterpart] = &[
     Counterpart {
         master: "ReJSON",
         replica: "json",
         compared_below: version(8, 7, 80),
         complete_from: version(1, 0, 0),
-        lacking: &["JSON.MERGE", "JSON.NUMPOWBY"],
     },
     Counterpart {
         master: "json",
         replica: "ReJSON",
         compared_below: version(2, 0, 0),
         complete_from: version(2, 6, 0),
-        lacking: &[],
     },
 ];
 
@@ -239,35 +237,22 @@ impl Loaded {
     fn is_understood(&self) -> bool {
         let Some((master, Some(replica))) = self.versions else { return self.versions.is_none() };
         let mut own = ENCODINGS.iter().filter(|encodings| encodings.module == self.name);
-        let reads_all = match self.counterpart {
-            Some(_) => own.all(|own| {
-                own.newest_of(master).flatten().is_none_or(|newest| self.reads(own.type_name, newest))
-            }),
-            None => own.all(|own| replica >= master || own.newest_of(master) <= own.newest_of(replica)),
-        };
+        let reads_all = own.all(|own| replica >= master || own.newest_of(master) <= own.newest_of(replica));
         reads_all && self.has_all_commands()
     }
 
-    /// Returns whether the replica's module supports this command of the master's module.
-    fn has_command(&self, name: &[u8]) -> bool {
-        let is_lacking = |known: &Counterpart| {
-            known.lacking.iter().any(|lacking| name.eq_ignore_ascii_case(lacking.as_bytes()))
-        };
-        match self.counterpart {
-            Some(known) => self.is_compared(known) && !is_lacking(known),
-            None => self.has_all_commands(),
-        }
-    }
-
-    fn is_compared(&self, known: &Counterpart) -> bool {
-        matches!(self.versions, Some((master, Some(replica)))
-            if master < known.compared_below && replica >= known.complete_from)
+    fn dialects(&self) -> Option<json::Dialects> {
+        let (known, (master, Some(replica))) = self.counterpart.zip(self.versions)? else { return None };
+        let is_to_valkey = known.replica == "json";
+        let is_compared = master < known.compared_below && replica >= known.complete_from;
+        is_compared
+            .then(|| json::Dialects::new(is_to_valkey, Some(if is_to_valkey { master } else { replica })))
     }
 
     fn has_all_commands(&self) -> bool {
         let Some((master, Some(replica))) = self.versions else { return self.versions.is_none() };
-        if let Some(known) = self.counterpart {
-            return self.is_compared(known) && known.lacking.is_empty();
+        if self.counterpart.is_some() {
+            return false;
         }
         let changes = GRAMMARS.iter().find(|(module, _)| *module == self.name).map(|(_, changes)| *changes);
         match changes {
@@ -321,6 +306,8 @@ pub struct MasterModules {
     is_partial: bool,
     /// Types that the replica is known to lack, regardless of its module list.
     lacking_types: Vec<String>,
+    /// Set if the two servers have different JSON modules.
+    json: Option<json::Dialects>,
 }
 
 impl MasterModules {
@@ -331,7 +318,7 @@ impl MasterModules {
         is_same: bool,
     ) -> Self {
         let are_related = (from.line == StoreKind::Valkey) == (to.line == StoreKind::Valkey);
-        let listed = master.modules().zip(replica.modules()).map(|(masters, replicas)| {
+        let listed: Option<Vec<_>> = master.modules().zip(replica.modules()).map(|(masters, replicas)| {
             let loaded = masters.iter().filter(|module| !is_bundled(&module.name)).map(|module| {
                 let is_one = |other: &Module| {
                     other.name == module.name
@@ -343,7 +330,8 @@ impl MasterModules {
             });
             loaded.collect()
         });
-        Self { listed, passes_unknown: is_same, ..Self::default() }
+        let json = listed.iter().flatten().find_map(Loaded::dialects);
+        Self { listed, passes_unknown: is_same, json, ..Self::default() }
     }
 
     /// Builds the comparison from the receiver's modules alone, for a value transfer whose sender's modules are unknown. Only
@@ -382,6 +370,19 @@ impl MasterModules {
         self.lacking_types = types.to_vec();
     }
 
+    /// Records that a file was written with the other product's JSON module, if the target has one at all.
+    pub(crate) fn cross_json(&mut self, is_to_valkey: bool) {
+        if self.of_command(json::PREFIX) == Support::Understood {
+            self.json = Some(json::Dialects::new(is_to_valkey, None));
+        }
+    }
+
+    /// Returns the dialects between which this command must be translated, if it is one of a JSON module.
+    pub(crate) fn dialects_of(&self, name: &[u8]) -> Option<json::Dialects> {
+        let dialects = self.json?;
+        name.get(..json::PREFIX.len())?.eq_ignore_ascii_case(json::PREFIX).then_some(dialects)
+    }
+
     fn lacks_type(&self, name: &str) -> bool {
         self.lacking_types.iter().any(|lacking| lacking == name)
     }
@@ -418,13 +419,17 @@ impl MasterModules {
         self.support(|module| module.types.contains(&name), |module| module.reads(name, encoding))
     }
 
+    /// Returns whether the replica supports a command in all of its forms.
     pub fn of_command(&self, name: &[u8]) -> Support {
+        if self.dialects_of(name).is_some() {
+            return Support::Missing;
+        }
         let is_lacking = |module: &Widespread| module.types.iter().all(|name| self.lacks_type(name));
         let lacks_any = !self.lacking_types.is_empty();
         if lacks_any && WIDESPREAD.iter().any(|module| is_lacking(module) && module.owns_command(name)) {
             return Support::Missing;
         }
-        self.support(|module| module.owns_command(name), |module| module.has_command(name))
+        self.support(|module| module.owns_command(name), Loaded::has_all_commands)
     }
 
     /// Returns whether the replica has a scripting engine provided by a module. Servers don't report which module provides an
@@ -567,21 +572,20 @@ mod tests {
         let to_valkey = compared(["redis-7.2", "valkey-9.1"], &redis, &valkey);
         assert_eq!(to_valkey.of_type("ReJSON-RL", 3), Support::Understood);
         assert_eq!(to_valkey.of_type("ReJSON-RL", 4), Support::Missing);
-        assert_eq!(to_valkey.of_command(b"json.set"), Support::Understood);
+        assert!(to_valkey.dialects_of(b"json.set").is_some());
         assert_eq!(to_valkey.of_command(b"json.merge"), Support::Missing);
         assert!(to_valkey.any_missing(), "a link that is not rewritten would lose JSON.MERGE silently");
 
         let to_redis = compared(["valkey-9.1", "redis-8.0"], &valkey, &redis);
         assert_eq!(to_redis.of_type("ReJSON-RL", 3), Support::Understood);
-        assert_eq!(to_redis.of_command(b"JSON.MSET"), Support::Understood);
-        assert!(!to_redis.any_missing());
+        assert!(to_redis.dialects_of(b"JSON.MSET").is_some() && to_redis.any_missing());
         let older = compared(["valkey-9.1", "redis-7.0"], &valkey, &store(&[("ReJSON", 20_409)]));
         assert_eq!(older.of_type("ReJSON-RL", 3), Support::Understood);
-        assert_eq!(older.of_command(b"JSON.MSET"), Support::Missing);
+        assert_eq!(older.dialects_of(b"JSON.MSET"), None);
 
         // Commands of a newer module were not compared.
         let newer = compared(["redis-8.8", "valkey-9.1"], &store(&[("ReJSON", 80_800)]), &valkey);
-        assert_eq!(newer.of_command(b"JSON.SET"), Support::Missing);
+        assert_eq!((newer.of_command(b"JSON.SET"), newer.dialects_of(b"JSON.SET")), (Support::Missing, None));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     configuration::TargetStore,
     rdb::{self, Content, Progress},
-    releases::{Pair, verdict},
+    releases::{Pair, StoreKind, verdict},
     resp::{self, Command, CommandEnd, CommandReader, Head},
     rules::{Handling, RESTORE_PAYLOAD_AT, Rewritten, Rules, commands, is_restore, names::Names},
 };
@@ -118,19 +118,31 @@ impl Rewriter {
     /// Applies the configuration of the server that will load the files.
     #[must_use]
     pub fn for_store(self, store: &TargetStore) -> Self {
-        let mut pair = self.rules.pair().clone();
-        store.add_to(&mut pair.rdb);
-        let mut rules = Rules::new(pair, self.policy);
-        rules.select(Some(self.db));
-        Self { rules, names: Names::of_both(&store.renamed), ..self }
+        Self { names: Names::of_both(&store.renamed), ..self.with_pair(|pair| store.add_to(&mut pair.rdb)) }
     }
 
     /// Marks these module types as unavailable on the target server, overriding [`Self::for_store`].
     #[doc(hidden)]
     #[must_use]
     pub fn without_module_types(self, types: &[String]) -> Self {
+        self.with_pair(|pair| pair.rdb.configuration.modules.exclude(types))
+    }
+
+    /// Assumes that Redis and Valkey each had their own JSON module, unless `is_shared`. Call this after the modules are set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_json_module(self, is_shared: bool) -> Self {
+        let Pair { from, to, .. } = self.rules.pair();
+        let is_to_valkey = to.line == StoreKind::Valkey;
+        if is_shared || is_to_valkey == (from.line == StoreKind::Valkey) {
+            return self;
+        }
+        self.with_pair(|pair| pair.rdb.configuration.modules.cross_json(is_to_valkey))
+    }
+
+    fn with_pair(self, change: impl FnOnce(&mut Pair)) -> Self {
         let mut pair = self.rules.pair().clone();
-        pair.rdb.configuration.modules.exclude(types);
+        change(&mut pair);
         let mut rules = Rules::new(pair, self.policy);
         rules.select(Some(self.db));
         Self { rules, ..self }

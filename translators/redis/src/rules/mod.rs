@@ -349,13 +349,7 @@ impl Rules {
         }
         let name = command.first().cloned().unwrap_or_default();
         let Some(entry) = self.entry(&name).filter(|_| depth < REWRITE_DEPTH_MAX) else {
-            return match self.pair.rdb.configuration.modules.of_command(&name) {
-                Support::Understood => done.commands.push(command),
-                Support::Missing => {
-                    done.lose("module-command", &command, "is of a module that the replica lacks")
-                }
-                Support::Unknown => done.lose("unknown-command", &command, "is unknown to Segue"),
-            };
+            return self.apply_to_unlisted(&name, command, done);
         };
         let Some(rule) = entry
             .rules
@@ -390,6 +384,28 @@ impl Rules {
                 Emitted::Open(command) => self.apply(command, limits, depth + 1, done),
                 Emitted::Closed(command) => done.commands.push(command),
             }
+        }
+    }
+
+    fn apply_to_unlisted(&self, name: &[u8], command: Command, done: &mut Rewritten) {
+        let modules = &self.pair.rdb.configuration.modules;
+        if let Some(dialects) = modules.dialects_of(name) {
+            let Some(exact) = dialects.translate(&command) else {
+                return done.lose(
+                    "module-command",
+                    &command,
+                    "may mean something else to the other JSON module",
+                );
+            };
+            done.rules.extend((exact != command).then_some("json-dialect"));
+            return done.commands.push(exact);
+        }
+        match modules.of_command(name) {
+            Support::Understood => done.commands.push(command),
+            Support::Missing => {
+                done.lose("module-command", &command, "is of a module that the replica lacks")
+            }
+            Support::Unknown => done.lose("unknown-command", &command, "is unknown to Segue"),
         }
     }
 
