@@ -102,7 +102,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["missing-connection"], "One connection of a dual-channel sync didn't reach this sidecar in time.",
         "route both connections of the full sync through the same sidecar, or set second_connection = \"strip\" under [translation]"),
     advice(&["missing-psync"], "The master refused the replica's `PSYNC`. The replica keeps its data.",
-        "give the replica's user the right on the master: ACL SETUSER USER +psync"),
+        "see the master's answer in the replica's log: for NOPERM, run ACL SETUSER USER +psync on the master; for an unknown command, \
+         remove its rename-command, or copy the data with a snapshot and segue convert"),
     advice(&["links-max"], "Too many links are open.",
         "find out who opens so many connections, or raise links_max under [limits]"),
     advice(&["open-files"], "The sidecar is out of file descriptors.",

@@ -82,6 +82,8 @@ pub enum Missing {
     Right(String),
     /// The server has renamed or disabled the command with this name.
     Command(String),
+    /// The server is older than Redis 5.0, so it has never had some of the commands.
+    Release,
 }
 
 impl Display for Missing {
@@ -89,6 +91,7 @@ impl Display for Missing {
         match self {
             Self::Right(right) => out.write_str(right),
             Self::Command(name) => write!(out, "{name} (renamed or disabled in the server's config)"),
+            Self::Release => out.write_str("the commands of Redis 5.0"),
         }
     }
 }
@@ -166,6 +169,7 @@ pub fn remedy(options: &ConnectOptions, missing: &[Missing]) -> String {
         match missing {
             Missing::Right(right) => rights.push(right.clone()),
             Missing::Command(name) => names.push(name.to_uppercase()),
+            Missing::Release => return "upgrade the server to Redis 5.0 first, without Segue".to_owned(),
         }
     }
     let restore = format!("remove rename-command for {} and restart the server", names.join(", "));
@@ -197,6 +201,7 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
     if missing.contains(&Missing::Right("+multi".to_owned())) {
         return Ok(missing);
     }
+    let is_too_old = store.info().await.is_ok_and(|info| info.version().is_some() && !info.is_since(5, 0));
     // The commands are sent only once the server has confirmed that it queues them.
     store.ask::<()>(&redis::cmd("MULTI")).await?;
     let mut queued = redis::pipe();
@@ -207,6 +212,9 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
     let answers: Vec<RedisResult<Value>> = store.ask_all(&queued).await?;
     for (command, answer) in commands.iter().zip(answers) {
         let right = answer.err().and_then(|error| missing_right(command, &error));
+        if is_too_old && right.is_some() {
+            return Ok(vec![Missing::Release]);
+        }
         missing.extend(right.filter(|right| !missing.contains(right)));
     }
     Ok(missing)

@@ -75,7 +75,7 @@ pub enum Refusal {
     )]
     MissingConnection,
     #[error(
-        "the replica requests its snapshot by SYNC instead of PSYNC, which can't be translated: the user by which it logs in to the master needs the right `+psync`"
+        "the replica requests its snapshot by SYNC instead of PSYNC, which can't be translated: either its user lacks the right `+psync`, or the master has no PSYNC"
     )]
     MissingPsync,
     #[error(

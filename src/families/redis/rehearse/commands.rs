@@ -90,6 +90,9 @@ pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl F
 /// Fails if the server is unreachable.
 pub async fn missing_grant(store: &ConnectOptions) -> Result<Option<String>, DriverError> {
     let missing = survey::missing_rights(connect(store).await?, REPLICATION).await.map_err(not_yet(store))?;
+    if missing.iter().any(|missing| !matches!(missing, survey::Missing::Right(_))) {
+        return Ok(Some(survey::remedy(store, &missing)));
+    }
     Ok((!missing.is_empty()).then(|| survey::grant(store, &REPLICATION_RIGHTS.map(str::to_owned))))
 }
 
