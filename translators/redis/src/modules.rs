@@ -366,7 +366,8 @@ impl MasterModules {
 
     /// Records types that the replica lacks. If it lacks all of a module's types, it is assumed to lack the module's commands
     /// too.
-    pub(crate) fn exclude(&mut self, types: &[String]) {
+    #[doc(hidden)]
+    pub fn exclude(&mut self, types: &[String]) {
         self.lacking_types = types.to_vec();
     }
 

@@ -56,6 +56,11 @@ impl<'a> Editor<'a> {
         self.at
     }
 
+    /// Returns the length that the output will have once the passed bytes are copied. Nothing may be deferred.
+    pub fn output_len(&self) -> usize {
+        self.out.len() + self.at.saturating_sub(self.run)
+    }
+
     /// Returns the unconsumed input.
     pub fn rest(&self) -> &'a [u8] {
         self.input.get(self.at..).unwrap_or_default()

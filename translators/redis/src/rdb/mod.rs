@@ -75,6 +75,8 @@ pub use fuzzing::fuzz;
 pub use layout::TYPE_MODULE_2;
 pub use modules::{is_built_in, is_bundled};
 pub use payload::{Payload, rewrite_function_payload, rewrite_payload};
+#[doc(hidden)]
+pub use rewriter::ItemEnd;
 pub use rewriter::{Progress, Rewriter};
 pub use target::Target;
 pub use versions::{Headers, reads};

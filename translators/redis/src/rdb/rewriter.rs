@@ -5,10 +5,10 @@ use segue_core::{FaultKind, Limits, Loss, LossPolicy};
 use super::{
     content::Content,
     editor::{Deferred, Editor},
-    layout,
+    layout::{self, Role},
     target::Target,
     versions::{self, HEADER_BYTES},
-    walk::{Reached, Walk},
+    walk::{Fate, Reached, Walk},
 };
 
 /// A streaming rewriter that converts one snapshot to a format that an older release can load.
@@ -54,6 +54,17 @@ pub enum Progress {
     Done,
 }
 
+/// The end of an item in the output. A key's item includes its attributes, such as its TTL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ItemEnd {
+    /// The offset in the output buffer.
+    pub at: usize,
+    /// The item's type or opcode in the input.
+    pub code: u8,
+    /// The database, if the item is a key that the target gets.
+    pub db: Option<u64>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Header,
@@ -81,6 +92,12 @@ impl Rewriter {
     /// Skips lossless conversions, for callers that only need the losses. The output is then not a valid snapshot for the target.
     pub const fn check_only(&mut self) {
         self.walk.is_check = true;
+    }
+
+    /// Returns the list to which each later call of [`Self::feed`] adds the ends of its items. The caller must empty it.
+    #[doc(hidden)]
+    pub fn item_ends(&mut self) -> &mut Vec<ItemEnd> {
+        self.walk.item_ends.get_or_insert_default()
     }
 
     /// Consumes as much as possible from the front of `input`, appends the rewritten bytes to `out`, and adds any dropped content
@@ -232,6 +249,17 @@ fn scan(
                     return Ok(());
                 }
                 silence.bytes = left_out;
+                if let Some(ends) = &mut walk.item_ends
+                    && walk.item.role != Role::Attribute
+                {
+                    editor.commit();
+                    let is_key = walk.item.role == Role::Value && walk.fate != Fate::LeftOut;
+                    ends.push(ItemEnd {
+                        at: editor.output_len(),
+                        code: walk.code,
+                        db: is_key.then_some(walk.state.db),
+                    });
+                }
                 *stage = Stage::BetweenItems;
             }
             Stage::Checksum | Stage::Done => return Ok(()),

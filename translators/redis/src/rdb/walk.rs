@@ -7,6 +7,7 @@ use super::{
     encoding::{self, Damage},
     item_state::{ItemState, module_type},
     layout::{self, DecidedBy, Fallback, FieldKind, Item, OPCODE_FIRST, Op, Role, Step, TargetField},
+    rewriter::ItemEnd,
     strings::PartialString,
     target::Target,
     templates::Templates,
@@ -40,6 +41,7 @@ pub struct Walk {
     pub unpacked: Vec<u8>,
     pub ziplist: Vec<u8>,
     pub code: u8,
+    pub item_ends: Option<Vec<ItemEnd>>,
     /// Byte offset of the current item in the snapshot.
     start: u64,
 }
@@ -106,6 +108,7 @@ impl Walk {
             unpacked: Vec::new(),
             ziplist: Vec::new(),
             code: 0,
+            item_ends: None,
             start: 0,
         }
     }

@@ -9,6 +9,7 @@
 //! | [`since`] | the first release of each server with a feature |
 //! | `known` | the table of known releases |
 //! | [`settings`] | config options that only some releases support |
+//! | `client_commands` | commands of applications that only some releases have |
 //! | `pair` | pairs of releases, and their verdict |
 //!
 //! # Adding a release
@@ -23,7 +24,8 @@
 //! 4. Add [rules](crate::rules) for the gaps that the test `every_documented_form_is_known_to_the_rules` lists. Commands marked
 //!    `CMD_INTERNAL` are not in `COMMAND DOCS`, so search the source for them.
 //! 5. Compare `replconfCommand` and `syncWithMaster` with `handshake.rs`, the Lua API with `functions.rs`, and `cluster_legacy.h` with
-//!    `bus/message.rs`. The test `the_table_of_options_agrees_with_the_stores` lists what `settings.rs` lacks.
+//!    `bus/message.rs`. The test `the_table_of_options_agrees_with_the_stores` lists what `settings.rs` lacks, and
+//!    `assessment::commands` what `client_commands.rs` lacks.
 //! 6. Add each new form to `tests/lab/forms`, and a small snapshot to this crate's `tests/golden`.
 //! 7. Run `cargo verify translate --all` with `SEGUE_ONLY` set to the release, and regenerate the reference.
 //!
@@ -34,6 +36,8 @@
 //! family, and into `Family` in the lab. Then review each place that tests for Valkey or Redis by name: the handshake, the bus,
 //! modules, `slots_stay`, `can_pause_writes_only` and `binds_before_protecting`.
 
+#[doc(hidden)]
+pub mod client_commands;
 mod known;
 mod line;
 mod pair;

@@ -1,0 +1,74 @@
+//! Lists the commands of applications that only some releases have, by their names in `INFO commandstats`.
+//!
+//! The table comes from `COMMAND DOCS` of real servers, and `assessment::commands` in `tests/matrix` rechecks it.
+
+use super::{
+    StoreVersion,
+    since::{Since, common, redis, valkey},
+};
+use crate::rules::commands;
+
+const ADDED: &[(Since, &str)] = &[
+    (common(6, 0), "bitfield_ro client|caching client|getredir client|tracking lpos"),
+    (
+        common(6, 2),
+        "blmove client|info client|trackinginfo copy geosearch geosearchstore getdel getex hrandfield lmove \
+         reset smismember xautoclaim xgroup|createconsumer zdiff zdiffstore zinter zmscore zrandmember \
+         zrangestore zunion",
+    ),
+    (
+        common(7, 0),
+        "blmpop bzmpop client|no-evict cluster|shards eval_ro evalsha_ro expiretime fcall fcall_ro \
+         function|delete function|dump function|flush function|kill function|load function|restore \
+         function|stats lcs lmpop pexpiretime pubsub|shardchannels pubsub|shardnumsub sintercard sort_ro \
+         spublish ssubscribe sunsubscribe zintercard zmpop",
+    ),
+    (common(7, 2), "client|no-touch waitaof"),
+    (
+        redis(7, 4).valkey(9, 0),
+        "hexpire hexpireat hexpiretime hpersist hpexpire hpexpireat hpexpiretime hpttl httl",
+    ),
+    (redis(8, 0), "vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrem vsetattr vsim"),
+    (redis(8, 0).valkey(9, 0), "hgetex hsetex"),
+    (redis(8, 0).valkey(9, 1), "hgetdel"),
+    (redis(8, 2), "xackdel xdelex"),
+    (redis(8, 4), "delex digest vrange"),
+    (redis(8, 4).valkey(9, 1), "msetex"),
+    (redis(8, 6), "xcfgset xidmprecord"),
+    (
+        redis(8, 8),
+        "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset \
+         arnext arop arring arscan arseek arset increx xnack",
+    ),
+    (
+        redis(8, 10),
+        "blmovem himport|discard himport|discardall himport|prepare himport|set lmovem sdiffcard sunioncard",
+    ),
+    (valkey(8, 1), "client|import-source"),
+    (valkey(9, 0), "delifeq"),
+    (valkey(9, 1), "clusterscan"),
+];
+
+/// Commands that aren't listed, with their subcommands: those of administrators and of Segue, and those that libraries expect to fail.
+pub const UNLISTED: &str = "acl backup cluster command commandlog config failover hotkeys latency module trimslots \
+                            client|unpause function|list script|show \
+                            client|capa client|setinfo hello quit";
+
+#[must_use]
+pub fn lacks(level: StoreVersion, command: &str) -> bool {
+    ADDED.iter().any(|(since, names)| !since.has(level) && names.split(' ').any(|name| name == command))
+}
+
+/// Returns whether a call of this command may leave content that a release can't hold.
+#[must_use]
+pub fn may_store_newer(level: StoreVersion, command: &str) -> bool {
+    const CREATING: &str = "arinsert armset arring arseek arset function|load function|restore hexpire hexpireat hgetex hpexpire \
+                            hpexpireat hsetex vadd xnack";
+    command.starts_with("restore") || CREATING.split(' ').any(|name| name == command) && lacks(level, command)
+}
+
+/// Returns whether a replica may have got this command from its master instead of a client.
+#[must_use]
+pub fn is_replicated(command: &str) -> bool {
+    command.split('|').next().is_some_and(|name| commands::find(name.as_bytes()).is_some())
+}
