@@ -11,6 +11,8 @@
 )]
 
 pub mod agreement;
+#[doc(hidden)]
+pub mod assessment;
 pub mod cause_code;
 pub mod code;
 pub mod facts;

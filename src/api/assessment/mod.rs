@@ -1,0 +1,200 @@
+//! The answer to "can this data go to that release?", for an upgrade, a rollback, a rehearsal and a rollout alike.
+//!
+//! | module | contents |
+//! |---|---|
+//! | this file | the answer and its findings |
+//! | `evidence` | what is observed |
+//! | `memory` | judges a need against a server's limits |
+
+mod evidence;
+mod memory;
+
+use std::{collections::BTreeSet, fmt};
+
+use serde::{Deserialize, Serialize};
+
+pub use evidence::{Content, LostItem, LostKind, Method, Need, Reading, Signs, Usage};
+pub use memory::MARGIN_PERCENT;
+
+/// Ordered from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Answer {
+    Yes,
+    Unknown,
+    No,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Topic {
+    Content,
+    Memory,
+    /// Only ever a warning, because Segue can't tell whether an application would do without a command.
+    Commands,
+    /// The build of the release, and the translation for it.
+    Means,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assessment {
+    pub release: String,
+    /// The worst answer of the findings.
+    pub answer: Answer,
+    pub findings: Vec<Finding>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    pub topic: Topic,
+    pub answer: Answer,
+    pub node: Option<String>,
+    /// What was found. It contains no key.
+    pub text: String,
+    pub remedy: Option<String>,
+    /// When the evidence was gathered, unless it is kept up to date.
+    pub at_ms: Option<u64>,
+    pub lost: Vec<LostKind>,
+}
+
+impl Assessment {
+    #[must_use]
+    pub fn new(release: String, mut findings: Vec<Finding>) -> Self {
+        findings.sort_by_key(|finding| finding.topic);
+        let answer = findings.iter().map(|finding| finding.answer).max().unwrap_or(Answer::Yes);
+        Self { release, answer, findings }
+    }
+
+    /// Assesses one server whose data has just been read.
+    #[must_use]
+    pub fn of_server(release: String, signs: &Signs, Reading { content, need }: &Reading) -> Self {
+        let mut findings = vec![
+            Finding::of_content(&release, content.as_ref().map_err(String::as_str)),
+            Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str)),
+        ];
+        findings.extend(Finding::of_commands(&release, &signs.newer_commands));
+        Self::new(release, findings)
+    }
+
+    /// Returns the findings that the operator should see even without asking.
+    pub fn concerns(&self) -> impl Iterator<Item = &Finding> {
+        self.findings
+            .iter()
+            .filter(|finding| finding.answer != Answer::Yes || finding.topic == Topic::Commands)
+    }
+
+    #[must_use]
+    pub fn answer_on(&self, topic: Topic) -> Answer {
+        let of_topic = self.findings.iter().filter(|finding| finding.topic == topic);
+        of_topic.map(|finding| finding.answer).max().unwrap_or(Answer::Yes)
+    }
+}
+
+impl Finding {
+    #[must_use]
+    pub const fn new(topic: Topic, answer: Answer, text: String) -> Self {
+        Self { topic, answer, node: None, text, remedy: None, at_ms: None, lost: Vec::new() }
+    }
+
+    #[must_use]
+    pub fn with_remedy(self, remedy: &str) -> Self {
+        Self { remedy: Some(remedy.to_owned()), ..self }
+    }
+
+    #[must_use]
+    pub fn on(self, node: &str) -> Self {
+        Self { node: Some(node.to_owned()), ..self }
+    }
+
+    #[must_use]
+    pub fn of_content(release: &str, content: Result<&Content, &str>) -> Self {
+        let Content { at_ms, keys, kinds, list } = match content {
+            Ok(content) => content,
+            Err(why) => {
+                return Self::new(Topic::Content, Answer::Unknown, format!("the data was not read: {why}"));
+            }
+        };
+        let finding = |answer, text| Self {
+            at_ms: Some(*at_ms),
+            lost: kinds.clone(),
+            ..Self::new(Topic::Content, answer, text)
+        };
+        let affected = match keys {
+            _ if kinds.is_empty() => return finding(Answer::Yes, format!("{release} can hold every key")),
+            0 => "the server has".to_owned(),
+            1 => "1 key has".to_owned(),
+            _ => format!("{keys} keys have"),
+        };
+        let list = list.as_ref().map(|file| format!(", listed in {file}")).unwrap_or_default();
+        let fixes: Vec<_> =
+            kinds.iter().map(|kind| format!("remove each {} with {}", kind.kind, kind.fix)).collect();
+        finding(Answer::No, format!("{affected} content that {release} can't hold{list}"))
+            .with_remedy(&fixes.join(", and "))
+    }
+
+    #[must_use]
+    pub fn of_commands(release: &str, commands: &BTreeSet<String>) -> Option<Self> {
+        if commands.is_empty() {
+            return None;
+        }
+        let names: Vec<_> = commands.iter().map(String::as_str).collect();
+        let text = format!("clients have called {}, which {release} lacks", names.join(", "));
+        let remedy = format!(
+            "restart those applications once the master runs {release}, or change them first if they can't do without"
+        );
+        Some(Self::new(Topic::Commands, Answer::Yes, text).with_remedy(&remedy))
+    }
+
+    /// Returns the text and its remedy as one message.
+    #[must_use]
+    pub fn message(&self) -> String {
+        match &self.remedy {
+            Some(remedy) => format!("{}: {remedy}", self.text),
+            None => self.text.clone(),
+        }
+    }
+}
+
+impl Answer {
+    pub const ALL: [Self; 3] = [Self::Yes, Self::Unknown, Self::No];
+
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Yes => "yes",
+            Self::Unknown => "unknown",
+            Self::No => "no",
+        }
+    }
+}
+
+impl Topic {
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Content => "content",
+            Self::Memory => "memory",
+            Self::Commands => "commands",
+            Self::Means => "means",
+        }
+    }
+}
+
+impl fmt::Display for LostKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut names: Vec<_> = self.examples.iter().map(ToString::to_string).collect();
+        if self.count > names.len() as u64 {
+            names.push("…".to_owned());
+        }
+        write!(f, "{} × {}: {}", self.count, self.kind, names.join(", "))
+    }
+}
+
+impl fmt::Display for LostItem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.db {
+            Some(db) => write!(f, "\"{}\" in database {db}", self.key),
+            None => f.write_str(&self.key),
+        }
+    }
+}
