@@ -5,14 +5,21 @@
 //! | `grammar` | splitting and quoting of config lines |
 //! | `config` | parses config and ACL files, and edits lines while preserving all other bytes |
 //! | `fit` | adapts config files, `sentinel.conf` and `nodes.conf` to a release or role |
-//! | `data` | converts the snapshot and append-only files |
+//! | `data` | the names of the snapshot and the append-only files |
+//! | [`judge`] | finds out whether a server can load them |
+//! | [`modules`] | detects the data types that its modules provide |
+//! | [`decide`] | chooses what to convert, as a pure function |
+//! | `refit` | carries that out on a host |
 //! | `header` | detects which release wrote a snapshot |
 
 mod config;
 mod data;
+pub mod decide;
 mod fit;
 mod grammar;
 pub mod header;
+pub mod judge;
+pub mod modules;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, Fitted, verify_snapshot, written_bytes};

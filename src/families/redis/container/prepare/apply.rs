@@ -10,16 +10,11 @@ use indicatif::BinaryBytes;
 use segue_core::LossPolicy;
 use segue_family_redis::{
     convert::{self, Cause, Report},
-    files::{ConfigFiles, fit_nodes},
+    files::{ConfigFiles, decide::Conversion, fit_nodes, judge},
 };
 use segue_ops::{Error, Event, Progress};
 
-use super::{
-    Options,
-    decide::Conversion,
-    observe::{self, Target},
-    swap::Swap,
-};
+use super::{Options, observe::Target, swap::Swap};
 
 /// Disk space required for converted files, as a percentage of the original size. It exceeds 100 because older encodings are less
 /// compact.
@@ -121,7 +116,7 @@ impl Stager<'_> {
                 link.display()
             )));
         }
-        let parts = observe::parts(&input);
+        let parts = judge::parts(&input);
         let size_bytes: u64 =
             parts.iter().filter_map(|part| fs::metadata(part).ok()).map(|file| file.len()).sum();
         check_space(dir, size_bytes.saturating_mul(GROWTH_PERCENT) / 100)?;
@@ -152,13 +147,13 @@ impl Stager<'_> {
     async fn convert(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<Report, Error> {
         let options = convert::Options {
             to: self.target.release.clone(),
-            from: Some(self.target.source_release(&conversion.source)),
+            from: Some(self.target.judge().source_release(&conversion.source)),
             // This lists every loss instead of the first.
             loss: LossPolicy::Degrade,
             modules: self.options.modules.clone().unwrap_or_else(|| vec!["all".to_owned()]),
             lacking_types: conversion.lacking_types.clone(),
             databases: None,
-            renamed: self.target.renamed.clone(),
+            renamed: self.target.judge().renamed,
             input: input.to_owned(),
             input_name: input.display().to_string(),
             output: output.to_owned(),
@@ -217,8 +212,8 @@ impl Stager<'_> {
 /// Copies the original's modification time to the converted files, because the next start compares these times to find the newest
 /// data.
 fn keep_time(original: &Path, converted: &Path) -> io::Result<()> {
-    let Some(time) = observe::written_at(original) else { return Ok(()) };
-    for part in observe::parts(converted) {
+    let Some(time) = judge::written_at(original) else { return Ok(()) };
+    for part in judge::parts(converted) {
         let _needs_ownership = File::open(part)?.set_modified(time);
     }
     Ok(())

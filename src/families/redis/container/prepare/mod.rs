@@ -7,9 +7,7 @@
 //! |---|---|
 //! | this file | runs the phases in order |
 //! | [`stand_in`] | captures the final command line from a start script |
-//! | `observe` | inspects the server and the files in its directory |
-//! | `modules` | detects the data types that the server's modules provide |
-//! | `decide` | chooses what to convert, as a pure function |
+//! | `observe` | inspects the server; [`decide`] then chooses what to convert |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `master` | checks that a replica will be able to sync afterwards |
@@ -18,10 +16,8 @@
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
-mod decide;
 mod lock;
 mod master;
-mod modules;
 mod observe;
 mod predecessor;
 mod siblings;
@@ -38,11 +34,11 @@ use std::{
 };
 
 use segue_core::LossPolicy;
+use segue_family_redis::files::decide::{self, Ignored, Plan};
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
 use crate::converted::Converted;
-use decide::{Ignored, Plan};
 pub use lock::Lock;
 use lock::Waiting;
 pub(crate) use master::{Master, examine_at};
@@ -250,7 +246,8 @@ impl Preparation<'_> {
         let loss = self.options.loss;
         let (sender, decision) = oneshot::channel();
         thread::spawn(move || {
-            let decided = decide::decide(&target.server, &target.volume(), loss, |file| target.judge(file));
+            let judge = target.judge();
+            let decided = decide::decide(&target.server, &judge.volume(), loss, |file| judge.fit(file));
             drop(sender.send(decided));
         });
         match decision.await.map_err(Error::failed)? {

@@ -14,10 +14,10 @@ use std::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use segue_base::atomic_file;
 use segue_core::Release;
+use segue_family_redis::files::judge::written_at;
 use segue_ops::Error;
 use serde::{Deserialize, Serialize};
 
-use super::observe::written_at;
 use crate::converted::ORIGINALS;
 
 const STAGING: &str = ".segue-staging";

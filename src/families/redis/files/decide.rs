@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::SystemTime};
 use segue_core::LossPolicy;
 use segue_redis::aof::Layout;
 
-pub(super) struct Server {
+pub struct Server {
     /// The AOF layout that the server loads: a single file or a directory.
     pub layout: Layout,
     pub knowledge: Knowledge,
@@ -17,7 +17,7 @@ pub(super) struct Server {
 
 /// How much of the server's final command line is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Knowledge {
+pub enum Knowledge {
     Exact,
     /// The server's invocation is visible, but a script may add options.
     Partial,
@@ -26,7 +26,7 @@ pub(super) enum Knowledge {
 }
 
 #[derive(Default)]
-pub(super) struct Volume {
+pub struct Volume {
     pub snapshot: Option<DataFile>,
     pub log_file: Option<DataFile>,
     pub log_directory: Option<DataFile>,
@@ -39,7 +39,7 @@ pub(super) struct Volume {
 
 /// A snapshot, or an AOF in either layout.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct DataFile {
+pub struct DataFile {
     pub name: PathBuf,
     /// The file's modification time, which is unreliable if the volume was copied.
     pub written_at: SystemTime,
@@ -50,7 +50,7 @@ pub(super) struct DataFile {
 
 /// Whether the server can load a file, judged by the file's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Fit {
+pub enum Fit {
     Loadable,
     /// According to the release tables, the server can't load the file.
     TooNew {
@@ -65,13 +65,13 @@ pub(super) enum Fit {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub struct Plan {
     pub conversions: Vec<Conversion>,
     pub warnings: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(super) struct Conversion {
+pub struct Conversion {
     pub source: PathBuf,
     pub target: PathBuf,
     /// An AOF directory to set aside, because the converted file replaces it.
@@ -86,11 +86,11 @@ pub(super) struct Conversion {
 /// The error returned if the server would start empty even though its volume has data. The message identifies the data file that
 /// the server would ignore.
 #[derive(Debug)]
-pub(super) struct Ignored(pub String);
+pub struct Ignored(pub String);
 
 /// Plans the conversions that the server needs in order to start with its data. `judge` reads an entire file, so it is only
 /// called for files that the server might load.
-pub(super) fn decide(
+pub fn decide(
     server: &Server,
     volume: &Volume,
     loss: LossPolicy,

@@ -21,7 +21,7 @@ const IMAGE_DIRS: [&str; 6] = [
 ];
 
 /// Returns the modules that a start script of this image might load.
-pub(super) fn of_image() -> impl Iterator<Item = PathBuf> {
+pub fn of_image() -> impl Iterator<Item = PathBuf> {
     let entries = IMAGE_DIRS.into_iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     entries
         .map(|entry| entry.path())
@@ -29,7 +29,7 @@ pub(super) fn of_image() -> impl Iterator<Item = PathBuf> {
 }
 
 /// Returns the `types` whose names appear in none of the `modules`. An unreadable module is assumed to provide all of them.
-pub(super) fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {
+pub fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {
     for module in modules {
         if remove_contained(&mut types, module).is_err() {
             return Vec::new();

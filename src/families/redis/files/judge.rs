@@ -1,0 +1,186 @@
+//! Judges by their bytes whether a server can load the files in its data directory.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use segue_core::Release;
+use segue_redis::{rdb::Content, releases};
+
+use super::{
+    DataFiles,
+    decide::{DataFile, Fit, Volume},
+    header, modules,
+};
+use crate::convert::{Inspection, Inspector};
+
+const BASE: &str = ".base.rdb";
+const FIRST_BASE: &str = ".1.base.rdb";
+
+/// A data directory, and the server that is to load it.
+pub struct Judge {
+    pub dir: PathBuf,
+    pub files: DataFiles,
+    pub release: Release,
+    /// The `rename-command` pairs: each command and its new name.
+    pub renamed: Vec<(String, String)>,
+    pub modules: Modules,
+    /// Whether keys of a module that the server lacks may be dropped. Only then are they searched for.
+    pub drops_module_keys: bool,
+}
+
+#[derive(Clone)]
+pub enum Modules {
+    /// The module files found in the container's command or image. A start script may load others, so this list is only used if a
+    /// data file needs converting anyway.
+    Guessed(Vec<PathBuf>),
+    /// The operator listed the modules with `--modules`.
+    Listed,
+    Files(Vec<PathBuf>),
+}
+
+impl Judge {
+    pub fn volume(&self) -> Volume {
+        let files = &self.files;
+        let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
+        let manifest =
+            self.dir.join(&files.append_dir).join(format!("{}.manifest", files.append_file.display()));
+        let is_file = |name: &&PathBuf| self.dir.join(name).is_file();
+        volume.snapshot = Some(&files.snapshot).filter(is_file).and_then(|name| self.data_file(name));
+        volume.log_file = Some(&files.append_file).filter(is_file).and_then(|name| self.data_file(name));
+        volume.log_directory =
+            Some(&files.append_dir).filter(|_| manifest.is_file()).and_then(|name| self.data_file(name));
+
+        let own = [&volume.snapshot, &volume.log_file, &volume.log_directory];
+        let is_own = |name: &PathBuf| own.iter().copied().flatten().any(|file| file.name == *name);
+        let others = entries(&self.dir).filter(|path| looks_like_data(path));
+        let others =
+            others.filter_map(|path| path.file_name().map(PathBuf::from)).filter(|name| !is_own(name));
+        volume.others = others.filter_map(|name| self.data_file(&name)).collect();
+        volume
+    }
+
+    fn data_file(&self, name: &Path) -> Option<DataFile> {
+        let Inspection { content, error } = self.inspect(name, |content| content.has_data);
+        let path = self.dir.join(name);
+        let has_data = content.has_data || error.is_some();
+        let is_log = name != self.files.snapshot && (path.is_dir() || has_extension(&path, "aof"));
+        // A server creates the first base when it starts, whatever the other files have.
+        let mut saved = parts(&path).into_iter().filter(|part| !part.to_string_lossy().ends_with(FIRST_BASE));
+        let saved_at_s = saved.find_map(|part| header::saved_at_s(&part)).filter(|_| !is_log || !has_data);
+        Some(DataFile { name: name.to_owned(), written_at: written_at(&path)?, saved_at_s, has_data })
+    }
+
+    /// Determines whether the server can load `file`, reading only as much of it as necessary.
+    pub fn fit(&self, file: &DataFile) -> Fit {
+        let Inspection { content, error } = self.inspect(&file.name, |content| content.is_changed);
+        let is_known = releases::is_known(&self.release);
+        let lacks_module = || match &self.modules {
+            Modules::Files(files) => {
+                !modules::lacking(content.module_types.iter().cloned().collect(), files).is_empty()
+            }
+            Modules::Listed => !content.module_types.is_empty(),
+            Modules::Guessed(_) => false,
+        };
+        match error {
+            _ if content.is_changed && is_known => {
+                Fit::TooNew { lacking_types: self.lacking_types(&content) }
+            }
+            // The tables only say what an older release lacks.
+            _ if !is_known && self.reads_writer_of(&self.dir.join(&file.name)) => Fit::Loadable,
+            Some(error) => Fit::Unreadable(error.to_string()),
+            None if content.is_changed || lacks_module() => {
+                Fit::Doubtful { lacking_types: self.lacking_types(&content) }
+            }
+            None => Fit::Loadable,
+        }
+    }
+
+    /// Returns the module types that a conversion must drop. Common module types are always checked, because they may appear past
+    /// the part of the file that was inspected.
+    fn lacking_types(&self, content: &Content) -> Vec<String> {
+        let (Modules::Files(files) | Modules::Guessed(files)) = &self.modules else { return Vec::new() };
+        let widespread = segue_redis::widespread_types().map(str::to_owned);
+        modules::lacking(content.module_types.iter().cloned().chain(widespread).collect(), files)
+    }
+
+    fn inspect(&self, name: &Path, is_enough: fn(&Content) -> bool) -> Inspection {
+        let files = &self.files;
+        let snapshot = self.dir.join(&files.snapshot);
+        let skips_keys_of = |part: &Path| {
+            let is_snapshot = part == snapshot || part.to_string_lossy().ends_with(BASE);
+            is_snapshot && !self.drops_module_keys && self.reads_writer_of(part)
+        };
+        let inspector = Inspector {
+            from: &self.source_release(name),
+            to: &self.release,
+            renamed: &self.renamed,
+            log_name: &files.append_file,
+            is_enough,
+            skips_keys_of: &skips_keys_of,
+        };
+        inspector.inspect(&self.dir.join(name))
+    }
+
+    /// Returns whether the server supports every data type of the release that originally saved the snapshot at `path`. The
+    /// snapshot's RDB version is checked separately, because a conversion changes the RDB version but not the recorded release.
+    fn reads_writer_of(&self, path: &Path) -> bool {
+        writer(path).is_some_and(|writer| releases::reads_snapshots(&writer, &self.release))
+    }
+
+    /// Returns the release to assume when parsing a file. A snapshot records the release that wrote it, but any later release may
+    /// have appended commands to an AOF, so the newest one is assumed there.
+    pub fn source_release(&self, name: &Path) -> Release {
+        match writer(&self.dir.join(name)) {
+            Some(writer) if name == self.files.snapshot => writer,
+            writer => newest_like(writer.as_ref().unwrap_or(&self.release)),
+        }
+    }
+}
+
+/// Lists the entries of a directory. Yields nothing if `dir` isn't a readable directory.
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|own| own == extension)
+}
+
+/// Returns whether `path` is a snapshot or an AOF, excluding a server's temporary files.
+fn looks_like_data(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with("temp-") || name.starts_with('.') {
+        return false;
+    }
+    if path.is_dir() {
+        return entries(path).any(|entry| has_extension(&entry, "manifest"));
+    }
+    path.is_file() && (has_extension(path, "aof") || header::is_snapshot(path))
+}
+
+/// Returns `path` itself if it is a file, or the data files in it if it is an AOF directory. The manifest is excluded, because a
+/// server can rewrite it without adding data.
+pub fn parts(path: &Path) -> Vec<PathBuf> {
+    if !path.is_dir() {
+        return vec![path.to_owned()];
+    }
+    entries(path).filter(|entry| entry.is_file() && !has_extension(entry, "manifest")).collect()
+}
+
+pub fn written_at(path: &Path) -> Option<SystemTime> {
+    parts(path).iter().filter_map(|part| fs::metadata(part).ok()?.modified().ok()).max()
+}
+
+/// Returns the release that originally wrote the RDB data at the start of a file or AOF directory.
+fn writer(path: &Path) -> Option<Release> {
+    parts(path).iter().find_map(|part| header::writer(part))
+}
+
+/// Returns the newest known release of the same product, or `release` itself if that is newer.
+fn newest_like(release: &Release) -> Release {
+    let known = releases::RELEASES.iter().filter(|known| known.store() == release.store());
+    known.chain([release]).max_by_key(|known| (known.major(), known.minor())).unwrap_or(release).short()
+}
