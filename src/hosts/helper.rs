@@ -15,6 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::upkeep::Activity;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,9 @@ pub struct Request {
     pub is_rollback: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,
+    /// Whether a server without another copy of its data may lose what the next release can't hold.
+    #[serde(default)]
+    pub accepts_losses: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +62,10 @@ pub enum Task {
     Check,
     /// Saves a pre-upgrade snapshot.
     Snapshot,
+    /// Verifies that the next release is still available and starts, without recording anything.
+    CheckBuild,
+    /// Reads the server's data, and reports what the next release would make of it.
+    ReadData,
     /// Records the running server's configuration, and verifies that the next release starts with it.
     Prepare,
     Stop,
@@ -79,6 +87,7 @@ pub enum Task {
 pub enum Event {
     Note(String),
     Activity(Activity),
+    Read(Box<Reading>),
     Done,
     Failed(String),
 }
@@ -87,7 +96,7 @@ impl Request {
     /// Creates a request that is not part of any upgrade.
     #[must_use]
     pub const fn outside_upgrade(task: Task, to: Option<String>) -> Self {
-        Self { task, transaction: 0, from: None, to, is_rollback: false, master: None }
+        Self { task, transaction: 0, from: None, to, is_rollback: false, master: None, accepts_losses: false }
     }
 
     /// Sends the request to a helper and waits for the result, passing notes and progress events to `report`.
@@ -192,12 +201,22 @@ impl Reporter {
         (reporter, request.context("the request can't be read"))
     }
 
+    /// Returns a reporter for work that must be completed even if the sidecar cancels the step.
+    #[must_use]
+    pub fn uncancellable(&self) -> Self {
+        Self::new(self.send)
+    }
+
     pub fn note(&self, text: impl Into<String>) {
         (self.send)(&Event::Note(text.into()));
     }
 
     pub fn activity(&self, activity: Option<Activity>) {
         activity.into_iter().for_each(|activity| (self.send)(&Event::Activity(activity)));
+    }
+
+    pub fn reading(&self, reading: Reading) {
+        (self.send)(&Event::Read(Box::new(reading)));
     }
 
     pub fn finish(&self, result: Result<()>) {

@@ -227,6 +227,32 @@ pub fn available_bytes() -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
+/// Returns how much more memory a process that has `resident_bytes` could get from its host and its control groups.
+#[must_use]
+pub fn spare_bytes(pid: u64, resident_bytes: u64) -> Option<u64> {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+    let limit = memory_limit(Path::new("/sys/fs/cgroup"), &groups);
+    available_bytes().into_iter().chain(limit.map(|limit| limit.saturating_sub(resident_bytes))).min()
+}
+
+/// Returns the lowest memory limit of the control groups in a `/proc/PID/cgroup`, and of their parents.
+fn memory_limit(root: &Path, groups: &str) -> Option<u64> {
+    let mut files = Vec::new();
+    for line in groups.lines() {
+        let (hierarchy, group, name) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", group] => ("", group, "memory.max"),
+            [_, "memory", group] => ("memory", group, "memory.limit_in_bytes"),
+            _ => continue,
+        };
+        files.extend(
+            Path::new(group.trim_start_matches('/'))
+                .ancestors()
+                .map(|group| root.join(hierarchy).join(group).join(name)),
+        );
+    }
+    files.into_iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -239,5 +265,15 @@ mod tests {
         assert!(own.addresses().contains(&listener.local_addr().unwrap()) && own.runs());
         assert_eq!(own.account().unwrap().uid, Account::own().uid);
         assert!(!Process { started: own.started + 1, ..own }.runs());
+    }
+
+    #[test]
+    fn the_memory_limit_of_a_slice_applies_to_its_units() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("db.slice/db.service")).unwrap();
+        fs::write(root.path().join("db.slice/db.service/memory.max"), "max\n").unwrap();
+        fs::write(root.path().join("db.slice/memory.max"), "4096\n").unwrap();
+        assert_eq!(memory_limit(root.path(), "0::/db.slice/db.service\n"), Some(4096));
+        assert_eq!(memory_limit(root.path(), "0::/other.service\n"), None);
     }
 }

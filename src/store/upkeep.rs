@@ -9,6 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::assessment::{Reading, Signs, Usage};
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,15 @@ pub trait Upkeep: Send + Sync {
     ) -> Result<usize, DriverError> {
         Ok(0)
     }
+
+    /// Returns a server's use of memory. `None` selects the local server.
+    async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError>;
+
+    /// Returns what the local server's counters say about a move to another release.
+    async fn signs(&self, to: &Release) -> Result<Signs, DriverError>;
+
+    /// Reads all of the local server's data, to find what another release couldn't hold.
+    async fn read_data(&self, to: &Release) -> Reading;
 
     /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;

@@ -3,6 +3,7 @@
 //! Internal crate. It may depend on the Redis translator and on the core, and only the root crate may depend on it.
 
 mod acl;
+pub mod assess;
 mod bounded;
 mod cluster;
 mod compare;

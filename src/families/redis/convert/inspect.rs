@@ -27,6 +27,10 @@ pub struct Inspector<'a> {
     pub renamed: &'a [(String, String)],
     /// The server's `appendfilename`.
     pub log_name: &'a Path,
+    /// Whether `from` really wrote the commands. Otherwise `to` may have, so they are taken to mean what they do there.
+    pub is_writer_known: bool,
+    /// See [`Options::shares_json`](super::Options::shares_json).
+    pub shares_json: bool,
     /// A predicate on the content found so far. The inspection stops early once it returns true.
     pub is_enough: fn(&Content) -> bool,
     /// A predicate that returns true if a file's keys can be skipped. It must return false for any file that isn't a plain
@@ -50,7 +54,10 @@ impl Inspector<'_> {
         };
         let store =
             TargetStore { modules: SharedModules::All, databases: None, renamed: self.renamed.to_vec() };
-        let mut rewriter = rewriter.for_store(&store).with_targets_meanings().or_rdb();
+        let mut rewriter = rewriter.for_store(&store).with_json_module(self.shares_json).or_rdb();
+        if !self.is_writer_known {
+            rewriter = rewriter.with_targets_meanings();
+        }
         let mut tails = Vec::new();
         let read = self.read(input, &mut rewriter, &mut tails);
         let mut content = rewriter.content();

@@ -8,7 +8,7 @@
 //! | `output` | writes the output atomically |
 //! | `failure` | the typed error |
 //! | `inspect` | checks whether a file needs converting |
-//! | [`preview`] | lists what a running server's data would lose in a conversion |
+//! | [`preview`] | lists what a server's files would lose in a conversion |
 //! | `loss_summary` | counts losses by kind |
 
 mod failure;
@@ -32,6 +32,7 @@ use segue_redis::{
 use tokio::sync::oneshot;
 
 pub use self::output::copy_permissions;
+pub(crate) use self::rewrite::read_chunk;
 pub use self::{
     failure::{Cause, Failure},
     inspect::{Inspection, Inspector},
@@ -51,6 +52,8 @@ pub struct Options {
     pub modules: Vec<String>,
     /// Module types that the target server lacks, overriding `modules`. Ignored unless `from` is set.
     pub lacking_types: Vec<String>,
+    /// Whether both servers have the same JSON module even if one is Redis and the other Valkey.
+    pub shares_json: bool,
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
     pub input: PathBuf,
@@ -111,7 +114,8 @@ fn work(options: &Options) -> Result<Work, Error> {
     }
     let rewriter =
         aof::Rewriter::new(from, &options.to, policy, limits).ok_or_else(|| unknown("--to", &options.to))?;
-    let rewriter = Box::new(rewriter.for_store(&store).without_module_types(&options.lacking_types));
+    let rewriter = rewriter.for_store(&store).without_module_types(&options.lacking_types);
+    let rewriter = Box::new(rewriter.with_json_module(options.shares_json));
     Ok(Work::Log { rewriter, is_same: verdict == Verdict::Same })
 }
 
@@ -121,7 +125,8 @@ fn target_store(options: &Options) -> TargetStore {
 }
 
 /// Interprets the value of `--modules`, which is either `all` or a list of names.
-fn shared_modules(names: &[String]) -> SharedModules {
+#[must_use]
+pub fn shared_modules(names: &[String]) -> SharedModules {
     let has_all = names.iter().any(|name| name.eq_ignore_ascii_case("all"));
     if has_all { SharedModules::All } else { SharedModules::Named(names.to_vec()) }
 }

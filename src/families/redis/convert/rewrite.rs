@@ -131,7 +131,7 @@ impl Job {
 }
 
 /// Reads the next chunk into the end of `input` and returns it. An empty slice means EOF.
-pub(super) fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
+pub(crate) fn read_chunk<'a>(from: &mut dyn Read, input: &'a mut BytesMut) -> io::Result<&'a [u8]> {
     let before = input.len();
     input.resize(before + CHUNK_BYTES, 0);
     let count = loop {

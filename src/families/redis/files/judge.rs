@@ -6,15 +6,18 @@ use std::{
     time::SystemTime,
 };
 
-use segue_core::Release;
-use segue_redis::{rdb::Content, releases};
+use segue_core::{LossPolicy, Release};
+use segue_redis::{
+    rdb::Content,
+    releases::{self, StoreKind},
+};
 
 use super::{
     DataFiles,
-    decide::{DataFile, Fit, Volume},
+    decide::{Conversion, DataFile, Fit, Volume},
     header, modules,
 };
-use crate::convert::{Inspection, Inspector};
+use crate::convert::{self, Inspection, Inspector};
 
 const BASE: &str = ".base.rdb";
 const FIRST_BASE: &str = ".1.base.rdb";
@@ -29,6 +32,8 @@ pub struct Judge {
     pub modules: Modules,
     /// Whether keys of a module that the server lacks may be dropped. Only then are they searched for.
     pub drops_module_keys: bool,
+    /// The release that last ran with these files, if known. It decides only what their commands mean, which bytes can't show.
+    pub last_writer: Option<Release>,
 }
 
 #[derive(Clone)]
@@ -37,12 +42,15 @@ pub enum Modules {
     /// data file needs converting anyway.
     Guessed(Vec<PathBuf>),
     /// The operator listed the modules with `--modules`.
-    Listed,
+    Listed(Vec<String>),
+    /// The server is taken to have every module.
+    Unknown,
     Files(Vec<PathBuf>),
 }
 
 impl Judge {
-    pub fn volume(&self) -> Volume {
+    /// Describes the files that have the server's configured names.
+    pub(super) fn own_files(&self) -> Volume {
         let files = &self.files;
         let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
         let manifest =
@@ -52,7 +60,12 @@ impl Judge {
         volume.log_file = Some(&files.append_file).filter(is_file).and_then(|name| self.data_file(name));
         volume.log_directory =
             Some(&files.append_dir).filter(|_| manifest.is_file()).and_then(|name| self.data_file(name));
+        volume
+    }
 
+    /// Describes all data files in the directory.
+    pub fn volume(&self) -> Volume {
+        let mut volume = self.own_files();
         let own = [&volume.snapshot, &volume.log_file, &volume.log_directory];
         let is_own = |name: &PathBuf| own.iter().copied().flatten().any(|file| file.name == *name);
         let others = entries(&self.dir).filter(|path| looks_like_data(path));
@@ -81,8 +94,8 @@ impl Judge {
             Modules::Files(files) => {
                 !modules::lacking(content.module_types.iter().cloned().collect(), files).is_empty()
             }
-            Modules::Listed => !content.module_types.is_empty(),
-            Modules::Guessed(_) => false,
+            Modules::Listed(_) => !content.module_types.is_empty(),
+            Modules::Guessed(_) | Modules::Unknown => false,
         };
         match error {
             _ if content.is_changed && is_known => {
@@ -118,6 +131,8 @@ impl Judge {
             to: &self.release,
             renamed: &self.renamed,
             log_name: &files.append_file,
+            is_writer_known: self.last_writer.is_some(),
+            shares_json: self.last_writer.is_none() || self.shares_json(),
             is_enough,
             skips_keys_of: &skips_keys_of,
         };
@@ -132,10 +147,45 @@ impl Judge {
 
     /// Returns the release to assume when parsing a file. A snapshot records the release that wrote it, but any later release may
     /// have appended commands to an AOF, so the newest one is assumed there.
-    pub fn source_release(&self, name: &Path) -> Release {
+    fn source_release(&self, name: &Path) -> Release {
         match writer(&self.dir.join(name)) {
             Some(writer) if name == self.files.snapshot => writer,
-            writer => newest_like(writer.as_ref().unwrap_or(&self.release)),
+            writer => self
+                .last_writer
+                .clone()
+                .unwrap_or_else(|| newest_like(writer.as_ref().unwrap_or(&self.release))),
+        }
+    }
+
+    /// Returns whether a file of the other product was written with this server's JSON module. Only Valkey can load both.
+    fn shares_json(&self) -> bool {
+        let has_redis_json = match &self.modules {
+            Modules::Files(files) | Modules::Guessed(files) => modules::include_redis_json(files),
+            Modules::Listed(names) => names.iter().any(|name| name == "ReJSON"),
+            Modules::Unknown => false,
+        };
+        has_redis_json && self.release.store() == StoreKind::Valkey.store()
+    }
+
+    /// Returns the options that convert `input`, which is the conversion's source or a part of it. They list every loss instead of
+    /// stopping at the first.
+    #[must_use]
+    pub fn options(&self, conversion: &Conversion, input: &Path, output: &Path) -> convert::Options {
+        convert::Options {
+            to: self.release.clone(),
+            from: Some(self.source_release(&conversion.source)),
+            loss: LossPolicy::Degrade,
+            modules: match &self.modules {
+                Modules::Listed(names) => names.clone(),
+                _ => vec!["all".to_owned()],
+            },
+            lacking_types: conversion.lacking_types.clone(),
+            shares_json: self.shares_json(),
+            databases: None,
+            renamed: self.renamed.clone(),
+            input: input.to_owned(),
+            input_name: input.display().to_string(),
+            output: output.to_owned(),
         }
     }
 }

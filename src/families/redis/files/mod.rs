@@ -20,8 +20,10 @@ mod grammar;
 pub mod header;
 pub mod judge;
 pub mod modules;
+mod refit;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
-pub use data::{DataFiles, Fitted, verify_snapshot, written_bytes};
+pub use data::{DataFiles, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, join, path_of, split};
+pub use refit::{Fitted, Refit, link_or_copy, verify_snapshot};

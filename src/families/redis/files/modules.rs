@@ -38,6 +38,11 @@ pub fn lacking(mut types: Vec<String>, modules: &[PathBuf]) -> Vec<String> {
     types
 }
 
+#[must_use]
+pub fn include_redis_json(modules: &[PathBuf]) -> bool {
+    lacking(vec!["RedisJSON".to_owned()], modules).is_empty()
+}
+
 fn remove_contained(types: &mut Vec<String>, module: &Path) -> io::Result<()> {
     let mut file = File::open(module)?;
     let mut window = Vec::new();

@@ -3,7 +3,7 @@
 //! This needs no table of defaults. A trial start of the current build shows what is missing from its config files, and a trial
 //! start of the target build shows what would change.
 
-use std::{collections::BTreeMap, os::unix::ffi::OsStrExt};
+use std::{collections::BTreeMap, os::unix::ffi::OsStrExt, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use segue_hosts::helper::Reporter;
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     acl,
     effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},
-    files::{LineEdit, Word},
+    files::{LineEdit, Word, path_of},
 };
 
 /// Maximum number of trial starts of the target build. Each one may reveal another unsupported option.
@@ -36,6 +36,9 @@ pub struct Changes {
     /// user.
     users: BTreeMap<String, Option<String>>,
     modules: Vec<Vec<Word>>,
+    /// The path and arguments of every module that the build will load. Segue 0.4 didn't record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loaded: Option<Vec<Vec<Word>>>,
     #[serde(skip)]
     notes: Vec<String>,
 }
@@ -63,6 +66,16 @@ impl Changes {
         self.settings.iter().for_each(|(name, value)| files.config.set_value(name, value));
         let left_out = files.each().flat_map(|file| file.fit(level, &self.dropped)).collect();
         (files.each().flat_map(|file| file.take_edits()).collect(), left_out)
+    }
+
+    pub fn module_files(&self) -> Option<Vec<PathBuf>> {
+        Some(
+            self.loaded
+                .as_ref()?
+                .iter()
+                .filter_map(|words| Some(path_of(words.first()?).to_owned()))
+                .collect(),
+        )
     }
 
     pub fn report(&self, reporter: &Reporter) {
@@ -138,6 +151,8 @@ impl Node<'_> {
                 );
             }
             let hooks = &self.upgrade.hooks;
+            // A hook may load further modules.
+            changes.loaded = hooks.start.is_built_in().then(|| loaded_modules(&edited, &given));
             let written = if hooks.set_aside.is_built_in() { edited } else { files.clone() };
             server.check_write(written, hooks.start.is_built_in() && !running.info.is_of_cluster())?;
             let is_default =
@@ -159,6 +174,19 @@ impl Node<'_> {
         }
         bail!("{} refuses more than {TRIALS_MAX} options of {}", target.name(), server.config.display())
     }
+}
+
+/// Returns the absolute path and the arguments of each module in the config files or in the `given` options.
+fn loaded_modules(files: &ServerFiles, given: &[Vec<Word>]) -> Vec<Vec<Word>> {
+    let lines = files.config.directives().map(|line| line.words).chain(given.iter().cloned());
+    let module = |line: Vec<Word>| match &*line {
+        [name, file, arguments @ ..] if name.eq_ignore_ascii_case(b"loadmodule") => {
+            let file = files.config.dir.join(path_of(file));
+            Some([&[file.as_os_str().as_bytes().to_vec()], arguments].concat())
+        }
+        _ => None,
+    };
+    lines.filter_map(module).collect()
 }
 
 /// Returns the options on the systemd unit's command line, as config lines.
@@ -196,7 +224,10 @@ fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<C
             .map(|name| (name.clone(), now.get(name).cloned()))
             .collect();
     }
-    for (name, words) in live.modules.iter().filter(|(name, _)| !saved.modules.contains_key(*name)) {
+    for (name, words) in &live.modules {
+        if saved.modules.contains_key(name) || is_ignored(&format!("module {name}"), ignored) {
+            continue;
+        }
         let config = running.server.config.display();
         words.first().with_context(|| {
             format!("the module {name} would not be loaded after a restart: add its loadmodule to {config}")

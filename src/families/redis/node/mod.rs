@@ -8,6 +8,7 @@
 //! | `builds` | the binaries and packages of both releases |
 //! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
 //! | `carry` | computes the edits that preserve settings, users and modules across releases |
+//! | `assessment` | tries the next build, and reads the server's data for it |
 //! | `restart` | snapshots, stops and starts the server |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -18,6 +19,7 @@
 //!
 //! Any task may be interrupted and rerun, and the node may be changed externally between tasks.
 
+mod assessment;
 mod builds;
 mod carry;
 mod install;
@@ -51,7 +53,10 @@ use segue_hosts::{
 };
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
-use crate::files::{Fitted, fit_nodes};
+use crate::files::{
+    DataFiles, Fitted, Refit, fit_nodes,
+    judge::{Judge, Modules},
+};
 pub use builds::Build;
 pub(crate) use builds::PRODUCTS;
 use carry::Changes;
@@ -60,6 +65,7 @@ use record::{Record, Side};
 pub(crate) use sentinels::watched;
 use server::{Running, Server};
 pub(crate) use server::{is_sentinel, log_tail};
+pub(crate) use trial::{Started, cluster_port};
 
 /// The context for running one task on this node.
 struct Node<'a> {
@@ -102,6 +108,8 @@ pub async fn run(
     match request.task {
         Task::Check => node.check().await,
         Task::Snapshot => node.snapshot().await,
+        Task::CheckBuild => node.try_target(&node.observe().await?).await.map(drop),
+        Task::ReadData => node.read_data(lock).await,
         Task::Prepare => node.prepare().await,
         Task::Stop => node.stop().await,
         Task::SetAside => node.set_aside().await,
@@ -282,19 +290,11 @@ impl Node<'_> {
             // A boot has started the server in the place that it is leaving.
             return Ok(());
         }
-        let known = [&record.old, &record.new].into_iter().find(|side| side.build.is_run_by(&running.info));
-        let current = match known {
-            Some(side) => side.build.clone(),
-            None => builds::running(&self.host.kind, &running)?,
-        };
-        self.choose_target(&mut record, &current)?;
-        if !record.target(self.request).build.is_run_by(&running.info) {
-            self.plan_changes(&mut record, &running, &current).await?;
-        }
-        let target = &record.target(self.request).build;
+        self.plan_target(&mut record, &running).await?;
+        let target = record.target(self.request);
         record.skips_save = self.has_only_copy(&record) && self.can_skip_save(&running, target)?;
         if self.has_only_copy(&record) && !record.skips_save {
-            self.check_survival(&mut running, &record.target(self.request).build).await?;
+            self.check_survival(&mut running, record.target(self.request)).await?;
         }
         if record.server()?.service.unit != running.server.service.unit {
             record.servers.splice(1.., self.sentinels(&running, !record.neighbours.is_empty()).await);
@@ -308,6 +308,20 @@ impl Node<'_> {
             && self.upgrade.hooks.start.is_built_in()
         {
             self.provide_build(&mut record)?;
+        }
+        Ok(())
+    }
+
+    /// Chooses the next build, and checks that it starts.
+    async fn plan_target(&self, record: &mut Record, running: &Running) -> Result<()> {
+        let known = [&record.old, &record.new].into_iter().find(|side| side.build.is_run_by(&running.info));
+        let current = match known {
+            Some(side) => side.build.clone(),
+            None => builds::running(&self.host.kind, running)?,
+        };
+        self.choose_target(record, &current)?;
+        if !record.target(self.request).build.is_run_by(&running.info) {
+            self.plan_changes(record, running, &current).await?;
         }
         Ok(())
     }
@@ -375,22 +389,31 @@ impl Node<'_> {
         self.save(&record)
     }
 
+    fn refit(&self, dir: &Path, files: DataFiles, last_writer: Release, target: &Side) -> Result<Refit<'_>> {
+        let judge = Judge {
+            dir: dir.to_owned(),
+            files,
+            release: target.build.release()?,
+            renamed: Vec::new(),
+            modules: target.changes.module_files().map_or(Modules::Unknown, Modules::Files),
+            drops_module_keys: self.request.accepts_losses,
+            last_writer: Some(last_writer),
+        };
+        Ok(Refit { judge, reporter: self.reporter })
+    }
+
     fn fit_data(&self, record: &mut Record) -> Result<()> {
-        let writer = record.writer()?;
-        let reader = record.target(self.request).build.release()?;
         let Server { dir, service, .. } = record.server()?;
-        let data = &record.data;
+        let refit = self.refit(dir, record.data.clone(), record.writer()?, record.target(self.request))?;
         if self.has_only_copy(record) {
-            let fitted = service
-                .account
-                .run(|| data.fit_without_loss(dir, &writer, &reader, record.skips_save, self.reporter));
+            let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
+            let fitted = service.account.run(|| refit.for_only_copy(record.skips_save, original.as_deref()));
             return fitted.map_err(|why| {
                 anyhow!("the master would start empty, because {why:#}; its files are intact")
             });
         }
         let uses_snapshot = self.may_start_from_snapshot(record);
-        let fitted =
-            service.account.run(|| data.fit(dir, Some(&writer), &reader, uses_snapshot, self.reporter))?;
+        let fitted = service.account.run(|| refit.for_replica(uses_snapshot))?;
         if let Fitted::Empty(why) = fitted {
             record.keeps_aside = true;
             self.save(record)?;

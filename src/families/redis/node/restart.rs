@@ -14,19 +14,19 @@ use segue_hosts::{
     process::{Process, is_listened_on},
     service::{Launch, LaunchState, Service},
 };
-use segue_redis::releases;
 use segue_store::upkeep::{Activity, Work};
 
 use super::{
     Node,
     builds::{Build, release_of},
-    record::Record,
+    record::{Record, Side},
     server::{Running, Server},
 };
 use crate::{
+    assess,
     connection::{Connection, StoreError},
     effective::{SAVE_AT_EXIT, set},
-    files::{DataFiles, verify_snapshot, written_bytes},
+    files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
     survey,
 };
 
@@ -38,7 +38,7 @@ const STOP_REQUESTS_MAX: u32 = 3;
 const SENTINEL_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Runs `BGSAVE` and waits for it to finish.
-async fn save_snapshot(
+pub async fn save_snapshot(
     server: &mut Connection,
     bgsave: &[u8],
     data: &DataFiles,
@@ -87,13 +87,7 @@ pub async fn keep_snapshot(
     reporter: &Reporter,
 ) -> Result<()> {
     save_snapshot(server, bgsave, data, dir, reporter).await?;
-    let saved = dir.join(&data.snapshot);
-    let kept = dir.join(data.backup());
-    let link = || {
-        atomic_file::remove(&kept)
-            .and_then(|()| fs::hard_link(&saved, &kept).or_else(|_| fs::copy(&saved, &kept).map(drop)))
-    };
-    account.run(|| link().with_context(|| format!("cannot link {} to {}", saved.display(), kept.display())))
+    account.run(|| link_or_copy(&dir.join(&data.snapshot), &dir.join(data.backup())))
 }
 
 impl Node<'_> {
@@ -138,26 +132,31 @@ impl Node<'_> {
 
     /// Returns whether a server without save points can switch to `target` by converting its append-only files, which is several
     /// times faster than saving a snapshot.
-    pub(super) fn can_skip_save(&self, running: &Running, target: &Build) -> Result<bool> {
+    pub(super) fn can_skip_save(&self, running: &Running, target: &Side) -> Result<bool> {
         let data = running.data();
         let writer = release_of(&running.info)?;
-        let reader = target.release()?;
+        let reader = target.build.release()?;
         let never_saves = running.effective.has_config && running.effective.text("save").is_empty();
+        // Replayed commands can take more memory than the snapshot by which the need was assessed.
+        let is_near_limit =
+            running.info.is_set("maxmemory") && !assess::local_usage(&running.info).is_far_below_limits();
         if !never_saves
+            || is_near_limit
             || !data.needs_snapshot(&writer, &reader)
             || !self.upgrade.hooks.set_aside.is_built_in()
         {
             return Ok(false);
         }
         let Server { dir, service, .. } = &running.server;
-        service.account.run(|| Ok(data.can_convert_log(dir, &writer, &reader, self.reporter)))
+        let refit = self.refit(dir, data, writer, target)?;
+        service.account.run(|| Ok(refit.can_use_log()))
     }
 
     /// Checks that a server with no master to sync from will keep its data when it restarts on `target`.
-    pub(super) async fn check_survival(&self, running: &mut Running, target: &Build) -> Result<()> {
+    pub(super) async fn check_survival(&self, running: &mut Running, target: &Side) -> Result<()> {
         let data = running.data();
         let writer = release_of(&running.info)?;
-        let reader = target.release()?;
+        let reader = target.build.release()?;
         if !data.needs_snapshot(&writer, &reader) {
             return Ok(());
         }
@@ -174,24 +173,7 @@ impl Node<'_> {
             "the server saves no snapshot when it stops, so {reader} would start empty: {other_remedy}, or add a save point to {}",
             running.server.config.display()
         );
-        if releases::reads_snapshots(&writer, &reader) {
-            return Ok(());
-        }
-        let is_stray = running.keeps_no_snapshot();
-        let bgsave = running.files.config.command("BGSAVE");
-        let dir = &running.server.dir;
-        let account = &running.server.service.account;
-        save_snapshot(&mut running.connection, &bgsave, &data, dir, self.reporter).await?;
-        let snapshot = dir.join(&data.snapshot);
-        account.run(|| {
-            let verified = verify_snapshot(&snapshot, &reader, self.reporter);
-            if is_stray {
-                fs::remove_file(&snapshot)?;
-            }
-            verified.with_context(|| {
-                format!("delete what {reader} can't hold, because the server has no master to sync from")
-            })
-        })
+        self.check_content(running, target).await
     }
 
     /// Records the server's current release and, if its next start needs a snapshot, ensures that it saves one on shutdown.

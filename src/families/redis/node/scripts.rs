@@ -33,7 +33,11 @@ use super::{
 use crate::{
     connection::Connection,
     effective::{config_command, read_settings},
-    files::{ConfigFiles, DataFiles, Fitted, verify_snapshot},
+    files::{
+        ConfigFiles, DataFiles, Fitted, Refit,
+        judge::{Judge, Modules},
+        verify_snapshot,
+    },
 };
 
 /// Runs a hook, given its name and arguments in `words`. `connect` builds the connection options for a server, reading password
@@ -216,8 +220,18 @@ fn set_aside(release: &Release, dir: &Path) -> Result<()> {
     let mut data = DataFiles::of(&Settings::new());
     let reporter = Reporter::plain();
     data.appends = ["appendonly.aof", "appendonlydir"].iter().any(|name| dir.join(name).exists());
+    let judge = Judge {
+        dir: dir.to_owned(),
+        files: data,
+        release: release.clone(),
+        renamed: Vec::new(),
+        modules: Modules::Unknown,
+        drops_module_keys: false,
+        last_writer: None,
+    };
+    let refit = Refit { judge, reporter: &reporter };
     // The conversion has a runtime of its own, which needs another thread.
-    if let Fitted::Empty(why) = Account::own().run(|| data.fit(dir, None, release, false, &reporter))? {
+    if let Fitted::Empty(why) = Account::own().run(|| refit.for_replica(false))? {
         reporter.note(format!("the server starts empty, because {why}"));
     }
     Ok(())

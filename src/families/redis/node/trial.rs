@@ -47,7 +47,7 @@ pub struct Refusal {
 }
 
 /// A guard that kills the trial server when dropped.
-struct Started(Child);
+pub struct Started(pub Child);
 
 impl Drop for Started {
     fn drop(&mut self) {
@@ -168,7 +168,7 @@ fn write_config(
 }
 
 /// Finds a free loopback port whose cluster bus port is also free.
-fn cluster_port() -> Result<u16> {
+pub fn cluster_port() -> Result<u16> {
     const TRIES_MAX: usize = 100;
     let free =
         |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).and_then(|listener| listener.local_addr()).ok();

@@ -11,8 +11,10 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::assessment::{Reading, Signs, Usage};
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
+use segue_core::Release;
 use segue_hosts::process::available_bytes;
 use segue_store::{
     control::StartRole,
@@ -23,13 +25,13 @@ use segue_store::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    RedisDriver,
+    RedisDriver, assess,
     connection::{Connection, StoreError, connect, not_yet},
     effective::{self, config_command, differences, read_settings},
     files::{ConfigFiles, path_of, written_bytes},
     info::Info,
     node::log_tail,
-    role_file,
+    pool, role_file,
     switchover::disconnect_from,
 };
 pub use outside_replicas::FullSyncs;
@@ -224,6 +226,26 @@ impl Upkeep for RedisDriver {
     ) -> Result<usize, DriverError> {
         let options = self.directory.own_options().await?;
         disconnect_from(&mut connect(&options).await?, is_selected).await.map_err(not_yet(&options))
+    }
+
+    async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError> {
+        let options = match server {
+            Some(server) => self.directory.connect_options(server).await,
+            None => self.directory.own_options().await?,
+        };
+        Ok(assess::usage(&pool::info(&options, "default").await.map_err(not_yet(&options))?))
+    }
+
+    async fn signs(&self, to: &Release) -> Result<Signs, DriverError> {
+        let options = self.directory.own_options().await?;
+        assess::signs(&options, to).await.map_err(not_yet(&options))
+    }
+
+    async fn read_data(&self, to: &Release) -> Reading {
+        let read = async {
+            assess::without_binary(&self.directory.own_options().await?, to, self.tools.settings.dir()).await
+        };
+        read.await.unwrap_or_else(|error| Reading::failed(format!("{error:#}")))
     }
 
     async fn persist_role(&self) -> Result<(), DriverError> {

@@ -145,19 +145,7 @@ impl Stager<'_> {
     }
 
     async fn convert(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<Report, Error> {
-        let options = convert::Options {
-            to: self.target.release.clone(),
-            from: Some(self.target.judge().source_release(&conversion.source)),
-            // This lists every loss instead of the first.
-            loss: LossPolicy::Degrade,
-            modules: self.options.modules.clone().unwrap_or_else(|| vec!["all".to_owned()]),
-            lacking_types: conversion.lacking_types.clone(),
-            databases: None,
-            renamed: self.target.judge().renamed,
-            input: input.to_owned(),
-            input_name: input.display().to_string(),
-            output: output.to_owned(),
-        };
+        let options = self.target.judge().options(conversion, input, output);
         convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|failure| {
             let cause = match failure.cause {
                 Cause::Input(message) => message,

@@ -75,10 +75,10 @@ impl Target {
 
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
         let loaded: Vec<_> = loaded.map(|file| dir.join(path_of(file))).collect();
-        let modules = match knowledge {
-            _ if options.modules.is_some() => Modules::Listed,
-            Knowledge::Exact => Modules::Files(loaded),
-            Knowledge::Partial | Knowledge::Hidden => {
+        let modules = match (&options.modules, knowledge) {
+            (Some(names), _) => Modules::Listed(names.clone()),
+            (None, Knowledge::Exact) => Modules::Files(loaded),
+            (None, Knowledge::Partial | Knowledge::Hidden) => {
                 Modules::Guessed(loaded.into_iter().chain(modules::of_image()).collect())
             }
         };
@@ -128,6 +128,7 @@ impl Target {
             renamed: self.renamed.clone(),
             modules: self.modules.clone(),
             drops_module_keys: self.drops_module_keys,
+            last_writer: None,
         }
     }
 }

@@ -1,0 +1,166 @@
+//! Gathers the evidence for an [assessment](segue_api::assessment) from a server.
+//!
+//! | module | contents |
+//! |---|---|
+//! | this file | reads a snapshot as the target release would get it |
+//! | `signs` | what `INFO` shows |
+//! | `transfer` | fetches a snapshot from a server |
+//! | `content` | counts and lists what the release can't hold |
+//! | `sample` | picks keys of every type and size |
+//! | `scale` | weighs them on a real server of the release |
+
+mod content;
+mod sample;
+mod scale;
+mod signs;
+mod transfer;
+
+use std::{
+    io::Read,
+    path::Path,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use anyhow::{Context, Result};
+use bytes::BytesMut;
+use segue_api::assessment::{Content, Method, Need, Reading};
+use segue_core::{Limits, Loss, LossPolicy, Release};
+use segue_redis::{
+    SharedModules, TargetStore,
+    rdb::{Progress, Rewriter},
+    releases::{Pair, reads_snapshots},
+};
+use segue_store::driver::ConnectOptions;
+
+use crate::{connection::Connection, convert::read_chunk};
+use content::Tally;
+use sample::Sample;
+pub use scale::{Scale, shapes_memory};
+pub use signs::{local_usage, newer_commands, signs, usage};
+
+pub const NO_BINARY: &str = "no server of that release is at hand to try; segue rehearse can measure it";
+
+/// One pass over a snapshot.
+pub struct Reader {
+    rewriter: Rewriter,
+    output: BytesMut,
+    losses: Vec<Loss>,
+    tally: Tally,
+}
+
+impl Reader {
+    /// Prepares to read the data of release `from` for a server of release `to`, which has the `modules` but for `lacking_types`.
+    ///
+    /// # Errors
+    /// Fails if a release is unknown.
+    pub fn new(
+        from: &Release,
+        to: &Release,
+        modules: SharedModules,
+        lacking_types: &[String],
+    ) -> Result<Self> {
+        let mut target =
+            Pair::new(from, to).with_context(|| format!("Segue can't convert from {from} to {to}"))?.rdb;
+        TargetStore { modules, ..TargetStore::default() }.add_to(&mut target);
+        target.configuration.modules.exclude(lacking_types);
+        let rewriter = Rewriter::new(target, LossPolicy::Degrade, Limits::default());
+        Ok(Self { rewriter, output: BytesMut::new(), losses: Vec::new(), tally: Tally::default() })
+    }
+
+    /// Also lists the affected keys in a file in `state_dir`, if that can be written.
+    #[must_use]
+    pub fn listing_in(mut self, state_dir: &Path, server: &ConnectOptions) -> Self {
+        self.tally.list_in(&state_dir.join(format!("keys-at-risk-{}.txt", server.address.port())));
+        self
+    }
+
+    /// Reads a snapshot that the server makes for this purpose.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the request or the snapshot can't be parsed.
+    pub async fn read_server(mut self, server: &ConnectOptions) -> Result<Content> {
+        self.rewriter.check_only();
+        let mut snapshot = transfer::request(server).await.context("cannot get a snapshot")?;
+        let mut input = BytesMut::new();
+        while self.feed(&mut input)? == Progress::More {
+            transfer::receive(&mut snapshot, &mut input).await.context("the snapshot was cut off")?;
+        }
+        Ok(self.tally.finish())
+    }
+
+    /// Reads a saved snapshot, and weighs a sample of it if there is a `scale`. `progress` gets the number of bytes read so far,
+    /// and can cancel the work.
+    ///
+    /// # Errors
+    /// Fails if the snapshot can't be read.
+    pub fn read_file(
+        mut self,
+        file: &mut dyn Read,
+        scale: Option<&Scale<'_>>,
+        progress: &dyn Fn(u64) -> Result<()>,
+    ) -> Result<Reading> {
+        let mut sampling = scale.context(NO_BINARY).and_then(|scale| Ok((scale, Sample::new()?)));
+        let mut input = BytesMut::new();
+        let mut state = Progress::More;
+        while state == Progress::More && !read_chunk(file, &mut input)?.is_empty() {
+            self.rewriter.item_ends().clear();
+            state = self.feed(&mut input)?;
+            if let Ok((_, sample)) = &mut sampling
+                && let Err(error) = sample.add(&self.output, self.rewriter.item_ends())
+            {
+                sampling = Err(error);
+            }
+            progress(self.rewriter.position())?;
+        }
+        self.rewriter.finish()?;
+        let need = sampling.and_then(|(scale, sample)| {
+            let bytes = scale.weigh(&sample, &|| progress(self.rewriter.position()))?;
+            Ok(Need {
+                at_ms: now_ms(),
+                method: Method::Sampled,
+                bytes,
+                present_bytes: scale.usage.data_bytes,
+            })
+        });
+        Ok(Reading { content: Ok(self.tally.finish()), need: need.map_err(|error| format!("{error:#}")) })
+    }
+
+    fn feed(&mut self, input: &mut BytesMut) -> Result<Progress> {
+        self.output.clear();
+        let progress = self.rewriter.feed(input, &mut self.output, &mut self.losses)?;
+        self.losses.drain(..).for_each(|loss| self.tally.add(&loss));
+        Ok(progress)
+    }
+}
+
+/// Reads the data of a server that hooks restart, for a release that is taken to have the same modules.
+pub(crate) async fn without_binary(
+    server: &ConnectOptions,
+    to: &Release,
+    state_dir: &Path,
+) -> Result<Reading> {
+    let mut connection = Connection::open(server).await?;
+    let info = connection.info().await?;
+    let from = info.release().context("the server reports no version")?;
+    if reads_snapshots(&from, to) {
+        return Ok(without_snapshot());
+    }
+    transfer::check_harmless(&mut connection, &info).await?;
+    let reader = Reader::new(&from, to, SharedModules::All, &[])?.listing_in(state_dir, server);
+    Ok(Reading { content: Ok(reader.read_server(server).await?), need: Err(NO_BINARY.to_owned()) })
+}
+
+/// Returns the reading for a release that loads every snapshot of the running one, so that none has to be made.
+pub(crate) fn without_snapshot() -> Reading {
+    Reading { content: Ok(Tally::default().finish()), need: Err(NO_BINARY.to_owned()) }
+}
+
+#[must_use]
+pub fn now_ms() -> u64 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis()
+        .try_into()
+        .unwrap_or(u64::MAX)
+}

@@ -1,0 +1,207 @@
+//! Weighs a sample on a real server of the target release, and extrapolates to the whole data.
+//!
+//! Each group of the sample is loaded by a server of its own, and weighs what flushing it frees. Only the tables that hold the keys
+//! are calculated, because they grow in steps.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, Permissions},
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::Stdio,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use redis::Connection;
+use segue_api::assessment::Usage;
+use segue_config::secret;
+use segue_redis::releases::{
+    Since, StoreVersion,
+    settings::lacks_option,
+    since::{redis, valkey},
+};
+use segue_store::upkeep::Settings;
+
+use super::sample::Sample;
+use crate::{
+    files::{Word, join},
+    info::Info,
+    node::{Build, Started, cluster_port, log_tail},
+};
+
+/// What a server allocates while it serves, such as a latency histogram for each command.
+const SERVING_BYTES: f64 = (768 << 10) as f64;
+/// The releases whose tables consist of cache lines with seven entries.
+const HAS_BUCKETS: Since = valkey(8, 1);
+/// The releases that have tables for each slot of a cluster, instead of additional bytes for each key.
+const HAS_SLOT_TABLES: Since = redis(7, 4).redict(7, 3).valkey(8, 0);
+const SLOTS: u64 = 16_384;
+const SLOT_TABLE_BYTES: u64 = 128;
+const LOAD_TIME_MAX: Duration = Duration::from_secs(300);
+const POLL_PERIOD: Duration = Duration::from_millis(2);
+
+/// The server on which a sample is weighed.
+pub struct Scale<'a> {
+    pub build: &'a Build,
+    /// The settings that the real server will have.
+    pub settings: &'a Settings,
+    /// The path and arguments of each of its modules.
+    pub modules: &'a [Vec<Word>],
+    /// The usage of the running server. A sample may take half of its spare memory.
+    pub usage: Usage,
+}
+
+/// Returns whether a setting decides how values are encoded in memory.
+#[must_use]
+pub fn shapes_memory(name: &str) -> bool {
+    const PARTS: [&str; 6] = [
+        "-max-ziplist-",
+        "-max-listpack-",
+        "-max-intset-",
+        "list-compress-depth",
+        "-template-",
+        "maxmemory-policy",
+    ];
+    PARTS.iter().any(|part| name.contains(part))
+}
+
+struct Weight {
+    loaded_bytes: u64,
+    empty_bytes: u64,
+}
+
+impl Scale<'_> {
+    /// Returns the memory that the release would use for all of the sampled data. `may_go_on` can cancel the work.
+    pub(super) fn weigh(&self, sample: &Sample, may_go_on: &dyn Fn() -> Result<()>) -> Result<u64> {
+        let level = self.build.level()?;
+        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+        let mut total = SERVING_BYTES + self.load(dir.path(), may_go_on)?.empty_bytes as f64;
+        // Each database has one table for all keys, and one for those that expire.
+        let mut tables = BTreeMap::<u64, [u64; 2]>::new();
+        for (shape, group) in &sample.groups {
+            sample.write(*shape, group, &dir.path().join("dump.rdb")).context("cannot write a sample")?;
+            let Weight { loaded_bytes, empty_bytes } = self.load(dir.path(), may_go_on)?;
+            let mut weight = loaded_bytes.saturating_sub(empty_bytes) as f64;
+            for entries in tables.entry(shape.db).or_default().iter_mut().take(1 + usize::from(shape.expires))
+            {
+                *entries += group.keys;
+                weight -= table_bytes(level, group.picked_keys());
+            }
+            total += weight.max(0.0) * group.bytes as f64 / group.picked_bytes.max(1) as f64;
+        }
+        for entries in tables.into_values().flatten() {
+            total += table_bytes(level, entries);
+            if self.is_of_cluster() && HAS_SLOT_TABLES.has(level) {
+                total += (entries.min(SLOTS) * SLOT_TABLE_BYTES) as f64;
+            }
+        }
+        Ok(total as u64)
+    }
+
+    fn is_of_cluster(&self) -> bool {
+        self.settings.get("cluster-enabled").is_some_and(|value| value == b"yes")
+    }
+
+    /// Starts a server with the snapshot in `dir`, and flushes it.
+    fn load(&self, dir: &Path, may_go_on: &dyn Fn() -> Result<()>) -> Result<Weight> {
+        let password = secret::random()?;
+        fs::write(dir.join("conf"), self.config(password.reveal())?)?;
+        let log = File::create(dir.join("log"))?;
+        let mut command = self.build.command();
+        command.arg("conf").current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let mut started =
+            Started(command.spawn().with_context(|| format!("cannot run {}", self.build.program.display()))?);
+
+        let until = Instant::now() + LOAD_TIME_MAX;
+        while started.0.try_wait()?.is_none() {
+            may_go_on()?;
+            ensure!(
+                Instant::now() < until,
+                "{} did not load a sample within {LOAD_TIME_MAX:?}",
+                self.build.name()
+            );
+            if let Ok(mut server) = connect(&dir.join("socket"), password.reveal())
+                && let Ok(state) = info(&mut server, "default")
+            {
+                let is_affordable =
+                    self.usage.spare_bytes.is_none_or(|spare| state.number("used_memory") < spare / 2);
+                ensure!(is_affordable, "there is too little free memory to load a sample");
+                if !state.is_set("loading") {
+                    let loaded_bytes = info(&mut server, "memory")?.number("used_memory");
+                    redis::cmd("FLUSHALL").exec(&mut server)?;
+                    return Ok(Weight {
+                        loaded_bytes,
+                        empty_bytes: info(&mut server, "memory")?.number("used_memory"),
+                    });
+                }
+            }
+            thread::sleep(POLL_PERIOD);
+        }
+        bail!("{} can't load a sample: {}", self.build.name(), log_tail(&dir.join("log")).unwrap_or_default())
+    }
+
+    fn config(&self, password: &str) -> Result<Vec<u8>> {
+        let level = self.build.level()?;
+        let mut options = vec![
+            ("port", "0".to_owned()),
+            ("bind", "127.0.0.1".to_owned()),
+            ("unixsocket", "socket".to_owned()),
+            ("requirepass", password.to_owned()),
+            ("save", String::new()),
+            // With these, nothing but the flush changes the memory between two queries.
+            ("hz", "1".to_owned()),
+            ("latency-tracking", "no".to_owned()),
+            ("lazyfree-lazy-user-flush", "no".to_owned()),
+        ];
+        // Some releases share small integers only without a limit.
+        if self.settings.get("maxmemory").is_some_and(|limit| limit != b"0") {
+            options.push(("maxmemory", i64::MAX.to_string()));
+        }
+        if self.is_of_cluster() && !HAS_SLOT_TABLES.has(level) {
+            options.extend([("cluster-enabled", "yes".to_owned()), ("port", cluster_port()?.to_string())]);
+        }
+        let shaping = self.settings.iter().filter(|(name, _)| shapes_memory(name));
+        options.extend(shaping.map(|(name, value)| (&**name, String::from_utf8_lossy(value).into_owned())));
+        options.retain(|(name, _)| !lacks_option(level, name));
+
+        let mut lines: Vec<_> =
+            options.iter().map(|(name, value)| join(&[name.as_bytes(), value.as_bytes()])).collect();
+        lines
+            .extend(self.modules.iter().map(|module| join(&[&[b"loadmodule".to_vec()], &**module].concat())));
+        Ok(lines.join(&b'\n'))
+    }
+}
+
+fn connect(socket: &Path, password: &str) -> Result<Connection> {
+    let mut server = redis::Client::open(redis::ConnectionAddr::Unix(socket.to_owned()))?
+        .get_connection_with_timeout(LOAD_TIME_MAX)?;
+    server.set_read_timeout(Some(LOAD_TIME_MAX))?;
+    redis::cmd("AUTH").arg(password).exec(&mut server)?;
+    Ok(server)
+}
+
+fn info(server: &mut Connection, section: &str) -> Result<Info> {
+    Ok(redis::cmd("INFO").arg(section).query::<String>(server)?.into())
+}
+
+/// Returns the size of the table that a server allocates for this many keys of a snapshot.
+fn table_bytes(level: StoreVersion, entries: u64) -> f64 {
+    const POINTER_BYTES: f64 = 8.0;
+    const BUCKET_BYTES: f64 = 64.0;
+    const BUCKET_ENTRIES: u32 = 7;
+    if !HAS_BUCKETS.has(level) {
+        return entries.next_power_of_two() as f64 * POINTER_BYTES;
+    }
+    let buckets = (entries * 5).div_ceil(32).next_power_of_two() as f64;
+    // A bucket that overflows gets a second one. The number of its entries has a Poisson distribution.
+    let mean = entries as f64 / buckets;
+    let mut probability = (-mean).exp();
+    let mut overflowing = 1.0 - probability;
+    for count in 1..=BUCKET_ENTRIES {
+        probability *= mean / f64::from(count);
+        overflowing -= probability;
+    }
+    buckets * (1.0 + overflowing) * BUCKET_BYTES
+}

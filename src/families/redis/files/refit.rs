@@ -1,0 +1,269 @@
+//! Makes the files of a stopped server on a host loadable by its next release.
+//!
+//! Whether a file needs converting is decided as for `segue prepare`. But a host has two more ways out than a container: a replica
+//! can resync, and a snapshot that was saved at the stop can replace the append-only files.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use segue_base::atomic_file;
+use segue_core::{LossPolicy, Release};
+use segue_hosts::helper::Reporter;
+use segue_ops::Event;
+use segue_redis::aof::{self, Layout};
+use segue_store::upkeep::{Activity, Work};
+use tempfile::TempPath;
+
+use super::{
+    decide::{self, Conversion, Knowledge, Plan, Server, Volume},
+    judge::Judge,
+};
+use crate::convert::{self, Report};
+
+/// Progress is reported each time this many bytes have been processed.
+const REPORT_BYTES: u64 = 8 << 20;
+const NOWHERE: &str = "/dev/null";
+
+pub struct Refit<'a> {
+    pub judge: Judge,
+    pub reporter: &'a Reporter,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fitted {
+    Readable,
+    /// The server's files were set aside, so it will start empty. Holds the reason.
+    Empty(String),
+}
+
+impl Refit<'_> {
+    /// Prepares a server that can resync. Loadable files are kept, the snapshot is converted if that is lossless, and all other
+    /// files are set aside. With `uses_snapshot`, the server starts from an up-to-date snapshot even if AOF is enabled.
+    ///
+    /// # Errors
+    /// Fails if a file can't be moved or the step is cancelled.
+    pub fn for_replica(&self, uses_snapshot: bool) -> Result<Fitted> {
+        let Judge { dir, files, release, .. } = &self.judge;
+        let log = files.append_only(dir);
+        let needs_log = files.appends && !(uses_snapshot && files.has_fresh_snapshot(dir));
+        let keeps_log = !log.is_empty() && self.finds_log(needs_log) && is_idle(&self.plan_log()?);
+        let mut fitted = Fitted::Readable;
+        if !keeps_log && !log.is_empty() {
+            files.set_aside(dir, &log)?;
+            if needs_log {
+                fitted = Fitted::Empty(format!("{release} can't read the append-only files"));
+            }
+        }
+        if let Some(why) = self.convert_or_drop_snapshot()?
+            && !(needs_log && keeps_log)
+        {
+            fitted = Fitted::Empty(format!("the snapshot was not converted: {why}"));
+        }
+        Ok(fitted)
+    }
+
+    /// Prepares a server that has the only copy of its data. Append-only files that it can't load are replaced with a copy of the
+    /// snapshot, which every release accepts as an AOF. They are converted instead if the snapshot is outdated, or if
+    /// `skipped_save` indicates that none was saved at the stop. The snapshot may lose content only if there is a name under which
+    /// to keep the `original`.
+    ///
+    /// # Errors
+    /// Fails if the server would lose data. In that case, no files have been set aside.
+    pub fn for_only_copy(&self, skipped_save: bool, original: Option<&Path>) -> Result<()> {
+        let Judge { dir, files, release, .. } = &self.judge;
+        let log = files.append_only(dir);
+        if files.appends && !log.is_empty() && self.finds_log(true) {
+            let Some(conversion) = self.plan_log()?.conversions.pop() else {
+                return self.convert_or_drop_snapshot().map(drop);
+            };
+            if skipped_save || !files.has_fresh_snapshot(dir) {
+                return self.convert_log(&conversion).context("its append-only files can't be converted");
+            }
+        }
+        let snapshot = dir.join(&files.snapshot);
+        ensure!(
+            if files.appends { files.has_fresh_snapshot(dir) } else { snapshot.exists() },
+            "the server has not saved a snapshot when it stopped, and {release} has nothing else to load"
+        );
+        for conversion in self.plan_snapshot()?.conversions {
+            self.convert_snapshot(&conversion, original).context("its snapshot can't be converted")?;
+        }
+        if !files.appends {
+            return Ok(());
+        }
+        let copy = dir.join(format!("temp-{}", files.append_file.display()));
+        fs::copy(&snapshot, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
+        // The snapshot stays fresh, so that this can be repeated.
+        let file = fs::File::open(&copy)?;
+        file.set_modified(fs::metadata(&snapshot)?.modified()?)?;
+        file.sync_all()?;
+        files.set_aside(dir, &log)?;
+        Ok(fs::rename(&copy, dir.join(&files.append_file))?)
+    }
+
+    /// Returns whether a running server's append-only files would do without a snapshot. They may contain past writes that the next
+    /// release can't represent, even if that data has since been deleted.
+    #[must_use]
+    pub fn can_use_log(&self) -> bool {
+        let Judge { dir, files, .. } = &self.judge;
+        let is_lossless = |conversion: &Conversion| {
+            let parts = files.log_parts(dir);
+            parts.iter().all(|part| self.convert_exactly(conversion, part, NOWHERE.as_ref()).is_ok())
+        };
+        files.appends
+            && !files.append_only(dir).is_empty()
+            && self.finds_log(true)
+            && self
+                .plan_log()
+                .is_ok_and(|plan| plan.warnings.is_empty() && plan.conversions.iter().all(is_lossless))
+    }
+
+    /// Returns whether the server would look for its log where it is. A release that keeps a directory takes over a single file
+    /// only if it starts from that.
+    fn finds_log(&self, starts_from_log: bool) -> bool {
+        let Judge { dir, files, release, .. } = &self.judge;
+        let has_file = dir.join(&files.append_file).exists();
+        let has_directory = files.append_only(dir).len() > usize::from(has_file);
+        match aof::layout(release) {
+            Some(Layout::File) => !has_directory,
+            _ => has_directory || starts_from_log,
+        }
+    }
+
+    fn plan_log(&self) -> Result<Plan> {
+        self.plan(true, &Volume { snapshot: None, ..self.judge.own_files() })
+    }
+
+    fn plan_snapshot(&self) -> Result<Plan> {
+        self.plan(false, &Volume { snapshot: self.judge.own_files().snapshot, ..Volume::default() })
+    }
+
+    fn plan(&self, appends: bool, volume: &Volume) -> Result<Plan> {
+        let release = &self.judge.release;
+        let layout = aof::layout(release).with_context(|| format!("Segue doesn't know {release}"))?;
+        let server =
+            Server { layout, knowledge: Knowledge::Exact, appends: Some(appends), relies_on_files: false };
+        decide::decide(&server, volume, LossPolicy::Refuse, |file| self.judge.fit(file))
+            .map_err(|ignored| anyhow!(ignored.0))
+    }
+
+    /// Makes the snapshot loadable without loss, or else sets it aside and returns the reason.
+    fn convert_or_drop_snapshot(&self) -> Result<Option<String>> {
+        let Judge { dir, files, .. } = &self.judge;
+        let Plan { conversions, mut warnings } = self.plan_snapshot()?;
+        for conversion in conversions {
+            warnings.extend(self.convert_snapshot(&conversion, None).err().map(|error| error.to_string()));
+        }
+        if !warnings.is_empty() {
+            self.reporter.check()?;
+            files.set_aside(dir, std::slice::from_ref(&files.snapshot))?;
+        }
+        Ok(warnings.pop())
+    }
+
+    fn convert_snapshot(&self, conversion: &Conversion, original: Option<&Path>) -> Result<()> {
+        let snapshot = self.judge.dir.join(&conversion.source);
+        let Some(original) = original else { return self.convert_exactly(conversion, &snapshot, &snapshot) };
+        let temporary = temporary_beside(&snapshot)?;
+        let report = run(&self.judge.options(conversion, &snapshot, &temporary), self.reporter)?;
+        let losses: Vec<_> = report.losses.of_data().collect();
+        if !losses.is_empty() {
+            link_or_copy(&snapshot, original)?;
+            self.reporter.note(format!("the original snapshot is kept as {}", original.display()));
+            losses.iter().for_each(|loss| self.reporter.note(format!("omitted {loss}")));
+        }
+        replace(temporary, &snapshot)
+    }
+
+    /// Converts the append-only files in place. None is replaced unless all of them convert successfully.
+    fn convert_log(&self, conversion: &Conversion) -> Result<()> {
+        let mut converted = Vec::new();
+        for part in self.judge.files.log_parts(&self.judge.dir) {
+            let temporary = temporary_beside(&part)?;
+            self.convert_exactly(conversion, &part, &temporary)?;
+            converted.push((temporary, part));
+        }
+        converted.into_iter().try_for_each(|(temporary, part)| replace(temporary, &part))
+    }
+
+    fn convert_exactly(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<()> {
+        let options =
+            convert::Options { loss: LossPolicy::Refuse, ..self.judge.options(conversion, input, output) };
+        run(&options, self.reporter).map(drop)
+    }
+}
+
+const fn is_idle(plan: &Plan) -> bool {
+    plan.conversions.is_empty() && plan.warnings.is_empty()
+}
+
+fn temporary_beside(file: &Path) -> Result<TempPath> {
+    let name = format!("temp-{}", file.file_name().unwrap_or_default().display());
+    Ok(TempPath::try_from_path(file.with_file_name(name))?)
+}
+
+fn replace(temporary: TempPath, file: &Path) -> Result<()> {
+    temporary.persist(file)?;
+    Ok(fs::File::open(file.parent().unwrap_or(file))?.sync_all()?)
+}
+
+/// Gives a snapshot a second name, or copies it where the file system has no hard links.
+///
+/// # Errors
+/// Fails if neither is possible.
+pub fn link_or_copy(snapshot: &Path, kept: &Path) -> Result<()> {
+    atomic_file::remove(kept)
+        .and_then(|()| fs::hard_link(snapshot, kept).or_else(|_| fs::copy(snapshot, kept).map(drop)))
+        .with_context(|| format!("cannot link {} to {}", snapshot.display(), kept.display()))
+}
+
+/// Reads an entire snapshot to verify its checksum and that `release` can load it.
+///
+/// # Errors
+/// Fails if the snapshot is corrupt or contains data that the release doesn't support.
+pub fn verify_snapshot(file: &Path, release: &Release, reporter: &Reporter) -> Result<()> {
+    let options = convert::Options {
+        to: release.clone(),
+        from: None,
+        loss: LossPolicy::Refuse,
+        modules: vec!["all".to_owned()],
+        lacking_types: Vec::new(),
+        shares_json: true,
+        databases: None,
+        renamed: Vec::new(),
+        input_name: file.display().to_string(),
+        input: file.to_owned(),
+        output: PathBuf::from(NOWHERE),
+    };
+    run(&options, reporter).map(drop)
+}
+
+/// Runs a conversion, and reports its progress.
+fn run(options: &convert::Options, reporter: &Reporter) -> Result<Report> {
+    let work = if options.output == Path::new(NOWHERE) { Work::Verifying } else { Work::Converting };
+    let total_bytes = fs::metadata(&options.input).ok().map(|file| file.len());
+    let done = AtomicU64::new(0);
+    let sink = reporter.clone();
+    let progress: segue_ops::Progress = Arc::new(move |event| {
+        let Event::Read(bytes) = event else { return };
+        let done_bytes = done.fetch_add(bytes, Relaxed) + bytes;
+        sink.activity((done_bytes % REPORT_BYTES < bytes).then_some(Activity {
+            work,
+            done_bytes,
+            total_bytes,
+        }));
+    });
+    let abandoned = async { while reporter.pause().await.is_ok() {} };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    match runtime.block_on(convert::run(options, abandoned, &progress)) {
+        Ok(report) => Ok(report),
+        Err(failure) => bail!("{}", failure.cause),
+    }
+}

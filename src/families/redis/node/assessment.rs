@@ -1,0 +1,136 @@
+//! Gathers the evidence for an assessment on a host, where the next build is at hand.
+
+use std::{
+    fs::{self, File},
+    path::Path,
+};
+
+use anyhow::{Result, anyhow, bail};
+use segue_api::assessment::{Answer, Finding, Reading};
+use segue_config::hook::Hook;
+use segue_redis::{SharedModules, releases};
+use segue_store::upkeep::{Activity, Work};
+
+use super::{
+    Node,
+    builds::release_of,
+    check_room,
+    record::{Record, Side},
+    restart::save_snapshot,
+    server::Running,
+};
+use crate::{
+    assess::{self, Reader, Scale},
+    files::modules,
+};
+
+impl Node<'_> {
+    /// Checks that the next build is available and starts. The returned record is not saved.
+    pub(super) async fn try_target(&self, running: &Running) -> Result<Record> {
+        let mut record = self.record().await?;
+        self.plan_target(&mut record, running).await?;
+        Ok(record)
+    }
+
+    /// Reports what the next build would make of the data. `lock` keeps other tasks waiting, and is released early.
+    pub(super) async fn read_data(&self, mut lock: Option<File>) -> Result<()> {
+        let mut running = self.observe().await?;
+        // On the way up, the preflight has just tried the build and saved a snapshot.
+        let is_preflight = !self.request.is_rollback;
+        let record = if is_preflight { self.record().await? } else { self.try_target(&running).await? };
+        let target = record.target(self.request);
+        let usage = assess::local_usage(&running.info);
+        if holds_everything(&running, target)? && usage.is_far_below_limits() {
+            self.reporter.reading(assess::without_snapshot());
+            return Ok(());
+        }
+        // A snapshot that must be deleted again could be confused with one that a stop has saved meanwhile.
+        if !running.keeps_no_snapshot() {
+            lock = None;
+        }
+        let snapshot =
+            if is_preflight && self.upgrade.hooks.save_snapshot.as_ref().is_some_and(Hook::is_built_in) {
+                let backup = running.server.dir.join(running.data().backup());
+                running.server.service.account.run(|| Ok(File::open(backup)?))?
+            } else {
+                self.fresh_snapshot(&mut running).await?
+            };
+        drop(lock);
+        let modules = target.changes.loaded.as_deref().unwrap_or_default();
+        let scale = Scale { build: &target.build, settings: &running.effective.settings, modules, usage };
+        self.reporter.reading(self.read(snapshot, &running, target, Some(&scale))?);
+        Ok(())
+    }
+
+    /// Fails if the next build can't hold some of the data, unless the operator has accepted that.
+    pub(super) async fn check_content(&self, running: &mut Running, target: &Side) -> Result<()> {
+        let may_omit = self.request.accepts_losses && self.upgrade.hooks.set_aside.is_built_in();
+        if may_omit || holds_everything(running, target)? {
+            return Ok(());
+        }
+        let snapshot = self.fresh_snapshot(running).await?;
+        let content = self.read(snapshot, running, target, None)?.content.map_err(|why| anyhow!(why))?;
+        let finding = Finding::of_content(&target.build.name(), Ok(&content));
+        if finding.answer == Answer::Yes {
+            return Ok(());
+        }
+        let alternatives = if self.request.is_rollback {
+            "rollback --accept-losses, or keep the new release with segue upgrade abort"
+        } else {
+            "waive content"
+        };
+        bail!("{}; or accept that with segue upgrade {alternatives}", finding.message())
+    }
+
+    /// Has the server save a snapshot, and opens it.
+    async fn fresh_snapshot(&self, running: &mut Running) -> Result<File> {
+        check_room(running)?;
+        let data = running.data();
+        let is_stray = running.keeps_no_snapshot();
+        // A cancellation must not leave such a snapshot behind.
+        let reporter = if is_stray { self.reporter.uncancellable() } else { self.reporter.clone() };
+        let bgsave = running.files.config.command("BGSAVE");
+        save_snapshot(&mut running.connection, &bgsave, &data, &running.server.dir, &reporter).await?;
+        let path = running.server.dir.join(&data.snapshot);
+        running.server.service.account.run(|| {
+            let snapshot = File::open(&path)?;
+            if is_stray {
+                fs::remove_file(&path)?;
+            }
+            Ok(snapshot)
+        })
+    }
+
+    fn read(
+        &self,
+        mut snapshot: File,
+        running: &Running,
+        target: &Side,
+        scale: Option<&Scale<'_>>,
+    ) -> Result<Reading> {
+        let account = &running.server.service.account;
+        let lacking_types = match target.changes.module_files() {
+            Some(files) => account.run(|| {
+                Ok(modules::lacking(segue_redis::widespread_types().map(str::to_owned).collect(), &files))
+            })?,
+            None => Vec::new(),
+        };
+        let has_modules = target.changes.loaded.as_ref().is_none_or(|loaded| !loaded.is_empty());
+        let shared = if has_modules { SharedModules::All } else { SharedModules::default() };
+        let reader =
+            Reader::new(&release_of(&running.info)?, &target.build.release()?, shared, &lacking_types)?;
+        let reader = reader.listing_in(self.record_file.parent().unwrap_or(Path::new("/")), &self.options);
+        let total_bytes = Some(snapshot.metadata()?.len());
+        let progress = |done_bytes| {
+            self.reporter.activity(Some(Activity { work: Work::Verifying, done_bytes, total_bytes }));
+            self.reporter.check()
+        };
+        account.run(|| reader.read_file(&mut snapshot, scale, &progress))
+    }
+}
+
+/// Returns whether the next build can load any snapshot of the running server.
+fn holds_everything(running: &Running, target: &Side) -> Result<bool> {
+    let reads_all = releases::reads_snapshots(&release_of(&running.info)?, &target.build.release()?);
+    Ok(reads_all && running.effective.modules.is_empty())
+}
