@@ -8,7 +8,11 @@ use std::{
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use crate::{cause_code::CauseCode, upgrade::UpgradeStatus};
+use crate::{
+    assessment::{Assessment, Content, Finding, Need, Signs},
+    cause_code::CauseCode,
+    upgrade::UpgradeStatus,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -21,6 +25,55 @@ pub struct Facts {
     pub halt: Option<CauseCode>,
     /// The cause of each node that is waiting or blocked.
     pub nodes: BTreeMap<PeerName, CauseCode>,
+    /// What each upgraded node knows about a rollback.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub evidence: BTreeMap<PeerName, Evidence>,
+    /// The latest request for a full assessment.
+    pub inquiry: Option<Inquiry>,
+    /// The terms on which the operator has begun the rollback.
+    pub consent: Option<Consent>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Evidence {
+    pub signs: Signs,
+    /// Whether clients may have stored newer content since the last inquiry, or else since the node's upgrade.
+    pub may_have_newer_content: bool,
+    /// What this node found when it last read its data, or why it couldn't.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<Result<Content, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub need: Option<Need>,
+    /// Why the last reading yielded no need.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unweighed: Option<String>,
+    /// Why the old build didn't start at the last inquiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build_problem: Option<String>,
+    /// Why the node's sidecar wouldn't translate for a replica of the old release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub untranslated: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Inquiry {
+    pub number: u64,
+    /// The nodes that have not answered yet.
+    pub awaited: BTreeSet<PeerName>,
+    /// The node of each shard that reads the data.
+    pub readers: BTreeSet<PeerName>,
+    /// Set if a rollback is to follow. The upgrade then stands still while the inquiry is open, and until this agreed time.
+    pub holds_until_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Consent {
+    pub accepts_losses: bool,
+    /// The harm, doubts and warnings that were known then.
+    pub concerns: Vec<Finding>,
 }
 
 /// The type of a journal line, which the released line has no field for.
@@ -71,11 +124,15 @@ pub struct FullStatus {
     /// The types of the newest lines of the journal, newest first.
     #[serde(default)]
     pub journal_types: Vec<LineType>,
+    /// Whether the upgraded nodes can go back. Absent if there are none, or if the sidecars or their driver don't assess that.
+    pub rollback: Option<Assessment>,
+    #[serde(default)]
+    pub is_assessing: bool,
 }
 
 impl From<UpgradeStatus> for FullStatus {
     fn from(main: UpgradeStatus) -> Self {
-        Self { main, facts: None, journal_types: Vec::new() }
+        Self { main, facts: None, journal_types: Vec::new(), rollback: None, is_assessing: false }
     }
 }
 

@@ -5,11 +5,12 @@
 //! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
 //! no older sidecar is still a member.
 
-use segue_api::cause_code::CauseCode;
+use segue_api::{cause_code::CauseCode, facts::Evidence};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    consent::Terms,
     journal::{Line, Measurement},
     state::{Entry, EntryResponse, State},
     steps::{ActionId, Outcome, Timestamp},
@@ -35,6 +36,12 @@ pub enum AddedEntry {
     Waive { who: String, checks: Vec<CauseCode>, start: Option<Box<Entry>> },
     /// Adds a node's measurement to the journal of the running transaction. Requires format level 11.
     Measured { node: PeerName, measurement: Measurement },
+    /// Requests a full assessment of a rollback. Requires format level 11.
+    Inquire { precedes_rollback: bool },
+    /// Replaces a node's evidence on a rollback, possibly in answer to the inquiry with that number. Requires format level 11.
+    Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
+    /// Like the command, but subject to the assessment. Requires format level 11.
+    RollBack { who: String, terms: Terms },
 }
 
 impl AddedEntry {
@@ -64,6 +71,18 @@ impl AddedEntry {
                 state.journal(at, Some(node), None, Line::Measured(measurement));
                 EntryResponse::Done
             }
+            Self::Inquire { precedes_rollback } => {
+                state.change(at, |running| running.inquire(precedes_rollback, at))
+            }
+            Self::Evidence { transaction, .. }
+                if state.running().is_none_or(|running| running.id != transaction) =>
+            {
+                EntryResponse::Stale
+            }
+            Self::Evidence { node, answers, evidence, .. } => {
+                state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
+            }
+            Self::RollBack { who, terms } => state.roll_back(&who, &terms, at),
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Obstructed { id, outcome, output, code } => {

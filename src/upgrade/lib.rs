@@ -15,6 +15,9 @@
 //! | `observed` | adapts the plan to the releases that the servers actually run |
 //! | [`members`] | nodes that join or leave a running transaction |
 //! | `rollback` | returns all nodes to their original release |
+//! | `inquiry` | collects the nodes' evidence on a rollback |
+//! | `assessment` | judges that evidence |
+//! | `consent` | begins, refuses or withdraws an assessed rollback |
 //! | `finalize` | switches all links to the new release |
 //! | `index` | cached node lists that spare the planner from scanning all nodes |
 //! | `schedule` | chooses each node's next step |
@@ -40,11 +43,15 @@
 )]
 
 pub mod added;
+mod assessment;
 pub mod authority;
+#[doc(hidden)]
+pub mod consent;
 mod finalize;
 pub mod forecast;
 pub mod format;
 mod index;
+mod inquiry;
 pub mod journal;
 mod legacy;
 pub mod members;

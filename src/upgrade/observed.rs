@@ -11,6 +11,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    consent::Turn,
     index::Index,
     journal::Line,
     state::NodeRecord,
@@ -38,6 +39,8 @@ pub(super) struct Observed {
     /// Present from format level 11 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     facts: Option<Facts>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub turn: Option<Turn>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
     /// applied.
     #[serde(skip)]
@@ -229,6 +232,9 @@ impl Transaction {
         if let Some(observed) = &mut self.observed {
             observed.reported.clear();
             observed.is_forecast = true;
+        }
+        if let Some(facts) = self.facts_mut() {
+            facts.inquiry = None;
         }
     }
 

@@ -55,7 +55,7 @@ pub enum Event {
 pub enum Command {
     Pause,
     Resume,
-    /// Cancels the transaction. This is only possible before any node has been modified.
+    /// Cancels the transaction, or withdraws its rollback. Either is only possible before it has modified a node.
     Abort,
     Rollback {
         accept_losses: bool,
@@ -232,6 +232,7 @@ impl Transaction {
             Command::Pause => self.pause(None, PauseCause::Operator, "the operator paused it".to_owned()),
             Command::Resume => self.resume()?,
             Command::Abort if self.phase == Phase::Finalizing => return Err(Rejected::Finalizing),
+            Command::Abort if self.may_withdraw() => self.withdraw(),
             Command::Abort if self.has_changed_nodes() => return Err(Rejected::Touched),
             Command::Abort => {
                 self.pending.clear();
@@ -361,6 +362,7 @@ impl Transaction {
         if action.new_master.as_ref().is_some_and(|master| !self.topology.is_master(master)) {
             self.next_term();
         }
+        self.pass_turn(action.step);
         let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
         match (action.step, action.generation, &action.new_master) {
@@ -560,7 +562,10 @@ impl Transaction {
                 self.phase = Phase::Upgraded { finalize_at };
             }
             Phase::Upgraded { finalize_at: Some(at) }
-                if at <= now && self.paused.is_none() && self.await_answers(now) =>
+                if at <= now
+                    && self.paused.is_none()
+                    && !self.awaits_rollback(now)
+                    && self.await_answers(now) =>
             {
                 self.phase = Phase::Finalizing;
             }
@@ -582,7 +587,7 @@ impl Transaction {
         self.follow_releases(index);
         // The master role may be on its way back.
         let is_moving = self.follows_servers() && self.is_moving_master();
-        if self.paused.is_some() || self.is_any_in_progress(index) || is_moving {
+        if self.paused.is_some() || self.is_any_in_progress(index) || is_moving || self.awaits_rollback(now) {
             return;
         }
         let mut waiting: Vec<_> =

@@ -14,7 +14,9 @@ impl Transaction {
     /// Returns whether a lossy rollback is in progress. Such a rollback starts only if the operator has accepted the losses.
     #[must_use]
     pub fn accepts_losses(&self) -> bool {
-        matches!(self.phase, Phase::RollingBack { .. }) && self.topology.losses_total() > 0
+        let consent = self.facts().and_then(|facts| facts.consent.as_ref());
+        let is_accepted = consent.map_or(self.topology.losses_total() > 0, |consent| consent.accepts_losses);
+        matches!(self.phase, Phase::RollingBack { .. }) && is_accepted
     }
 
     /// Begins a rollback. Nodes that are partway through their upgrade are reverted from where they are, and their pending

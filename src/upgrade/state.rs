@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     added::AddedEntry,
     authority::RoleChange,
+    consent::Terms,
     format, journal,
     members::{master_is_needed, start_or_forget},
     observed::Observed,
@@ -485,6 +486,15 @@ impl State {
                 start_or_forget(silent)
             ));
         }
+        let is_returning = |running: &Transaction| {
+            matches!(running.phase, Phase::RollingBack { .. }) && running.facts().is_some()
+        };
+        if command == Command::Abort
+            && self.running().is_some_and(|running| is_returning(running) && !running.may_withdraw())
+        {
+            let why = "a rollback can be withdrawn only while it is paused and has changed no node; see `segue upgrade explain`";
+            return EntryResponse::Rejected(why.to_owned());
+        }
         let line = journal::Line::Command { who, label: command.label() };
         let time_of_day = self.time_of_day(at);
         let response = self.change(at, |transaction| match transaction.command(command, at) {
@@ -493,6 +503,21 @@ impl State {
         });
         if response == EntryResponse::Done {
             self.journal_at(time_of_day, None, None, line);
+        }
+        response
+    }
+
+    pub(super) fn roll_back(&mut self, who: &str, terms: &Terms, at: Timestamp) -> EntryResponse {
+        let time_of_day = self.time_of_day(at);
+        let response = self.change(at, |transaction| {
+            transaction.roll_back_on(terms, at).map_or_else(EntryResponse::Rejected, |()| EntryResponse::Done)
+        });
+        if response == EntryResponse::Done {
+            let label = Command::Rollback { accept_losses: terms.accept_losses }.label();
+            self.journal_at(time_of_day, None, None, journal::Line::Command { who, label });
+            for check in &terms.waive {
+                self.journal_at(time_of_day, None, None, journal::Line::Waived { who, check: check.label() });
+            }
         }
         response
     }
@@ -647,7 +672,7 @@ impl State {
     }
 
     /// Applies `change` to the running transaction, and journals the resulting notices, phase change and pause.
-    fn change(
+    pub(super) fn change(
         &mut self,
         at: Timestamp,
         change: impl FnOnce(&mut Transaction) -> EntryResponse,

@@ -7,6 +7,8 @@ use super::{Check, Method, Stage, host, server};
 const EVERY_STAGE: &[Stage] = &[Stage::Live, Stage::Plan, Stage::Preflight];
 /// For checks that take too long for `plan`.
 const THOROUGH: &[Stage] = &[Stage::Live, Stage::Preflight];
+/// For checks that need a snapshot.
+const PREFLIGHT: &[Stage] = &[Stage::Preflight];
 const LIVE: &[Stage] = &[Stage::Live];
 
 macro_rules! on_server {
@@ -61,6 +63,12 @@ checks! {
         waiver CauseCode::KEY_RIGHTS => "The gates compare no keys.";
     START = "start", THOROUGH, Method::OfStage =>
         "Both releases are available, and start with the server's settings.";
+    CONTENT = "content", PREFLIGHT, Method::OfStage =>
+        "The new release can hold every key. Only warns if the data can't be read, or with `loss = \"degrade\"`.",
+        waiver CauseCode::CONTENT => "A single server loses that content, and keeps its original snapshot. Links still follow `loss`.";
+    MEMORY = "memory", PREFLIGHT, Method::OfStage =>
+        "The new release has room for the data. Only warns if that can't be estimated, because it is measured later.",
+        waiver CauseCode::MEMORY => "The upgraded master evicts keys or refuses writes.";
     DIAL = "dial", THOROUGH, Method::OfStage =>
         "The server can reach every peer through a sidecar.";
     SHARDS = "shards", THOROUGH, Method::OfStage =>
@@ -101,8 +109,9 @@ checks! {
         "That sidecar reports no problem.";
 }
 
-/// The conditions that only the gates check, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 2] = [
+/// The conditions that are checked only after the preflight, and that can be waived.
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 3] = [
+    (CauseCode::ROLLBACK_MEMORY, "After a rollback, the master evicts keys or refuses writes."),
     (CauseCode::of(Code::GateLosses), "More content is omitted for older nodes than `losses_max` allows."),
     (
         CauseCode::of(Code::GateManager),
