@@ -4,7 +4,7 @@
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use segue_api::RefusalStatus;
+use segue_api::{RefusalStatus, TranslationStatus};
 pub use segue_base::process::Limit;
 use segue_config::{
     Config, StoreAddress,
@@ -54,6 +54,11 @@ pub trait Environment: Send + Sync {
     }
 
     #[doc(hidden)]
+    fn translation(&self) -> Option<TranslationStatus> {
+        None
+    }
+
+    #[doc(hidden)]
     fn serves_fixed_address(&self) -> bool {
         false
     }
@@ -100,6 +105,10 @@ impl Environment for Sidecar {
 
     fn protocol(&self) -> &dyn Protocol {
         self.0.protocol()
+    }
+
+    fn translation(&self) -> Option<TranslationStatus> {
+        Some(self.0.translation())
     }
 
     fn data_totals(&self) -> DataLosses {

@@ -58,6 +58,9 @@ impl Agent {
             return Ok(());
         }
         self.check_lag(context, &own).await?;
+        if gate == Step::GateAfter {
+            self.check_own_room(context).await?;
+        }
         if gate == Step::GateBefore
             && !transaction.waives(CauseCode::MIN_REPLICAS)
             && let Some(master) = master

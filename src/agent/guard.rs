@@ -60,6 +60,8 @@ pub struct Promotion {
     pub lacks_rules: Option<bool>,
     /// Why the old master could not replicate from the successor.
     pub unreachable: Option<Cause>,
+    /// Why the successor would evict keys or refuse writes, unlike the old master.
+    pub overflow: Option<Cause>,
     pub quorum: Result<Quorum, DriverError>,
 }
 
@@ -187,7 +189,7 @@ impl Promotion {
             };
             object(Cause::Coded(CauseCode::RULES_MISSING, why), Duration::MAX);
         }
-        if let Some(cause) = self.unreachable {
+        for cause in self.unreachable.into_iter().chain(self.overflow) {
             object(cause, Duration::MAX);
         }
         if let Some(cause) = shortfall(successor, &self.quorum) {
@@ -243,6 +245,7 @@ mod tests {
                 is_saving: false,
                 lacks_rules,
                 unreachable: None,
+                overflow: None,
                 quorum,
             })
         };

@@ -24,6 +24,8 @@
 //! | `roles` | corrects server roles as decided by `segue_upgrade::roles` |
 //! | `stop` | the stop step |
 //! | `guard` | decides whether the cluster will still serve after a stop or a promotion |
+//! | `evidence` | keeps this node's evidence on a rollback up to date |
+//! | `room` | checks that the next release can hold the data: predicted at first, and then measured |
 //! | `members` | removes a permanently lost node |
 //! | `outside_replicas` | discovers replicas outside the deployment, so that their streams are translated too |
 //! | `events` | delivers upgrade events to the operator's hook |
@@ -49,6 +51,7 @@ pub mod control;
 mod converge;
 pub mod environment;
 mod events;
+mod evidence;
 mod executor;
 mod finalize;
 pub mod fixed_address;
@@ -72,6 +75,7 @@ pub mod rehearsal;
 mod report;
 mod role_file;
 mod roles;
+mod room;
 mod shards;
 mod start_check;
 mod steps;
@@ -94,6 +98,7 @@ use std::{
 };
 
 use parking_lot::Mutex as SyncMutex;
+use segue_api::assessment::Usage;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Config, StoreAddress};
 use segue_consensus::{Consensus, ProposeError};
@@ -184,6 +189,8 @@ pub struct Agent {
     has_compared_clock: AtomicBool,
     /// Addresses of replicas of this node's server that are not part of the deployment.
     outside_replicas: SyncMutex<BTreeSet<String>>,
+    /// The server's use of memory just before this process stopped its old release.
+    usage_before: SyncMutex<Option<Usage>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
@@ -224,6 +231,7 @@ impl Agent {
             last_step: SyncMutex::default(),
             has_compared_clock: AtomicBool::new(false),
             outside_replicas: SyncMutex::default(),
+            usage_before: SyncMutex::default(),
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
@@ -239,6 +247,7 @@ impl Agent {
         tasks.spawn(stop.clone().run_until_cancelled_owned(events::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(outside_replicas::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(fixed_address::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(evidence::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }

@@ -59,13 +59,14 @@ impl Agent {
         if !is_upgraded {
             self.check_both_start(context, run).await?;
         }
-        if let Some(hook) = &context.upgrade.hooks.save_snapshot
-            && saves_snapshot(&context.transaction, &self.node)
-        {
+        if !saves_snapshot(transaction, &self.node) {
+            return Ok(());
+        }
+        if let Some(hook) = &context.upgrade.hooks.save_snapshot {
             self.run_hook_for(Generation::Old, hook, context, run).await?;
             self.record_snapshot(run).await;
         }
-        Ok(())
+        if is_upgraded { Ok(()) } else { self.assess_upgrade(context, run).await }
     }
 
     async fn await_status(&self, context: &StepContext) -> Result<StoreStatus, StepError> {

@@ -6,18 +6,51 @@ use std::{
     path::Path,
 };
 
-use segue_api::upgrade::RehearsalStatus;
+use segue_api::{assessment::Need, upgrade::RehearsalStatus};
 use segue_base::atomic_file;
+use segue_core::Release;
+use serde::{Deserialize, Serialize};
 
 const FILE: &str = "rehearsal.json";
+const NEED_FILE: &str = "rehearsal-memory.json";
+
+#[derive(Serialize, Deserialize)]
+struct RehearsedNeed {
+    from: String,
+    to: String,
+    need: Need,
+}
 
 /// Saves a rehearsal result in the state directory. The file is given to the directory's owner, so that the sidecar can read it.
 ///
 /// # Errors
 /// The directory does not exist or is not writable.
 pub fn save(state_dir: &Path, result: &RehearsalStatus) -> io::Result<()> {
-    let file = state_dir.join(FILE);
-    atomic_file::write_json(state_dir, &file, result)?;
+    write(state_dir, FILE, result)
+}
+
+/// Saves how much memory the release `to` has needed for the data of a server that runs `from`.
+///
+/// # Errors
+/// Same as [`save`].
+#[doc(hidden)]
+pub fn save_need(state_dir: &Path, from: &Release, to: &Release, need: Need) -> io::Result<()> {
+    write(
+        state_dir,
+        NEED_FILE,
+        &RehearsedNeed { from: from.short().to_string(), to: to.short().to_string(), need },
+    )
+}
+
+/// Returns the need that the last rehearsal has measured, if that was between these releases.
+pub(crate) fn need(state_dir: &Path, from: &Release, to: &Release) -> Option<Need> {
+    let saved: RehearsedNeed = atomic_file::read_json(&state_dir.join(NEED_FILE)).ok()??;
+    (saved.from == from.short().to_string() && saved.to == to.short().to_string()).then_some(saved.need)
+}
+
+fn write(state_dir: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
+    let file = state_dir.join(name);
+    atomic_file::write_json(state_dir, &file, content)?;
     let owner = fs::metadata(state_dir)?;
     // The file is readable for its owner only, and root may have called the command.
     if fs::metadata(&file)?.uid() != owner.uid() {

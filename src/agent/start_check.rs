@@ -56,7 +56,11 @@ impl Agent {
         let runs_old = self.check_release(context, own, Generation::Old).is_ok();
         OptionFuture::from(self.upkeep().map(|upkeep| upkeep.release_backlog())).await.transpose()?;
         match (generation, &context.upgrade.hooks.check_start) {
-            (Generation::New, _) if runs_old => self.record_old_store(context, own, run).await,
+            (Generation::New, _) if runs_old => {
+                let usage = OptionFuture::from(self.upkeep().map(|upkeep| upkeep.usage(None))).await;
+                *self.usage_before.lock() = usage.and_then(Result::ok);
+                self.record_old_store(context, own, run).await;
+            }
             (Generation::New, _) => {}
             (Generation::Old, Some(_)) if !runs_old => self.run_start_check(context, generation, run).await?,
             (Generation::Old, None) if !runs_old => self.check_files(context, old, run).await?,
@@ -67,6 +71,9 @@ impl Agent {
             context.transaction.nodes.get(&self.node).is_some_and(|node| node.generation == Generation::New);
         if let Some(before) = self.old_store(context).filter(|_| has_served) {
             self.record_settings(before, run).await;
+        }
+        if has_served {
+            self.check_room_in_place(context).await?;
         }
         let is_foreign = context.transaction.changed_outside(&self.node).is_some();
         if context.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {

@@ -27,7 +27,7 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{Agent, is_release, placeholders::ReleaseValues};
+use super::{Agent, is_release, placeholders::ReleaseValues, room};
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub(super) const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -235,6 +235,14 @@ impl Agent {
         // The next transaction reads the releases from the registry.
         self.await_registration(release_of(&context.transaction, generation))?;
         self.await_managers(context, run)?;
+        // An upgrade measures the memory at its gate, which a rollback lacks.
+        if room::is_rolling_back(&context.transaction) {
+            self.check_own_room(context).await?;
+        } else if generation == Generation::New
+            && let Some(witness) = self.witness(context)
+        {
+            witness.begin().await;
+        }
         run.output.insert(0, format!("runs {}-{}", own.store, own.version));
         Ok(())
     }
@@ -414,19 +422,12 @@ impl Agent {
     ) -> Result<(), StepError> {
         let StepContext { upgrade, transaction, .. } = context;
         let Some(host) = &upgrade.host else { return Ok(()) };
-        let request = Request {
-            task,
-            transaction: transaction.id,
-            from: Some(transaction.from.to_string()),
-            to: Some(transaction.to.to_string()),
-            is_rollback: generation == Generation::Old,
-            master: self.upstream(transaction).map(|dial| dial.to_string()),
-        };
+        let request = self.host_request(task, generation, transaction);
         let limit = self.hook_limit(context, run.action);
         let report = |event| match event {
             Event::Note(note) => run.output.push(note),
             Event::Activity(activity) => *self.host_activity.lock() = Some(activity),
-            Event::Done | Event::Failed(_) => {}
+            Event::Read(_) | Event::Done | Event::Failed(_) => {}
         };
         let ended = process::within(&limit, request.send(host, report)).await;
         *self.hook_ended_at.lock() = Some(self.clock.now());
@@ -436,6 +437,28 @@ impl Agent {
                 let why = format!("it has stalled, or exceeded step_time_max, after {} s", limit().as_secs());
                 Err(StepError::Failed(Cause::Hook { fault: Fault::TimedOut, why }))
             }
+        }
+    }
+
+    pub(super) fn host_request(
+        &self,
+        task: Task,
+        generation: Generation,
+        transaction: &Transaction,
+    ) -> Request {
+        let is_rollback = generation == Generation::Old;
+        Request {
+            task,
+            transaction: transaction.id,
+            from: Some(transaction.from.to_string()),
+            to: Some(transaction.to.to_string()),
+            is_rollback,
+            master: self.upstream(transaction).map(|dial| dial.to_string()),
+            accepts_losses: if is_rollback {
+                transaction.accepts_losses()
+            } else {
+                transaction.waives(CauseCode::CONTENT)
+            },
         }
     }
 

@@ -21,7 +21,7 @@ use super::{
     Agent,
     fixed_address::ClientRoute,
     guard::{self, Act, Promotion, Quorum},
-    shards,
+    room, shards,
     steps::{StepContext, StepRun},
 };
 
@@ -170,6 +170,9 @@ impl Mover<'_> {
             // A role that has moved already may leave the cluster unsettled for a moment.
             if own.is_master {
                 agent.check_shards(self.context, self.action.step).await?;
+                if let Some(cause) = agent.overflow_of(self.context, self.target, &switchover.to).await? {
+                    return Err(StepError::NotYet(cause));
+                }
             }
             return Ok(shards::cluster(&**driver)?
                 .fail_over(&switchover.to, self)
@@ -222,6 +225,7 @@ impl Mover<'_> {
             is_saving: driver.status_of(to).await?.is_saving,
             lacks_rules,
             unreachable: agent.check_dial(target, dial).await.err(),
+            overflow: agent.overflow_of(self.context, target, to).await?,
             quorum: quorum.await,
         })
     }
@@ -345,12 +349,12 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn ignored_settings(&self) -> Vec<String> {
-        self.agent
-            .config()
-            .upgrade
-            .as_ref()
-            .map(|upgrade| upgrade.ignore_settings.clone())
-            .unwrap_or_default()
+        let StepContext { upgrade, transaction, .. } = self.context;
+        let mut ignored = upgrade.ignore_settings.clone();
+        if transaction.waives(room::memory_code(transaction)) {
+            ignored.push("maxmemory".to_owned());
+        }
+        ignored
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {
