@@ -34,6 +34,24 @@ tests:
               runbook: "docs/troubleshooting.md#seguecontentlost"
       - { eval_time: 25m, alertname: SegueContentLost }
 
+  # The data outgrows what was assessed.
+  - interval: 1m
+    input_series:
+      - series: segue_upgrade_rollback_possible{job="segue",cluster="orders",instance="n1",answer="yes"}
+        values: 1x20 0x20
+      - series: segue_upgrade_rollback_possible{job="segue",cluster="orders",instance="n1",answer="unknown"}
+        values: 0x20 1x20
+    alert_rule_test:
+      - { eval_time: 30m, alertname: SegueRollbackAtRisk }
+      - eval_time: 38m
+        alertname: SegueRollbackAtRisk
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: orders }
+            exp_annotations:
+              summary: "orders: a rollback would do harm, or is no longer known to be safe"
+              description: "`segue upgrade assess` reads the data, and shows what the old release couldn't hold."
+              runbook: "docs/troubleshooting.md#seguerollbackatrisk"
+
   # Of two clusters, one is paused and has no leader.
   - interval: 1m
     input_series:

@@ -234,6 +234,15 @@ groups:
           description: "Run `segue upgrade finalize` once you no longer need to roll back."
           runbook: "docs/troubleshooting.md#segueupgradenotfinalized"
 
+      - alert: SegueRollbackAtRisk
+        expr: max by (cluster) (segue_upgrade_rollback_possible{answer!="yes"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}a rollback would do harm, or is no longer known to be safe"
+          description: "`segue upgrade assess` reads the data, and shows what the old release couldn't hold."
+          runbook: "docs/troubleshooting.md#seguerollbackatrisk"
+
       - alert: SegueRollbackWouldLoseContent
         expr: max by (instance, release) (segue_translation_spoken) == 0
         for: 1m

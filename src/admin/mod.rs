@@ -41,6 +41,7 @@ mod hidden_keys;
 mod http;
 mod page;
 mod remarks;
+mod rollback;
 mod routes;
 mod server;
 mod tap;

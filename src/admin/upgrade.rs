@@ -24,6 +24,7 @@ use segue_upgrade::{
     state::{Entry, EntryResponse, State},
     status,
     steps::Step,
+    transaction::Transaction,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -33,6 +34,7 @@ use super::{
     audit::BY_FORCE,
     backend::{AdminBackend, UpgradeUnavailable},
     http::{Answer, ApiError, json, parse},
+    rollback,
     translation::read_change,
 };
 use crate::{diagnosis::diagnose, registry};
@@ -54,14 +56,27 @@ pub(super) enum UpgradeAction {
     Finalize,
     Forget,
     Waive,
+    Assess,
 }
 
 /// The request body of an upgrade command. An empty body selects the defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
-struct CommandBody {
-    who: Option<String>,
-    accept_losses: bool,
+pub(super) struct CommandBody {
+    pub who: Option<String>,
+    pub accept_losses: bool,
+    pub waive: Vec<String>,
+    pub force: bool,
+    /// Whether the client has just waited for an assessment, so that a rollback needs no other.
+    pub assessed: bool,
+    /// Whether an assessment is for a rollback that the client will request next.
+    pub precedes_rollback: bool,
+}
+
+impl CommandBody {
+    pub fn parse(body: &[u8]) -> Result<Self, ApiError> {
+        if body.is_empty() { Ok(Self::default()) } else { parse(body, "the body of a command") }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -90,18 +105,20 @@ impl UpgradeAction {
             "finalize" => Self::Finalize,
             "forget" => Self::Forget,
             "waive" => Self::Waive,
+            "assess" => Self::Assess,
             _ => return None,
         })
     }
 
-    /// Converts the action to a command. Returns `None` for those that have their own request bodies.
-    fn command(self, accept_losses: bool) -> Option<Command> {
+    /// Converts the action to a command. Returns `None` for those that have their own handlers.
+    fn command(self) -> Option<Command> {
         Some(match self {
-            Self::Plan | Self::Start | Self::Forget | Self::Waive => return None,
+            Self::Plan | Self::Start | Self::Forget | Self::Waive | Self::Assess | Self::Rollback => {
+                return None;
+            }
             Self::Pause => Command::Pause,
             Self::Resume => Command::Resume,
             Self::Abort => Command::Abort,
-            Self::Rollback => Command::Rollback { accept_losses },
             Self::Finalize => Command::Finalize,
         })
     }
@@ -120,7 +137,9 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let main = UpgradeStatus { managers, rehearsal, ..status };
     let facts = state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned());
     let journal_types = journal::newest_types(&state, main.journal.len());
-    Ok(json(StatusCode::OK, &diagnose(FullStatus { main, facts, journal_types })))
+    let rollback = state.running().and_then(Transaction::assess_rollback);
+    let is_assessing = state.running().is_some_and(Transaction::is_assessing);
+    Ok(json(StatusCode::OK, &diagnose(FullStatus { main, facts, journal_types, rollback, is_assessing })))
 }
 
 /// Handles `GET /v1/upgrade/report`.
@@ -206,14 +225,19 @@ pub(super) async fn run_action(
         let WaiveBody { who, waive } = parse(body, "a list of checks")?;
         return answer(control.waive(author(who, client), waivers(&waive)?, None).await);
     }
+    if action == UpgradeAction::Assess {
+        return rollback::assess(&*control, body).await;
+    }
+    if action == UpgradeAction::Rollback {
+        return rollback::begin(&*control, body, client).await;
+    }
     if action == UpgradeAction::Forget {
         let ForgetBody { who, node } = parse(body, "the name of a node")?;
         return answer(control.forget(author(who, client), node.into()).await);
     }
-    let CommandBody { who, accept_losses } =
-        if body.is_empty() { CommandBody::default() } else { parse(body, "the body of a command")? };
+    let who = CommandBody::parse(body)?.who;
     let at = control.now();
-    match action.command(accept_losses) {
+    match action.command() {
         Some(command) => propose(&*control, Entry::Command { at, who: author(who, client), command }).await,
         None => Err(ApiError(StatusCode::NOT_FOUND, "no such command".to_owned())),
     }
@@ -230,7 +254,7 @@ fn read_request(body: &[u8]) -> Result<(UpgradeRequest, Vec<CauseCode>), ApiErro
     Ok((parse(fields.to_string().as_bytes(), what)?, waivers(&labels)?))
 }
 
-fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
+pub(super) fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
     let checks: Result<BTreeSet<_>, _> = labels.iter().map(|label| checks::waiver(label)).collect();
     checks.map(Vec::from_iter).map_err(|why| ApiError(StatusCode::BAD_REQUEST, why))
 }
@@ -342,7 +366,7 @@ fn validate(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<Va
     Ok(request.validate(&control.state(), control.strategy(), topology)?)
 }
 
-async fn propose(control: &dyn UpgradeControl, entry: Entry) -> Result<Answer, ApiError> {
+pub(super) async fn propose(control: &dyn UpgradeControl, entry: Entry) -> Result<Answer, ApiError> {
     answer(control.propose(entry).await)
 }
 
@@ -385,7 +409,7 @@ mod tests {
     #[test]
     fn the_bodies_of_format_1_are_read() {
         let read = |body: &str| {
-            let CommandBody { who, accept_losses } = serde_json::from_str(body).unwrap();
+            let CommandBody { who, accept_losses, .. } = serde_json::from_str(body).unwrap();
             (who, accept_losses)
         };
         assert_eq!(read("{}"), (None, false));

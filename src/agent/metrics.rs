@@ -5,6 +5,7 @@ use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
     proto::MetricFamily,
 };
+use segue_api::assessment::Answer;
 use segue_core::PeerName;
 use segue_store::driver::Manager;
 use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
@@ -154,6 +155,7 @@ pub struct UpgradeMetrics {
     paused: IntGauge,
     generation: IntGaugeVec,
     rollback_losses: IntGauge,
+    rollback_possible: IntGaugeVec,
     step_seconds: HistogramVec,
     /// Sequence number of the latest step recorded in the histogram, or `None` before the first scrape.
     counted: Mutex<Option<u64>>,
@@ -186,6 +188,11 @@ impl UpgradeMetrics {
                 "segue_upgrade_rollback_losses",
                 "How often upgraded nodes have exchanged content that a rollback of the running upgrade would lose",
             )?,
+            rollback_possible: gauges(
+                "segue_upgrade_rollback_possible",
+                "1 for the answer to whether the upgraded nodes can be rolled back without harm: yes, no or unknown",
+                &["answer"],
+            )?,
             step_seconds: HistogramVec::new(steps.buckets(STEP_SECONDS.into()), &["step"])?,
             counted: Mutex::default(),
         };
@@ -203,6 +210,7 @@ impl UpgradeMetrics {
             Box::new(self.paused.clone()),
             Box::new(self.generation.clone()),
             Box::new(self.rollback_losses.clone()),
+            Box::new(self.rollback_possible.clone()),
             Box::new(self.step_seconds.clone()),
         ]
     }
@@ -218,6 +226,10 @@ impl UpgradeMetrics {
         let would_be_lost =
             state.running().map_or(0, |running| running.topology.rollback_only.values().sum());
         self.rollback_losses.set(i64::try_from(would_be_lost).unwrap_or(i64::MAX));
+        let answer = state.running().and_then(|running| Some(running.assess_rollback()?.answer));
+        for each in Answer::ALL {
+            self.rollback_possible.with_label_values(&[each.label()]).set((answer == Some(each)).into());
+        }
         self.generation.reset();
         for (name, node) in state.transaction.iter().flat_map(|transaction| &transaction.nodes) {
             self.generation.with_label_values(&[name]).set((node.generation == Generation::New).into());

@@ -15,7 +15,7 @@ use super::{
     table::{Align, escape_control, table},
     upgrade,
 };
-use crate::diagnosis::{obstacles, problems};
+use crate::diagnosis::{assessment, obstacles, problems};
 
 /// Maximum number of nodes listed, chosen so that the view fits in 24 lines.
 const ROWS_MAX: usize = 12;
@@ -62,6 +62,10 @@ pub(super) fn of_cluster(cluster: &FullStatus, own: &Status, now_unix_s: u64) ->
     }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
+    if let Some(rollback) = &cluster.rollback {
+        let more = if rollback.concerns().next().is_some() { "; see segue upgrade status" } else { "" };
+        text += &format!("{}{more}\n", assessment::verdict(rollback));
+    }
     let problems = obstacles::problem_count(cluster);
     match problems {
         0 => {}
@@ -69,7 +73,7 @@ pub(super) fn of_cluster(cluster: &FullStatus, own: &Status, now_unix_s: u64) ->
         count => text += &format!("{count} problems: see segue upgrade explain\n"),
     }
     if problems == 0
-        && let Some(choice) = cluster.transaction.as_ref().and_then(upgrade::planned_choice)
+        && let Some(choice) = upgrade::planned_choice(cluster)
     {
         text += &format!("next: {choice}\n");
     }

@@ -3,6 +3,7 @@
 //! The admin API returns the result, which the status page displays. The command line calls the same functions itself, because an
 //! older sidecar returns only the status.
 
+pub mod assessment;
 pub mod causes;
 pub mod line;
 pub mod obstacles;
@@ -22,6 +23,8 @@ pub struct Diagnosed {
     causes: Vec<causes::Cause>,
     /// What the upgrade has achieved, once it is over or awaits the operator's decision.
     outcome: Option<String>,
+    /// What speaks against a rollback, line by line.
+    rollback_concerns: Vec<String>,
 }
 
 pub fn diagnose(status: FullStatus) -> Diagnosed {
@@ -29,6 +32,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
     Diagnosed {
         causes: obstacles::obstacles(&status),
         outcome: awaited.or_else(|| outcome::end(&status)),
+        rollback_concerns: assessment::concerns(&status),
         status,
     }
 }

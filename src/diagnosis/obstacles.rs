@@ -251,7 +251,7 @@ pub fn blocked_nodes(status: &FullStatus, transaction: &TransactionStatus) -> Ve
     let can_turn_back =
         !matches!(PhaseKind::of(&transaction.phase), PhaseKind::Finalizing | PhaseKind::RollingBack);
     let alternative =
-        if can_turn_back { format!(", or {}", rollback_command(transaction)) } else { String::new() };
+        if can_turn_back { format!(", or {}", rollback_command(status)) } else { String::new() };
     let mut found = Vec::new();
     for node in &status.nodes {
         let Some(progress) = &node.part else { continue };
@@ -301,7 +301,7 @@ fn abandoned_nodes(status: &FullStatus, transaction: &TransactionStatus) -> Vec<
     let cause = |node: &UpgradeNode| {
         let (step, why) = line::last_failure(status, &node.id)?;
         let problem = format!("{} was not upgraded, because {} failed: {why}", node.id, step.label());
-        let remedy = format!("repair that, then segue upgrade resume, or {}", rollback_command(transaction));
+        let remedy = format!("repair that, then segue upgrade resume, or {}", rollback_command(status));
         Some(Cause::new(Code::StepFailed.label(), escape_control(&problem), remedy).on(&node.id))
     };
     status.nodes.iter().filter(is_idle_and_old).filter_map(cause).collect()

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use segue_api::{
+    assessment::{Answer, Topic},
+    cause_code::CauseCode,
     facts::FullStatus,
     upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
 };
@@ -10,7 +12,7 @@ use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, phase_kind::PhaseKind};
 
-use super::line::latest_lines;
+use super::{assessment, line::latest_lines};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -23,6 +25,9 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     let to = escape_control(&transaction.to);
     let state = if let Some(running) = other_releases(status, &transaction.to) {
         format!("the nodes were upgraded, but now {running}")
+    } else if let Some(assessment) = &status.rollback {
+        let subject = if status.nodes.len() == 1 { "the server runs" } else { "all nodes run" };
+        format!("{subject} {to}, and {}", assessment::verdict(assessment))
     } else if status.nodes.len() == 1 {
         format!("the server runs {to}, and a rollback is possible as long as {from} can hold its data")
     } else if transaction.rollback_only > 0 {
@@ -32,21 +37,27 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
         )
     } else {
         format!(
-            "all nodes run {to}, but still send each other only what {from} understands, so a rollback is possible"
+            "all nodes run {to}, but still send each other only what {from} understands, so a rollback is possible if {from} has room for the data"
         )
     };
     let automatic = transaction.until_ms.map(|until| {
         let left = since(status.at_ms, until);
         format!("; without a command, it is finalized in {left}")
     });
-    let rollback = rollback_command(transaction);
+    let rollback = rollback_command(status);
     let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
     Some((state, choice + &automatic.unwrap_or_default()))
 }
 
-/// Returns the rollback command that would be accepted now.
-pub const fn rollback_command(transaction: &TransactionStatus) -> &'static str {
-    if transaction.losses == 0 { "segue upgrade rollback" } else { "segue upgrade rollback --accept-losses" }
+/// Returns the rollback command to suggest. It accepts losses only if they are known, because it assesses the others itself.
+pub fn rollback_command(status: &FullStatus) -> &'static str {
+    let is_lossy = status.transaction.as_ref().is_some_and(|transaction| match &status.rollback {
+        Some(found) => {
+            found.answer_on(Topic::Content) == Answer::No || transaction.losses > transaction.rollback_only
+        }
+        None => transaction.losses > 0,
+    });
+    if is_lossy { "segue upgrade rollback --accept-losses" } else { "segue upgrade rollback" }
 }
 
 /// Describes the outcome of a finished upgrade.
@@ -76,7 +87,17 @@ fn rolled_back(status: &FullStatus, transaction: &TransactionStatus, other: Opti
     let is_uniform = other.is_none();
     let running =
         other.unwrap_or_else(|| format!("all nodes run {} as before", escape_control(&transaction.from)));
-    let exception = if transaction.losses > 0 { " except for the accepted losses" } else { "" };
+    let facts = status.facts.as_ref();
+    let consent = facts.and_then(|facts| facts.consent.as_ref());
+    let may_evict = facts.is_some_and(|facts| facts.waived.contains(&CauseCode::ROLLBACK_MEMORY));
+    let was_omitted = transaction.losses > transaction.rollback_only;
+    let is_lossy = consent.map_or(transaction.losses > 0, |consent| consent.accepts_losses || was_omitted);
+    let exception = match (is_lossy, may_evict) {
+        (false, false) => "",
+        (true, false) => " except for the accepted losses",
+        (false, true) => " as far as its memory allows",
+        (true, true) => " except for the accepted losses, and as far as its memory allows",
+    };
     match has_failed_over(status) {
         Some(false) if is_uniform => format!("Rolled back: {running}, with the newest writes{exception}."),
         Some(false) => format!("Rolled back, with the newest writes{exception}: {running}."),

@@ -9,7 +9,7 @@ const VERBS = {
     confirm: "Start the upgrade",
     fits: (transaction) => !transaction || transaction.over,
     says: ({ form }) =>
-      `All nodes are upgraded to ${form.to || "the release below"}, one batch after the other, while they serve; until you finalize, a rollback is possible.`,
+      `All nodes are upgraded to ${form.to || "the release below"}, one batch after the other, while they serve; until you finalize, you can request a rollback.`,
   },
   resume: {
     label: "Resume…",
@@ -39,6 +39,13 @@ const VERBS = {
     says: ({ transaction }) =>
       `The upgrade is cancelled before any node changes, and all stay on ${transaction.from}.`,
   },
+  assess: {
+    label: "Assess a rollback…",
+    confirm: "Assess a rollback",
+    fits: () => known.mesh.rollback,
+    says: ({ transaction }) =>
+      `One server of each shard makes a snapshot, which shows whether ${transaction.from} can hold the data. Nothing is changed.`,
+  },
   rollback: {
     label: "Roll back…",
     confirm: "Roll the upgrade back",
@@ -46,7 +53,7 @@ const VERBS = {
     fits: ({ phase }) => !["preflight", "finalizing", "rolling-back"].includes(phase),
     says: ({ transaction }) =>
       `All upgraded nodes return to ${transaction.from} with their newest writes${
-        transaction.losses > 0 ? `, and ${counted(transaction.losses, "loss", "losses")} stay lost` : ""
+        mayLose() ? ", except for what that release can't hold" : ""
       }.`,
   },
 };
@@ -105,9 +112,8 @@ function askForVerb(verb) {
     says: (form) => says({ form, transaction: known.mesh?.transaction }),
     fields: (form) => [
       verb === "start" && target(form),
-      verb === "rollback" &&
-        known.mesh?.transaction?.losses > 0 &&
-        check("accept_losses", "Accept that these losses stay lost"),
+      verb === "rollback" && mayLose() && check("accept_losses", "Accept that these losses stay lost"),
+      verb === "rollback" && isAgainst("memory") && check("evict", "Accept that keys are evicted or writes refused"),
     ],
     // The journal has no field for a reason, so it stands behind the name.
     request: (form) => [
@@ -117,10 +123,14 @@ function askForVerb(verb) {
         who: form.reason ? `${form.who || "unnamed"} (${form.reason})` : form.who || undefined,
         ...(verb === "start" && { to: form.to, force: form.force === "on" }),
         ...(verb === "rollback" && { accept_losses: form.accept_losses === "on" }),
+        ...(form.evict === "on" && { waive: ["rollback-memory"] }),
       },
     ],
   });
 }
+
+const isAgainst = (topic) => known.mesh?.rollback?.findings.some((found) => found.topic === topic && found.answer === "no");
+const mayLose = () => known.mesh?.transaction?.losses > 0 || isAgainst("content");
 
 function target(form) {
   const releases = known.tables.releases[known.status.node.protocol] ?? [];

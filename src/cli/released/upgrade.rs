@@ -7,7 +7,7 @@ use crate::cli::{
     upgrade::{
         Action, ActionArgs, Arguments, Caller, LongActionArgs, Request, RequestArgs, RollbackArgs, ShowArgs,
         StartArgs,
-        actions::{HELP, Manner, Start},
+        actions::{HELP, Manner, Overrides, Start},
         author, execute,
     },
 };
@@ -58,7 +58,9 @@ impl From<UpgradeCommand> for Action {
             UpgradeCommand::Pause(args) => Self::Pause(args),
             UpgradeCommand::Resume(args) => Self::Resume { args, manner },
             UpgradeCommand::Abort(args) => Self::Abort(args),
-            UpgradeCommand::Rollback(args) => Self::Rollback { args, manner },
+            UpgradeCommand::Rollback(args) => {
+                Self::Rollback { args, overrides: Overrides::default(), manner }
+            }
             UpgradeCommand::Finalize(args) => Self::Finalize { args, manner },
             UpgradeCommand::Explain(args) => Self::Explain(args),
             UpgradeCommand::Report(args) => Self::Report(args),

@@ -16,6 +16,7 @@ Examples:
   segue upgrade start --to redis-8.0 --watch  upgrade, with a live view
   segue upgrade start --to redis-8.0 --wait   upgrade, with a line per event
   segue upgrade explain                       list problems and their remedies
+  segue upgrade assess                        show what a rollback would cost
   segue upgrade rollback                      return to the old release
   segue upgrade finalize                      make the new release final
   segue upgrade report > change.md            keep a record of the upgrade
@@ -57,12 +58,16 @@ pub enum Action {
         #[command(flatten)]
         manner: Manner,
     },
-    /// Cancel the upgrade; possible only before a node was changed.
+    /// Cancel the upgrade, or withdraw a paused rollback; possible only before it has changed a node.
     Abort(ActionArgs),
+    /// Read the data, and show whether a rollback would keep it. The exit code is 0 only for a yes.
+    Assess(ActionArgs),
     /// Return all nodes to the old release. On the deploying machine, this implies --wait.
     Rollback {
         #[command(flatten)]
         args: RollbackArgs,
+        #[command(flatten)]
+        overrides: Overrides,
         #[command(flatten)]
         manner: Manner,
     },
@@ -102,6 +107,16 @@ pub struct Start {
     pub waive: Vec<CauseCode>,
 }
 
+#[derive(Clone, Debug, Default, Args)]
+pub struct Overrides {
+    /// Checks to skip, such as rollback-memory, which accepts that keys are evicted. The report records them.
+    #[arg(long, value_name = "CODE,…", value_parser = checks::waiver, value_delimiter = ',')]
+    pub waive: Vec<CauseCode>,
+    /// Begin at once, without assessing the data. This accepts no loss: the rollback pauses if it meets one.
+    #[arg(long)]
+    pub force: bool,
+}
+
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Manner {
     /// Show the progress in a live view.
@@ -136,9 +151,11 @@ impl Action {
             Self::Plan(args) => &mut args.admin,
             Self::Start(start) => &mut start.args.request.admin,
             Self::Status(args) | Self::Explain(args) => &mut args.admin,
-            Self::Pause(args) | Self::Abort(args) | Self::Report(args) | Self::Waive { args, .. } => {
-                &mut args.admin
-            }
+            Self::Pause(args)
+            | Self::Abort(args)
+            | Self::Assess(args)
+            | Self::Report(args)
+            | Self::Waive { args, .. } => &mut args.admin,
             Self::Resume { args, .. } | Self::Finalize { args, .. } => &mut args.action.admin,
             Self::Rollback { args, .. } => &mut args.action.admin,
         }
@@ -159,7 +176,7 @@ impl Action {
     pub fn adapt_to(&mut self, cluster: &Cluster) {
         match self {
             Self::Finalize { args, manner } => args.waiting.wait = !manner.watch,
-            Self::Rollback { args, manner } => args.waiting.wait = !manner.watch,
+            Self::Rollback { args, manner, .. } => args.waiting.wait = !manner.watch,
             Self::Plan(request) | Self::Start(Start { args: StartArgs { request, .. }, .. }) => {
                 for node in request.first.iter_mut().flatten() {
                     *node = cluster.id_of(node).to_owned();

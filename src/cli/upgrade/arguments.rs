@@ -148,7 +148,7 @@ pub struct LongActionArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = WAIT_EXITS)]
 pub struct RollbackArgs {
-    /// Roll back even if content was omitted since the start. That content stays lost.
+    /// Roll back even if the old release can't hold some content, or some was omitted since the start. That content is lost.
     #[arg(long)]
     pub accept_losses: bool,
     #[command(flatten)]

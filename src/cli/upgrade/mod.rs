@@ -5,6 +5,7 @@
 //! | this file | the subcommands |
 //! | `actions`, `arguments` | their arguments |
 //! | `confirm` | confirmation prompts before downtime and before `finalize` |
+//! | `rollback` | `assess`, `rollback` and `abort` |
 //! | `settle` | waits for replicas to resync after the previous upgrade |
 //! | `render`, `plan` | text rendering of the status, its explanation and the plan |
 //! | `journal`, `event_lines` | turn the journal into events, and events into progress lines |
@@ -22,6 +23,7 @@ mod journal;
 mod plan;
 mod render;
 pub(super) mod report;
+mod rollback;
 mod settle;
 mod tui;
 mod view;
@@ -87,9 +89,10 @@ pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failu
             run_action(args, "pause", &caller, done).await
         }
         Action::Resume { args, manner } => resume(args, *manner, caller).await,
-        Action::Abort(args) => run_action(args, "abort", &caller, "aborted; no node was changed").await,
+        Action::Abort(args) => rollback::abort(args, &caller).await,
+        Action::Assess(args) => rollback::assess(args).await,
         Action::Finalize { args, manner } => finalize(args, *manner, caller).await,
-        Action::Rollback { args, manner } => rollback(args, *manner, caller).await,
+        Action::Rollback { args, overrides, manner } => rollback::run(args, overrides, *manner, caller).await,
     }
 }
 
@@ -277,26 +280,6 @@ async fn resume(args: &LongActionArgs, manner: Manner, caller: Caller) -> Result
         begun: "the upgrade continues",
     };
     action.run(args, manner, &before, caller).await
-}
-
-/// Prints what data a rollback would lose, then requests the rollback.
-async fn rollback(args: &RollbackArgs, manner: Manner, caller: Caller) -> Result<(), Failure> {
-    let before = watch::fetch(&args.action.admin.sidecar()?).await?;
-    if !args.action.json
-        && let Some(cost) = render::cost(&before)
-    {
-        print_prose(&cost).map(drop)?;
-    }
-    let action = LongAction {
-        name: "rollback",
-        body: json!({ "who": caller.user, "accept_losses": args.accept_losses }),
-        // The sidecars accept a repetition, which may add --accept-losses.
-        is_under_way: false,
-        goal: Goal::ROLLED_BACK,
-        begun: "rolling back; see segue upgrade status --watch",
-    };
-    let args = LongActionArgs { waiting: args.waiting, action: args.action.clone() };
-    action.run(&args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }
 
 async fn post_action(admin: &Sidecar, name: &str, body: Value) -> Result<Value, Failure> {

@@ -119,7 +119,7 @@ pub(super) fn end(plan: &PlanStatus) -> String {
     let choice =
         if has_choice { "\nAnother replica is promoted if it is further ahead by then." } else { "" };
     format!(
-        "{choice}\nNothing was changed. To begin, run this command with start instead of plan; a rollback is possible {until}.\n"
+        "{choice}\nNothing was changed. To begin, run this command with start instead of plan; you can request a rollback {until}.\n"
     )
 }
 

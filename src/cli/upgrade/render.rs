@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     diagnosis::{
+        assessment,
         causes::Cause,
         obstacles::{blocked_nodes, is_slow, mesh, obstacles, pending},
         outcome::{decision, end, rollback_command},
@@ -188,7 +189,7 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
         lines.push(format!("what to do: {remedy}"));
     }
     lines.extend(notices(status));
-    lines.extend(impact(transaction));
+    lines.extend(impact(status, transaction));
     for snapshot in &transaction.snapshots {
         lines.push(format!("saved on {}", escape_control(snapshot)));
     }
@@ -222,15 +223,19 @@ pub(super) fn notices(status: &FullStatus) -> Vec<String> {
     lines
 }
 
-/// Describes the upgrade's impact so far: the number of losses and the longest write pause.
-fn impact(transaction: &TransactionStatus) -> Vec<String> {
+/// Describes the upgrade's impact so far: the number of losses, the longest write pause, and what a rollback would cost.
+fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     let mut lines = Vec::new();
-    if transaction.losses > 0 {
-        lines.push(format!("losses since the start: {} (list them with segue losses)", transaction.losses));
+    // The links count the same content for each replica and sync, and an assessment once.
+    let is_assessed = status.facts.as_ref().is_some_and(|facts| !facts.evidence.is_empty());
+    let losses = transaction.losses.saturating_sub(if is_assessed { transaction.rollback_only } else { 0 });
+    if losses > 0 {
+        lines.push(format!("losses since the start: {losses} (list them with segue losses)"));
     }
     if let Some(pause_ms) = transaction.longest_pause_ms {
         lines.push(format!("longest pause of writes: {pause_ms} ms"));
     }
+    lines.extend(assessment::concerns(status));
     lines
 }
 
@@ -238,7 +243,7 @@ fn impact(transaction: &TransactionStatus) -> Vec<String> {
 /// timer or the operator, or has finished.
 pub(super) fn arrival(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some((state, remedy)) = decision(status) {
-        return [impact(transaction), vec![state, format!("what to do: {remedy}")]].concat();
+        return [impact(status, transaction), vec![state, format!("what to do: {remedy}")]].concat();
     }
     if transaction.until_ms.is_some_and(|until| until > status.at_ms) {
         return next(transaction).into_iter().collect();
@@ -269,10 +274,10 @@ pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
     Some(format!("{done} of {all} steps done{left}"))
 }
 
-/// Describes what data a rollback would lose, or returns `None` if a rollback isn't possible.
+/// Describes what data a rollback would lose where it is not assessed, or returns `None` if a rollback isn't possible.
 pub(super) fn cost(status: &FullStatus) -> Option<String> {
     let transaction = status.transaction.as_ref().filter(|transaction| !transaction.over)?;
-    if PhaseKind::of(&transaction.phase) == PhaseKind::Finalizing {
+    if matches!(PhaseKind::of(&transaction.phase), PhaseKind::Finalizing | PhaseKind::RollingBack) {
         return None;
     }
     // Losses are counted on links, which a single server doesn't have.
@@ -303,6 +308,10 @@ pub(super) fn explanation(status: &FullStatus, found: &[Cause]) -> String {
     if found.is_empty() && running.is_some() {
         text += "\nNothing blocks the upgrade.\n";
     }
+    let concerns = assessment::concerns(status);
+    if !concerns.is_empty() {
+        text += &format!("\n{}\n", concerns.join("\n"));
+    }
     if let Some(end) = end(status) {
         text += &format!("{end}\n");
     }
@@ -314,14 +323,15 @@ pub(super) fn explanation(status: &FullStatus, found: &[Cause]) -> String {
 }
 
 /// Returns the commands that the operator can choose from, if the upgrade is waiting for a planned decision.
-pub(in crate::cli) fn planned_choice(transaction: &TransactionStatus) -> Option<String> {
+pub(in crate::cli) fn planned_choice(status: &FullStatus) -> Option<String> {
+    let transaction = status.transaction.as_ref()?;
     let is_held = transaction.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Barrier.label());
     let forward = match PhaseKind::of(&transaction.phase) {
         PhaseKind::Upgraded => "finalize",
         _ if is_held => "resume",
         _ => return None,
     };
-    Some(format!("segue upgrade {forward}, or {}", rollback_command(transaction)))
+    Some(format!("segue upgrade {forward}, or {}", rollback_command(status)))
 }
 
 /// Describes the most recent rehearsal and the node that it ran on. The queried sidecar may not know about every rehearsal.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use segue_api::{
-    facts::FullStatus,
+    assessment::{Answer, Topic::Content},
+    facts::{Consent, FullStatus},
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
 };
@@ -59,6 +60,7 @@ impl Record {
             ("Commands", self.commands()),
             ("Nodes", self.nodes(hosts, &absent_ms)),
             ("Not upgraded", list(&self.remarks.notes)),
+            ("Known before the rollback", self.concerns()),
             ("Master role", switchovers(&events, hosts)),
             ("Checks", self.checks()),
             ("Rehearsals", self.rehearsals(hosts)),
@@ -131,7 +133,16 @@ impl Record {
         }
         let omitted = report.losses.saturating_sub(report.rollback_only);
         rows.push(("Content omitted for older nodes", loss_count(omitted)));
-        rows.push(("Content that only a rollback loses", loss_count(report.rollback_only)));
+        let rollback_only = match self.consent() {
+            Some(Consent { accepts_losses: true, .. }) => "accepted; see below".to_owned(),
+            Some(_) if omitted == 0 => "none".to_owned(),
+            _ => match self.status.rollback.as_ref().map(|found| found.answer_on(Content)) {
+                Some(Answer::Yes) => "none".to_owned(),
+                Some(_) => "see segue upgrade assess".to_owned(),
+                None => loss_count(report.rollback_only),
+            },
+        };
+        rows.push(("Content that only a rollback loses", rollback_only));
         table(["", ""], rows.into_iter().map(|(name, value)| [name.to_owned(), value]))
     }
 
@@ -146,6 +157,23 @@ impl Record {
             0 => Some(format!("{carried} carried, {closed} closed")),
             silent => Some(format!("{carried} carried, {closed} closed; {silent} nodes have not reported")),
         }
+    }
+
+    fn consent(&self) -> Option<&Consent> {
+        self.status.facts.as_ref()?.consent.as_ref()
+    }
+
+    /// Lists what the assessment had found when the operator began the rollback, with the kinds and keys that it lost.
+    fn concerns(&self) -> String {
+        let mut rows = Vec::new();
+        for finding in self.consent().iter().flat_map(|consent| &consent.concerns) {
+            let texts =
+                [finding.text.clone()].into_iter().chain(finding.lost.iter().map(ToString::to_string));
+            rows.extend(texts.map(|text| {
+                [finding.topic.label().to_owned(), finding.node.clone().unwrap_or_default(), text]
+            }));
+        }
+        table(["Topic", "Node", "Finding"], rows)
     }
 
     fn commands(&self) -> String {
