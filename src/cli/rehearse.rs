@@ -8,7 +8,7 @@ use std::{
 use anyhow::Context;
 use clap::Args;
 use indicatif::BinaryBytes;
-use segue_api::upgrade::UpgradeStatus;
+use segue_api::{assessment::Answer, upgrade::UpgradeStatus};
 use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
 use segue_family_redis::node;
@@ -22,12 +22,15 @@ use segue_ops::{
 
 pub use super::released::rehearse::{RehearseArgs, defaults, run};
 use super::{
-    ConfigArgs, Failure, print, progress,
+    ConfigArgs, Failure,
+    brief::fit,
+    print, progress,
     render::seconds,
     signals::shutdown_signal,
     store_access,
     table::{Align, escape_control, table},
 };
+use crate::diagnosis::assessment;
 
 /// Maximum number of differing keys listed in the text report. The JSON report isn't limited by this.
 const KEYS_SHOWN_MAX: usize = 20;
@@ -51,7 +54,7 @@ The host needs memory for two copies of the data: one in the older release, and 
 reference needs the live server's binary on this host, or --reference. Without it, only a sample of keys is compared while clients \
 write, which is less exact.
 
-The exit code is 0 if nothing differs and no data is lost, and 1 otherwise.";
+The exit code is 0 if nothing differs, no data is lost and the memory suffices, and 1 otherwise.";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = HELP)]
@@ -200,7 +203,10 @@ fn text(report: &Report) -> String {
             text += &format!("  and {more} more: --json names up to {KEYS_MAX}\n");
         }
     }
-    if report.ok {
+    text += &format!("\n{}", fit(&(assessment::lines(&report.findings, report.at_ms).join("\n") + "\n")));
+    if report.ok && report.findings.iter().any(|finding| finding.answer == Answer::Unknown) {
+        text += &format!("\nPassed: {} would hold the data as far as its memory allows.\n", report.release);
+    } else if report.ok {
         let scope = if report.written_keys.is_some() { "all data" } else { "all keys of the sample" };
         text += &format!("\nPassed: {} would hold {scope}.\n", report.release);
     }
@@ -272,6 +278,7 @@ mod tests {
             ],
             snapshot_bytes: 1 << 30,
             duration_ms: 61_500,
+            findings: Vec::new(),
         }
     }
 

@@ -15,7 +15,7 @@ use segue_store::{
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    RedisProbe,
+    RedisProbe, assess,
     rehearse::commands::{self, Load},
 };
 
@@ -29,6 +29,9 @@ pub struct Live {
     is_master: bool,
     /// The server's load before the rehearsal started.
     pub load: Load,
+    /// How much more memory it could have had then.
+    pub spare_bytes: Option<u64>,
+    pub peers: Vec<ConnectOptions>,
 }
 
 impl Live {
@@ -77,7 +80,12 @@ impl Live {
         }
         let load = commands::load(&options).await.map_err(Error::failed)?;
         let version = version.version.clone();
-        Ok(Self { is_master: description.is_master, options, release, version, load })
+        let spare_bytes = assess::signs(&options, to).await.map_err(Error::failed)?.usage.spare_bytes;
+        let mut peers = Vec::new();
+        for peer in &config.peers {
+            peers.push(directory.connect_options(&peer.store).await);
+        }
+        Ok(Self { is_master: description.is_master, options, release, version, load, spare_bytes, peers })
     }
 
     /// Returns whether the live server's release is strictly older than `other`. That is the case if `other` can read the live

@@ -24,8 +24,10 @@
 //! | `sidecar` | starts the sidecar, and queries it for losses |
 //! | `exact` | compares the scratch server with the reference server |
 //! | `comparison` | waits for a sync, and compares with the live server if there is no reference server |
+//! | `assessment` | judges the scratch server's memory, and the commands that clients call |
 //! | `report` | the result |
 
+mod assessment;
 pub mod commands;
 mod comparison;
 mod exact;
@@ -122,6 +124,7 @@ async fn rehearse(
         directory: "data",
     };
     let scratch = scratch::start(&wanted, config, store, stage).await?;
+    assessment::copy_encodings(live, &scratch.options).await.map_err(Error::failed)?;
     let copied = reference.as_ref().map(|reference| &reference.store);
     let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], stage).await?;
     stage.step(format!("{} replicates from the live server at {}", scratch.version, live.options.address));
@@ -130,5 +133,7 @@ async fn rehearse(
         None => comparison::run(options, live, &load, &scratch, &sidecar, stage).await?,
     };
     let reference = copied.map(|copied| copied.version.as_str());
-    Ok(Report::new(&options.to, live, &load, &scratch, reference, compared, started.elapsed()))
+    let assessment =
+        assessment::run(config, live, &scratch.options, &options.to).await.map_err(Error::failed)?;
+    Ok(Report::new(assessment, live, &load, &scratch, reference, compared, started.elapsed()))
 }

@@ -2,8 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use segue_api::{LossesStatus, upgrade::RehearsalStatus};
-use segue_core::{Grade, Release};
+use segue_api::{
+    LossesStatus,
+    assessment::{Answer, Assessment, Finding},
+    upgrade::RehearsalStatus,
+};
+use segue_core::Grade;
 use serde::Serialize;
 
 use super::{
@@ -16,7 +20,7 @@ use super::{
 /// The result of a rehearsal, as printed by `--json`. Its field names are a stable interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// Whether the rehearsal passed, with no unexplained differences and no data loss.
+    /// Whether the rehearsal passed, with no unexplained differences, no data loss and enough memory.
     pub ok: bool,
     pub at_ms: u64,
     /// The older release that was tested (`--to`).
@@ -41,6 +45,8 @@ pub struct Report {
     pub losses: Vec<LossCount>,
     pub snapshot_bytes: u64,
     pub duration_ms: u64,
+    /// Whether the release has room for the data, and the commands that it lacks.
+    pub findings: Vec<Finding>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -74,7 +80,7 @@ pub struct LossCount {
 
 impl Report {
     pub(super) fn new(
-        to: &Release,
+        assessment: Assessment,
         live: &Live,
         load: &LoadWatch,
         scratch: &Scratch,
@@ -89,9 +95,9 @@ impl Report {
             .map(|key| Difference { key: key.name.escape_ascii().to_string(), db: key.db });
         let (differences, losses): (Vec<_>, _) = (differences.collect(), losses(&compared));
         Self {
-            ok: compared.differing_total == 0 && lost(&losses) == 0,
+            ok: compared.differing_total == 0 && lost(&losses) == 0 && assessment.answer != Answer::No,
             at_ms: ms(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()),
-            release: to.to_string(),
+            release: assessment.release.clone(),
             scratch: scratch.version.clone(),
             reference: reference.map(str::to_owned),
             live: LiveReport {
@@ -111,6 +117,7 @@ impl Report {
             losses,
             snapshot_bytes: compared.snapshot_bytes,
             duration_ms: ms(duration),
+            findings: assessment.findings,
         }
     }
 
@@ -129,8 +136,12 @@ impl Report {
     pub fn shortfall(&self) -> Option<String> {
         let differences = self.differences_total;
         let losses = lost(&self.losses);
-        (!self.ok).then(|| {
-            format!("{} would not hold everything: {differences} keys differ, {losses} losses", self.release)
+        (!self.ok).then(|| match (differences, losses) {
+            (0, 0) => format!("{} would run short of memory", self.release),
+            _ => format!(
+                "{} would not hold everything: {differences} keys differ, {losses} losses",
+                self.release
+            ),
         })
     }
 }

@@ -1,0 +1,59 @@
+//! Assesses the memory and the commands of a rehearsed release. The comparison covers its content.
+
+use futures_util::future::join_all;
+use segue_agent::rehearsal;
+use segue_api::assessment::{Assessment, Finding, Method, Need};
+use segue_config::Config;
+use segue_core::Release;
+use segue_store::driver::ConnectOptions;
+
+use super::live::Live;
+use crate::{
+    assess,
+    connection::{Connection, StoreError},
+    effective::{config_command, read_settings, set},
+    pool,
+};
+
+/// Has the scratch server encode values as the live one does, so that it needs the same memory as a real one.
+pub async fn copy_encodings(live: &Live, scratch: &ConnectOptions) -> Result<(), StoreError> {
+    let mut server = Connection::open(&live.options).await?;
+    let config = config_command(&mut server).await?;
+    let mut scratch = Connection::open(scratch).await?;
+    for (name, value) in read_settings(&mut server, &config).await?.0 {
+        // A replica doesn't evict.
+        if assess::shapes_memory(&name) || name == "maxmemory" {
+            let _unknown_there = set(&mut scratch, b"CONFIG", &name, &value).await;
+        }
+    }
+    Ok(())
+}
+
+/// Measures the scratch server while it holds all data, and leaves that for the node's sidecar.
+pub async fn run(
+    config: &Config,
+    live: &Live,
+    scratch: &ConnectOptions,
+    to: &Release,
+) -> Result<Assessment, StoreError> {
+    let mut signs = assess::signs(&live.options, to).await?;
+    signs.usage.spare_bytes = live.spare_bytes;
+    // Most commands go to the master.
+    for peer in join_all(live.peers.iter().map(|peer| pool::info(peer, "all"))).await.into_iter().flatten() {
+        signs.newer_commands.extend(assess::newer_commands(&peer, to));
+        signs.usage.is_full |= assess::usage(&peer).is_full;
+    }
+    let bytes = assess::usage(&Connection::open(scratch).await?.info().await?).data_bytes;
+    let need = Need {
+        at_ms: assess::now_ms(),
+        method: Method::Measured,
+        bytes,
+        present_bytes: signs.usage.data_bytes,
+    };
+    let _reported_with_the_result = rehearsal::save_need(&config.state.dir, &live.release, to, need);
+
+    let release = to.to_string();
+    let mut findings = vec![Finding::of_memory(&release, &signs.usage, Ok(&need))];
+    findings.extend(Finding::of_commands(&release, &signs.newer_commands));
+    Ok(Assessment::new(release, findings))
+}
