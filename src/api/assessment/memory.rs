@@ -58,7 +58,11 @@ impl Usage {
             return "refuse writes".to_owned();
         }
         let excess = data_bytes.saturating_add(self.buffer_bytes).saturating_sub(limit);
-        format!("evict about {} of {} keys", scale(self.keys, excess.min(data_bytes), data_bytes), self.keys)
+        let share = |whole| scale(whole, excess.min(data_bytes), data_bytes).max(1);
+        match self.keys {
+            0 => format!("evict about {} % of the keys", share(100)),
+            keys => format!("evict about {} of {keys} keys", share(keys)),
+        }
     }
 }
 
@@ -104,11 +108,10 @@ fn judge(release: &str, usage: &Usage, need: &Need) -> Finding {
         Method::Sampled => "by a sample",
         Method::Measured => "as measured",
     };
-    let figures = format!(
-        "{release} needs {} ({method}, ±{MARGIN_PERCENT} %) instead of {}",
-        size(total),
-        size(usage.used_bytes())
-    );
+    let mut figures = format!("{release} needs {} ({method}, ±{MARGIN_PERCENT} %)", size(total));
+    if usage.data_bytes > 0 {
+        figures += &format!(" instead of {}", size(usage.used_bytes()));
+    }
     let finding =
         |answer, consequence: String| Finding::new(Topic::Memory, answer, format!("{figures}{consequence}"));
 

@@ -123,6 +123,10 @@ fn is_off(variable: &str, environment: Environment<'_>) -> bool {
     environment(variable).is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
 }
 
+fn accepts_losses(environment: Environment<'_>) -> bool {
+    server::loss_or_default(environment, &progress::on_stderr()) == super::LossChoice::Degrade
+}
+
 fn execute(command: &[OsString]) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
     let error = Command::new(program).args(arguments).exec();
@@ -153,7 +157,12 @@ pub async fn ready(
                 Some(converted) => converted.mark_served(),
                 None => {}
             }
-            Ok(())
+            match ready::overflow(&own).await {
+                Some(harm) if !accepts_losses(environment) => Err(format!(
+                    "the replica {harm}. Raise maxmemory, return to the previous image, or accept that with the annotation segue/loss=degrade"
+                )),
+                _ => Ok(()),
+            }
         }
         (Readiness::NoServer(reason) | Readiness::Unknown(reason), Some(converted)) => Err(format!(
             "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. A replica falls behind \
@@ -234,6 +243,9 @@ pub(crate) async fn move_role(
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
             dials: config.peers.into_iter().filter_map(|peer| Some((peer.store, peer.dial?))).collect(),
+            // After its preStop hook, a pod stops in any case, and a failover would promote the same replica less gently.
+            accepts_overflow: accepts_losses(environment)
+                || environment("KUBERNETES_SERVICE_HOST").is_some() && args.log.is_some(),
             saves_roles: !is_off("SEGUE_SAVE_ROLES", environment),
         };
         let await_signal = async {

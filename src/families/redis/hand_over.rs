@@ -25,7 +25,7 @@ use segue_store::{
 use tokio::time::Instant;
 
 use crate::{
-    RedisDriver, cluster,
+    RedisDriver, assess, cluster,
     connection::{Connection, StoreError, same_address},
     info::Info,
     role_file,
@@ -47,6 +47,8 @@ pub struct HandOverOptions {
     pub sentinel_login: Option<Credentials>,
     /// Whether the servers rewrite their config files with their new roles.
     pub saves_roles: bool,
+    /// Whether a successor of another release may evict keys or refuse writes for lack of memory.
+    pub accepts_overflow: bool,
     /// For each server that has one, the address at which its sidecar accepts replicas.
     pub dials: HashMap<StoreAddress, StoreAddress>,
 }
@@ -166,6 +168,9 @@ impl HandOver<'_> {
                 "{to} leads to the master itself: specify a replica with --to"
             )));
         }
+        if !self.state.lock().has_paused && before.is_master() {
+            self.check_room(before, &to).await?;
+        }
         if before.is_of_cluster() {
             cluster::fail_over([own, &self.options_of(&to)], self).await?;
             return Ok(to);
@@ -194,6 +199,19 @@ impl HandOver<'_> {
             ));
         }
         Ok(to)
+    }
+
+    /// Refuses a successor whose release needs more memory for the data than it may use.
+    async fn check_room(&self, master: &Info, to: &StoreAddress) -> Result<(), StepError> {
+        let Ok(successor) = read(&self.options_of(to)).await else { return Ok(()) };
+        let Some(harm) = assess::overflow_by_release(&successor, master) else { return Ok(()) };
+        if !self.options.accepts_overflow {
+            return Err(StepError::failed(format!(
+                "{to} {harm}: raise its maxmemory, or accept that with SEGUE_LOSS=degrade"
+            )));
+        }
+        (self.progress)(Event::Warning(format!("{to} {harm}")));
+        Ok(())
     }
 
     /// Returns the address from which the `others` will replicate: that of the successor's sidecar. A sidecar that is down is

@@ -36,7 +36,7 @@ use crate::{connection::Connection, convert::read_chunk};
 use content::Tally;
 use sample::Sample;
 pub use scale::{Scale, shapes_memory};
-pub use signs::{local_usage, newer_commands, signs, usage};
+pub use signs::{local_usage, newer_commands, overflow_by_release, signs, usage};
 
 pub const NO_BINARY: &str = "no server of that release is at hand to try; segue rehearse can measure it";
 

@@ -69,6 +69,15 @@ pub fn usage(info: &Info) -> Usage {
     }
 }
 
+/// Describes the harm of promoting a replica that runs another release than its master, if it lacks the memory for that.
+#[must_use]
+pub fn overflow_by_release(replica: &Info, master: &Info) -> Option<String> {
+    if replica.release() == master.release() {
+        return None;
+    }
+    usage(replica).overflow(&usage(master))
+}
+
 /// Like [`usage`], for a server on this host. One with priority 0 isn't meant to become master, so its `maxmemory` is ignored.
 #[must_use]
 pub fn local_usage(info: &Info) -> Usage {

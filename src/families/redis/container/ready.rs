@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use segue_family_redis::{
+    assess,
     connection::{Connection, StoreError},
     info::Info,
 };
@@ -103,6 +104,21 @@ pub async fn has_readable_master(own: &ConnectOptions) -> bool {
         Some(master.is_readable_by(&replica.release()?))
     };
     is_readable.await.unwrap_or(false)
+}
+
+/// Describes the harm of promoting this replica, if it owes its sync to a translation and lacks the memory to be master.
+pub async fn overflow(own: &ConnectOptions) -> Option<String> {
+    let replica = read(own).await.ok()?;
+    let usage = assess::local_usage(&replica);
+    if usage.used_bytes() <= usage.limit_bytes? {
+        return None;
+    }
+    let master = read(&ConnectOptions { address: replica.follows()?, ..own.clone() }).await.ok()?;
+    if master.is_readable_by(&replica.release()?) {
+        None
+    } else {
+        assess::overflow_by_release(&replica, &master)
+    }
 }
 
 pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {

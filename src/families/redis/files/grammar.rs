@@ -41,6 +41,23 @@ pub fn join(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     words.iter().map(|word| quoted(word.as_ref())).collect::<Vec<_>>().join(&b' ')
 }
 
+/// Parses a size such as `64mb`.
+#[must_use]
+pub fn bytes_of(size: &[u8]) -> Option<u64> {
+    const UNITS: [(&str, u64); 8] = [
+        ("kb", 1 << 10),
+        ("mb", 1 << 20),
+        ("gb", 1 << 30),
+        ("k", 1000),
+        ("m", 1_000_000),
+        ("g", 1_000_000_000),
+        ("b", 1),
+        ("", 1),
+    ];
+    let size = String::from_utf8_lossy(size).to_ascii_lowercase();
+    UNITS.iter().find_map(|(unit, factor)| size.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*};

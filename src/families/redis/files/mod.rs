@@ -25,5 +25,5 @@ mod refit;
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, written_bytes};
 pub use fit::fit_nodes;
-pub use grammar::{Word, join, path_of, split};
+pub use grammar::{Word, bytes_of, join, path_of, split};
 pub use refit::{Fitted, Refit, link_or_copy, verify_snapshot};

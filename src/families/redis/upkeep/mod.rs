@@ -28,7 +28,7 @@ use crate::{
     RedisDriver, assess,
     connection::{Connection, StoreError, connect, not_yet},
     effective::{self, config_command, differences, read_settings},
-    files::{ConfigFiles, path_of, written_bytes},
+    files::{ConfigFiles, bytes_of, path_of, written_bytes},
     info::Info,
     node::log_tail,
     pool, role_file,
@@ -284,22 +284,6 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
     if has_login {
         role_file::align_login(files, settings);
     }
-}
-
-/// Parses a size such as `64mb`.
-fn bytes_of(size: &[u8]) -> Option<u64> {
-    const UNITS: [(&str, u64); 8] = [
-        ("kb", 1 << 10),
-        ("mb", 1 << 20),
-        ("gb", 1 << 30),
-        ("k", 1000),
-        ("m", 1_000_000),
-        ("g", 1_000_000_000),
-        ("b", 1),
-        ("", 1),
-    ];
-    let size = String::from_utf8_lossy(size).to_ascii_lowercase();
-    UNITS.iter().find_map(|(unit, factor)| size.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*factor))
 }
 
 /// Estimates the progress of a background save in bytes, from the fraction of keys written so far.

@@ -10,6 +10,7 @@
 //! | `observe` | inspects the server; [`decide`] then chooses what to convert |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
+//! | `memory` | warns if the converted data won't fit |
 //! | `master` | checks that a replica will be able to sync afterwards |
 //! | `siblings` | finds that master in front mode |
 //! | `predecessor` | knows whether a Deployment's previous pod may still be running |
@@ -18,6 +19,7 @@
 mod apply;
 mod lock;
 mod master;
+mod memory;
 mod observe;
 mod predecessor;
 mod siblings;
@@ -199,6 +201,7 @@ impl Preparation<'_> {
         let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
         if let Some(originals) = swap.commit(&target.release, annotate)? {
             self.mention(&originals);
+            self.warn(plan.conversions.first().and_then(|main| memory::warning(target, &main.target)));
         }
         Ok(Attempt::Done)
     }

@@ -29,6 +29,7 @@ const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-
 
 /// The server that is about to start.
 pub(super) struct Target {
+    pub build: Build,
     pub release: Release,
     pub level: StoreVersion,
     pub server: Server,
@@ -85,7 +86,7 @@ impl Target {
         let renamed = renamed_commands(&command);
         let drops_module_keys =
             options.loss == LossPolicy::Degrade && !matches!(modules, Modules::Guessed(_));
-        Ok(Some(Self { release, level, server, dir, renamed, command, modules, drops_module_keys }))
+        Ok(Some(Self { build, release, level, server, dir, renamed, command, modules, drops_module_keys }))
     }
 
     pub fn config(&self) -> Option<&ConfigFiles> {
@@ -95,6 +96,13 @@ impl Target {
     /// Returns whether the module list is only a guess, so that the server might load modules that Segue hasn't found.
     pub fn has_guessed_modules(&self) -> bool {
         matches!(self.modules, Modules::Guessed(_))
+    }
+
+    pub fn module_files(&self) -> &[PathBuf] {
+        match &self.modules {
+            Modules::Files(files) | Modules::Guessed(files) => files,
+            Modules::Listed(_) | Modules::Unknown => &[],
+        }
     }
 
     /// Returns the names of the server's data files. If its command line isn't fully known, unspecified names are inferred from
