@@ -43,7 +43,10 @@ pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
     let users = config.as_ref().and_then(|config| ConfigFiles::read_acl(&config.path("aclfile")?).ok());
     for mut files in config.into_iter().chain(users).filter(|files| files.main().starts_with(&target.dir)) {
         let main = files.main().display().to_string();
-        let omitted = files.fit(target.level, &[]);
+        let mut omitted = files.fit(target.level, &[]);
+        omitted.extend(
+            files.drop_vanished_modules().iter().map(|file| format!("the module {}", file.display())),
+        );
         let mut warnings: Vec<_> = omitted
             .iter()
             .map(|name| format!("{main} or an include: disabled {name}, which {} lacks", target.release))

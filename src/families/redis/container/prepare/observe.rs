@@ -75,7 +75,10 @@ impl Target {
         let server = Server { layout, knowledge, appends, relies_on_files };
 
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
-        let loaded: Vec<_> = loaded.map(|file| dir.join(path_of(file))).collect();
+        let editable = command.config.clone().filter(|config| config.main().starts_with(&dir));
+        let vanished = editable.map(|mut config| config.drop_vanished_modules()).unwrap_or_default();
+        let loaded: Vec<_> =
+            loaded.map(|file| dir.join(path_of(file))).filter(|file| !vanished.contains(file)).collect();
         let modules = match (&options.modules, knowledge) {
             (Some(names), _) => Modules::Listed(names.clone()),
             (None, Knowledge::Exact) => Modules::Files(loaded),
