@@ -11,6 +11,7 @@
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `memory` | warns if the converted data won't fit |
+//! | `ownership` | lets an image's script repair the volume's owner |
 //! | `master` | checks that a replica will be able to sync afterwards |
 //! | `siblings` | finds that master in front mode |
 //! | `predecessor` | knows whether a Deployment's previous pod may still be running |
@@ -21,6 +22,7 @@ mod lock;
 mod master;
 mod memory;
 mod observe;
+mod ownership;
 mod predecessor;
 mod siblings;
 pub mod stand_in;
@@ -111,6 +113,14 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
         let preparation = Preparation { options, target: Arc::new(target), lock: &lock, progress };
         if preparation.attempt(&mut waiting).await? == Attempt::Done {
             let _absent = fs::remove_file(preparation.target.dir.join(RELEASE_NOTE));
+            if options.start != Start::Direct {
+                for originals in ownership::allow_repair(&preparation.target) {
+                    progress(Event::Step(format!(
+                        "the originals are now in {}, so that the image can correct the volume's owner",
+                        originals.display()
+                    )));
+                }
+            }
             break;
         }
         waiting.pause().await;

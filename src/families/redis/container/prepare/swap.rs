@@ -18,6 +18,7 @@ use segue_family_redis::files::judge::written_at;
 use segue_ops::Error;
 use serde::{Deserialize, Serialize};
 
+use super::ownership::TOLERATED_EXTENSION;
 use crate::converted::ORIGINALS;
 
 const STAGING: &str = ".segue-staging";
@@ -140,7 +141,8 @@ impl<'a> Swap<'a> {
     fn write_plan(&mut self, release: &Release) -> io::Result<Plan> {
         // Earlier originals may be the only copy of content whose loss was accepted.
         let mut names = (1..).map(|number| PathBuf::from(format!("{ORIGINALS}{number}")));
-        let originals = names.find(|name| !self.dir.join(name).exists()).unwrap_or_default();
+        let is_free = |path: PathBuf| !path.exists() && !path.with_extension(TOLERATED_EXTENSION).exists();
+        let originals = names.find(|name| is_free(self.dir.join(name))).unwrap_or_default();
         let plan =
             Plan { release: release.to_string(), originals, renames: std::mem::take(&mut self.renames) };
         let staging = self.dir.join(STAGING);
