@@ -19,10 +19,16 @@ const TOLERANCE: f64 = 1e-6;
 
 /// Returns the pod that a StatefulSet or a Deployment would create next.
 pub(super) fn next_pod(workload: &Value) -> Value {
-    let template = &workload["spec"]["template"];
+    pod_of(workload, &workload["spec"]["template"])
+}
+
+/// Returns the pod that a workload would create from a template. A claim template replaces the volume of the same name.
+pub(super) fn pod_of(workload: &Value, template: &Value) -> Value {
     let claims = items(&workload["spec"]["volumeClaimTemplates"]).iter().map(name_of);
+    let mut volumes = items(&template["spec"]["volumes"]).to_vec();
+    volumes.retain(|volume| claims.clone().all(|name| volume["name"] != name));
     let claims = claims.map(|name| json!({ "name": name, "persistentVolumeClaim": { "claimName": name } }));
-    let volumes: Vec<_> = items(&template["spec"]["volumes"]).iter().cloned().chain(claims).collect();
+    volumes.extend(claims);
     let mut spec = template["spec"].as_object().cloned().unwrap_or_default();
     spec.insert("volumes".to_owned(), volumes.into());
     let own = &template["metadata"];
@@ -156,6 +162,16 @@ mod tests {
         assert!(!is_problem("Deployment", json!({ "type": "Recreate" }), claim));
         assert!(!is_problem("Deployment", json!({ "rollingUpdate": { "maxSurge": 0 } }), claim));
         assert!(!is_problem("StatefulSet", Value::Null, claim));
+    }
+
+    #[test]
+    fn a_claim_template_replaces_the_volume_of_its_name() {
+        let template = json!({ "spec": { "volumes": [{ "name": "data", "emptyDir": {} }] } });
+        let workload = json!({ "spec": { "template": template, "volumeClaimTemplates": [{ "metadata": { "name": "data" } }] } });
+        assert_eq!(
+            next_pod(&workload)["spec"]["volumes"],
+            json!([{ "name": "data", "persistentVolumeClaim": { "claimName": "data" } }])
+        );
     }
 
     proptest! {
