@@ -1,13 +1,20 @@
 //! `segue pods`, and the hidden `describe-pod` command that it runs in each sidecar container.
 
 use clap::Args;
+use segue_api::{
+    TranslationStatus,
+    assessment::{Answer, Assessment},
+};
 use segue_config::KnownProtocol;
 use segue_container::survey::{
     self, Kubectl, Problem, Server, Survey, Target,
     in_pod::{self, Question, Role},
 };
-use segue_core::{Protocol, Release};
-use segue_ops::Error;
+use segue_core::{Mode, Protocol, Release};
+use segue_ops::{
+    Error,
+    client::{self, Sidecar},
+};
 use segue_redis::{Redis, releases};
 use serde_json::json;
 
@@ -34,6 +41,9 @@ pub struct PodsArgs {
     context: Option<String>,
     #[command(flatten)]
     release: ReleaseArgs,
+    /// Don't require evidence that Segue's image can be pulled.
+    #[arg(long)]
+    assume_pullable: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -68,14 +78,15 @@ pub fn run(args: PodsArgs) -> Result<(), Failure> {
     }
     let target = to.map(|release| Target { release, modules });
     let kubectl = Kubectl { namespace: args.namespace, context: args.context };
-    let survey = survey::run(&kubectl, target.as_ref(), &progress::on_stderr())?;
-    let Survey { servers, problems, notes } = &survey;
+    let survey = survey::run(&kubectl, target.as_ref(), args.assume_pullable, &progress::on_stderr())?;
+    let Survey { servers, problems, notes, assessment } = &survey;
     if args.json {
-        let answer =
-            json!({ "ok": problems.is_empty(), "servers": servers, "problems": problems, "notes": notes });
+        let answer = json!({
+            "ok": problems.is_empty(), "servers": servers, "problems": problems, "notes": notes, "assessment": assessment,
+        });
         print(&format!("{answer:#}\n"))?;
     } else {
-        print(&text(&survey, target.as_ref()))?;
+        print(&text(&survey))?;
     }
     match problems.len() {
         0 => Ok(()),
@@ -84,7 +95,7 @@ pub fn run(args: PodsArgs) -> Result<(), Failure> {
     }
 }
 
-fn text(survey: &Survey, target: Option<&Target>) -> String {
+fn text(survey: &Survey) -> String {
     let rows: Vec<_> = survey.servers.iter().map(row).collect();
     let mut text = table(["POD", "ROLE", "RELEASE", "SYNC", "SEGUE"].map(|name| (name, Align::Left)), &rows);
     let mut lines = Vec::new();
@@ -100,7 +111,10 @@ fn text(survey: &Survey, target: Option<&Target>) -> String {
         lines.push(format!("  what to do: {remedy}"));
     }
     if survey.problems.is_empty() {
-        let data = target.map(|target| format!(", and {} can hold the data", target.release));
+        let data = survey.assessment.as_ref().map(|Assessment { release, answer, .. }| match answer {
+            Answer::Yes => format!(", and {release} can hold the data"),
+            _ => format!(", but it is not known whether {release} has room for the data"),
+        });
         lines.push(format!(
             "ready: nothing was found that would stop the next pod{}",
             data.unwrap_or_default()
@@ -131,12 +145,17 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
         to,
         modules: &modules,
         includes_memory: args.memory,
+        state_dir: &config.state.dir,
         prepared_dir: prepared_dir.as_deref(),
     });
     let mut report =
         in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
     if let Some(state) = &mut report.state {
         state.has_sidecar_in_front = Some(config.links.iter().any(|link| !link.listen.ip().is_loopback()));
+        let translation =
+            client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/translation").await;
+        let translation = translation.and_then(client::typed::<TranslationStatus>);
+        state.translates = Some(translation.is_ok_and(|own| own.mode.parse() != Ok(Mode::Off)));
     }
     print(&format!("{}\n", json!(report)))
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    NAME, annotations,
+    INIT, NAME, annotations,
     input::{Input, Pod, annotation, items},
     recognize, resources,
 };
@@ -11,7 +11,12 @@ use super::{
 /// The injection-related properties of a pod that runs a server.
 pub(crate) struct Summary {
     pub container: String,
+    pub image: String,
+    /// The memory limit of the server's container.
+    pub memory_limit: Option<String>,
     pub port: String,
+    /// The image from which the pod gets Segue's binary.
+    pub segue_image: Option<String>,
     pub has_segue: bool,
     /// Whether its sidecar runs in front mode.
     pub is_front: bool,
@@ -44,8 +49,12 @@ impl Summary {
                 && volume["persistentVolumeClaim"].is_object()
         };
         let sidecar = items(&spec["initContainers"]).iter().find(|container| container["name"] == NAME);
+        let init = items(&spec["initContainers"]).iter().find(|container| container["name"] == INIT);
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
+            image: server["image"].as_str().unwrap_or_default().to_owned(),
+            memory_limit: server["resources"]["limits"]["memory"].as_str().map(str::to_owned),
+            segue_image: init.and_then(|init| init["image"].as_str()).map(str::to_owned),
             port: recognize::port(pod, server),
             has_segue: sidecar.is_some(),
             is_front: sidecar

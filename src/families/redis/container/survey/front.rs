@@ -50,6 +50,8 @@ mod tests {
             state: Some(State {
                 role: if pod == "single" { Role::Master } else { Role::Replica },
                 has_replicas: false,
+                translates: None,
+                usage: None,
                 release: "redis-8.0.6".to_owned(),
                 in_sync: true,
                 replication_id: set.to_owned(),

@@ -1,14 +1,17 @@
 //! The report that `segue pods` collects from each sidecar about its server.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
+use segue_api::assessment::{Content, Usage};
 use segue_core::Release;
 use segue_family_redis::{
+    assess::{self, Reader},
     connection::Connection,
-    convert::preview::Preview,
+    convert::{preview::Preview, shared_modules},
     files::{DataFiles, path_of},
     info::Info,
 };
+use segue_hosts::process::available_bytes;
 use segue_ops::Error;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
@@ -32,6 +35,9 @@ pub struct State {
     pub has_replicas: bool,
     /// Whether a sidecar listens at the server's address. Only a sidecar from 0.5 on reports that.
     pub has_sidecar_in_front: Option<bool>,
+    /// Whether that sidecar answers, and has translation turned on.
+    pub translates: Option<bool>,
+    pub usage: Option<Usage>,
 }
 
 impl State {
@@ -45,6 +51,8 @@ impl State {
             replication_id: info.replication_id().unwrap_or_default().to_owned(),
             has_replicas: info.is_set("connected_slaves"),
             has_sidecar_in_front: None,
+            translates: None,
+            usage: Some(assess::usage(info)),
         })
     }
 }
@@ -54,7 +62,11 @@ impl State {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub state: Option<State>,
+    pub content: Option<Content>,
+    /// The same as text, which is all that Segue 0.4 sends and reads.
     pub losses_in_memory: Vec<String>,
+    #[serde(default)]
+    pub newer_commands: BTreeSet<String>,
     pub losses_in_log: Vec<String>,
     /// The losses from converting the existing snapshot file for the target release. They matter if automatic saving is off,
     /// because the server then loads that file at startup but never overwrites it.
@@ -66,6 +78,7 @@ pub struct Question<'a> {
     pub to: &'a Release,
     pub modules: &'a [String],
     pub includes_memory: bool,
+    pub state_dir: &'a Path,
     /// The directory that the pod's init container converts.
     pub prepared_dir: Option<&'a Path>,
 }
@@ -80,13 +93,27 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     let mut server = Connection::open(own).await.map_err(unanswered)?;
     let info = server.info().await.map_err(unanswered)?;
     let mut report = Report { state: State::of(&info), ..Report::default() };
-    let Some(Question { to, modules, includes_memory, prepared_dir }) = question else { return Ok(report) };
+    if let Some(usage) = report.state.as_mut().and_then(|state| state.usage.as_mut()) {
+        usage.spare_bytes = available_bytes();
+    }
+    let Some(Question { to, modules, includes_memory, prepared_dir, state_dir }) = question else {
+        return Ok(report);
+    };
     let from = &info.release().ok_or_else(|| Error::failed("the server reports no version"))?;
     let preview = Preview { from, to, modules };
     let settings = file_settings(&mut server).await;
     if includes_memory {
-        report.losses_in_memory = preview.of_server(own).await?;
+        let read = async {
+            Reader::new(from, to, shared_modules(modules), &[])?
+                .listing_in(state_dir, own)
+                .read_server(own)
+                .await
+        };
+        let content = read.await.map_err(|error| Error::failed(format_args!("{error:#}")))?;
+        report.losses_in_memory = content.kinds.iter().map(ToString::to_string).collect();
+        report.content = Some(content);
     }
+    report.newer_commands = assess::signs(own, to).await.map_err(unanswered)?.newer_commands;
 
     let Some(dir) = prepared_dir else { return Ok(report) };
     let misplaced = |fact: String| Error::failed(format_args!("{fact}: set the annotation segue/data-dir"));

@@ -5,18 +5,23 @@
 //! | this file | checks the servers and their data |
 //! | `kubectl` | runs `kubectl` |
 //! | [`in_pod`] | the part that runs inside each sidecar |
+//! | `assessment` | judges their memory, commands and translation |
+//! | `means` | checks Segue's image, and the revision that a rollback restores |
 //! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
 //! | `admission` | checks that each workload's next pod would be admitted |
 
 pub(crate) mod admission;
+mod assessment;
 mod front;
 pub mod in_pod;
 mod kubectl;
+mod means;
 mod status;
 
 use std::collections::BTreeSet;
 
+use segue_api::assessment::{Answer, Assessment, Finding, Topic};
 use segue_core::Release;
 use segue_family_redis::info::Info;
 use segue_ops::{Error, Event, Progress};
@@ -54,6 +59,8 @@ pub struct Survey {
     pub problems: Vec<Problem>,
     /// Informational notes, such as checks that had to be skipped. They don't fail the survey.
     pub notes: Vec<String>,
+    /// Whether the servers can go to the target release. Each finding against that is also among the problems.
+    pub assessment: Option<Assessment>,
 }
 
 #[derive(Debug, Serialize)]
@@ -87,6 +94,10 @@ pub enum ProblemKind {
     NoSegue,
     /// Nothing would translate for the server's replicas.
     Untranslated,
+    /// The target release would run short of memory.
+    Memory,
+    /// Segue's image isn't known to be pullable.
+    Unpulled,
     Rejected,
     Quota,
     SharedClaim,
@@ -102,7 +113,12 @@ impl Problem {
 ///
 /// # Errors
 /// Fails if `kubectl` can't list the pods and workloads, or none of them runs a server.
-pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> Result<Survey, Error> {
+pub fn run(
+    kubectl: &Kubectl,
+    target: Option<&Target>,
+    assumes_pullable: bool,
+    progress: &Progress,
+) -> Result<Survey, Error> {
     let all_pods = kubectl.list("pods")?;
     let all_workloads = kubectl.list("statefulsets,deployments")?;
     let pods: Vec<_> = all_pods
@@ -126,15 +142,31 @@ pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> R
         Some(labels) => labels[inject::NAME] == "enabled",
         None => pods.iter().any(|(_, pod)| pod.has_segue),
     };
-    let survey = Survey { servers: Vec::new(), problems: Vec::new(), notes: Vec::new() };
+    let survey = Survey { servers: Vec::new(), problems: Vec::new(), notes: Vec::new(), assessment: None };
     let uses_front = pods.iter().any(|(_, pod)| pod.is_front);
-    let mut surveyor = Surveyor { kubectl, labels, target, uses_front, survey };
+    let mut surveyor = Surveyor {
+        kubectl,
+        labels,
+        target,
+        uses_front,
+        survey,
+        images: BTreeSet::new(),
+        commands: BTreeSet::new(),
+        findings: Vec::new(),
+    };
     let injects = surveyor.check_workloads(&workloads, seems_enabled);
     for (pod, summary) in &pods {
         surveyor.add_server(pod, summary, injects);
     }
     surveyor.check_quotas(pods.iter().map(|(_, pod)| pod));
+    if !assumes_pullable {
+        surveyor
+            .survey
+            .problems
+            .extend(surveyor.images.iter().filter_map(|image| means::check_image(kubectl, image, &all_pods)));
+    }
     if let Some(target) = target {
+        surveyor.check_revisions(&workloads, &target.release);
         surveyor.check_data(target, progress);
         if surveyor.uses_front {
             let Survey { servers, problems, .. } = &mut surveyor.survey;
@@ -143,6 +175,7 @@ pub fn run(kubectl: &Kubectl, target: Option<&Target>, progress: &Progress) -> R
             let servers: Vec<_> = not_intercepting.map(|(server, _)| server).collect();
             problems.extend(front::check(&servers, &target.release));
         }
+        surveyor.conclude(&target.release);
     }
     Ok(surveyor.survey)
 }
@@ -164,6 +197,11 @@ struct Surveyor<'a> {
     /// Whether pods have or will get their sidecar in front mode.
     uses_front: bool,
     survey: Survey,
+    /// The images from which the next pods get Segue.
+    images: BTreeSet<String>,
+    /// The commands that clients have called, and that the target lacks.
+    commands: BTreeSet<String>,
+    findings: Vec<Finding>,
 }
 
 impl Surveyor<'_> {
@@ -188,6 +226,7 @@ impl Surveyor<'_> {
                 Admission::Admitted(next) => {
                     let summary = Summary::of(&next);
                     self.uses_front |= summary.as_ref().is_some_and(|next| next.is_front);
+                    self.images.extend(summary.as_ref().and_then(|next| next.segue_image.clone()));
                     let has_segue = summary.is_some_and(|next| next.has_segue);
                     if pod.exemption.is_none() {
                         observed = Some(observed.unwrap_or(false) || has_segue);
@@ -241,7 +280,7 @@ impl Surveyor<'_> {
     fn add_server(&mut self, pod: &Value, summary: &Summary, injects: bool) {
         let name = name_of(pod);
         let object = admission::label(pod);
-        let (state, why_without_state) = match status::why_not_running(pod, &summary.container) {
+        let (mut state, why_without_state) = match status::why_not_running(pod, &summary.container) {
             Some(why) => {
                 let text = format!("its server is not running: {why}");
                 self.report(ProblemKind::NotRunning, object.clone(), text, "see kubectl describe pod");
@@ -252,6 +291,11 @@ impl Surveyor<'_> {
                 Err(error) => (None, Some(error.to_string())),
             },
         };
+        if let Some(usage) = state.as_mut().and_then(|state| state.usage.as_mut())
+            && let Some(limit) = summary.memory_limit.as_deref().and_then(admission::quantity)
+        {
+            usage.spare_bytes = Some((limit as u64).saturating_sub(usage.used_bytes()));
+        }
         if state.as_ref().is_some_and(|state| !state.in_sync) {
             let text = "the replica is not in sync with its master".to_owned();
             self.report(
@@ -355,9 +399,62 @@ impl Surveyor<'_> {
                 let memory = includes_memory.then_some("--memory");
                 let report =
                     self.ask_sidecar(&name, &[&*to, &*modules].into_iter().chain(memory).collect::<Vec<_>>());
+                if let Ok(Report { content, newer_commands, .. }) = &report {
+                    self.commands.extend(newer_commands.iter().cloned());
+                    let release = target.release.to_string();
+                    self.findings.extend(
+                        content.iter().map(|content| Finding::of_content(&release, Ok(content)).on(&name)),
+                    );
+                }
                 self.add_losses(object, report, &target.release);
             }
         }
+    }
+
+    /// Checks the revisions of filtered workloads, if the data needs converting.
+    fn check_revisions(&mut self, workloads: &[(&Value, Summary)], to: &Release) {
+        let mut states = self.survey.servers.iter().flat_map(|server| &server.state);
+        if states.any(|state| assessment::needs_translation(state, to)) {
+            let filtered = workloads.iter().filter(|(_, pod)| pod.has_segue);
+            self.survey.problems.extend(
+                filtered.filter_map(|(workload, pod)| means::check_revision(self.kubectl, workload, pod)),
+            );
+        }
+    }
+
+    /// Completes the assessment, whose answer also reflects the problems that were found otherwise.
+    fn conclude(&mut self, to: &Release) {
+        let mut findings = std::mem::take(&mut self.findings);
+        for finding in assessment::findings(&self.survey.servers, &self.commands, to) {
+            let object = finding.node.as_ref().map(|pod| format!("pod/{pod}"));
+            match (finding.answer, object) {
+                (Answer::No, object) => {
+                    let kind = if finding.topic == Topic::Memory {
+                        ProblemKind::Memory
+                    } else {
+                        ProblemKind::Untranslated
+                    };
+                    self.report(
+                        kind,
+                        object.unwrap_or_default(),
+                        finding.text.clone(),
+                        finding.remedy.as_deref().unwrap_or_default(),
+                    );
+                }
+                (Answer::Unknown, Some(object)) => {
+                    self.survey.notes.push(format!("{object}: {}", finding.message()))
+                }
+                (_, None) => self.survey.notes.push(finding.message()),
+                (Answer::Yes, Some(_)) => {}
+            }
+            findings.push(finding);
+        }
+        let mut assessment = Assessment::new(to.to_string(), findings);
+        for problem in &self.survey.problems {
+            let is_doubt = matches!(problem.kind, ProblemKind::Unchecked | ProblemKind::Unpulled);
+            assessment.answer = assessment.answer.max(if is_doubt { Answer::Unknown } else { Answer::No });
+        }
+        self.survey.assessment = Some(assessment);
     }
 
     fn add_losses(&mut self, object: String, report: Result<Report, Error>, release: &Release) {
@@ -372,11 +469,23 @@ impl Surveyor<'_> {
                     "correct the cause, or restart the pod if it has an earlier Segue",
                 );
             }
-            Ok(Report { losses_in_memory, .. }) if !losses_in_memory.is_empty() => {
-                let text = format!("{release} can't hold some of its data:{}", list(&losses_in_memory));
-                let remedy = "change those keys and drop search indexes, or accept the loss with the annotation \
-                              segue/loss=degrade; if the next image loads a listed module, add it with --modules";
-                self.report(ProblemKind::Loss, object, text, remedy);
+            Ok(Report { losses_in_memory, content, .. }) if !losses_in_memory.is_empty() => {
+                let (summary, fix) = match content
+                    .map(|content| Finding::of_content(&release.to_string(), Ok(&content)))
+                {
+                    Some(Finding { text, remedy: Some(fix), .. }) => (text, fix),
+                    _ => (format!("{release} can't hold some of its data"), "change those keys".to_owned()),
+                };
+                let remedy = format!(
+                    "{fix}, or accept the loss with the annotation segue/loss=degrade; if the next image loads a listed module, add \
+                     it with --modules"
+                );
+                self.report(
+                    ProblemKind::Loss,
+                    object,
+                    format!("{summary}:{}", list(&losses_in_memory)),
+                    &remedy,
+                );
             }
             Ok(Report { losses_in_log, .. }) if !losses_in_log.is_empty() => {
                 let text =
