@@ -27,11 +27,19 @@ pub fn verdict(assessment: &Assessment) -> &'static str {
 
 /// Describes the worst findings against a rollback, and the warnings.
 pub fn concerns(status: &FullStatus) -> Vec<String> {
-    let mut concerns: Vec<_> = status.rollback.iter().flat_map(Assessment::concerns).collect();
-    concerns.sort_by_key(|finding| Reverse(finding.answer));
-    let mut lines = lines(concerns.iter().copied().take(FINDINGS_SHOWN_MAX), status.at_ms);
-    if concerns.len() > FINDINGS_SHOWN_MAX {
-        lines.push(format!("and {} more: segue upgrade assess", concerns.len() - FINDINGS_SHOWN_MAX));
+    worst_lines(status.rollback.iter().flat_map(Assessment::concerns).collect(), status.at_ms)
+}
+
+/// Like [`concerns`], but also describes what a yes rests on.
+pub fn evidence(status: &FullStatus) -> Vec<String> {
+    worst_lines(status.rollback.iter().flat_map(|found| &found.findings).collect(), status.at_ms)
+}
+
+fn worst_lines(mut findings: Vec<&Finding>, now_ms: u64) -> Vec<String> {
+    findings.sort_by_key(|finding| (Reverse(finding.answer), finding.topic != Topic::Commands));
+    let mut lines = lines(findings.iter().copied().take(FINDINGS_SHOWN_MAX), now_ms);
+    if findings.len() > FINDINGS_SHOWN_MAX {
+        lines.push(format!("and {} more: segue upgrade assess", findings.len() - FINDINGS_SHOWN_MAX));
     }
     lines
 }

@@ -23,8 +23,8 @@ pub struct Diagnosed {
     causes: Vec<causes::Cause>,
     /// What the upgrade has achieved, once it is over or awaits the operator's decision.
     outcome: Option<String>,
-    /// What speaks against a rollback, line by line.
-    rollback_concerns: Vec<String>,
+    /// What speaks for and against a rollback, line by line.
+    rollback_evidence: Vec<String>,
 }
 
 pub fn diagnose(status: FullStatus) -> Diagnosed {
@@ -32,7 +32,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
     Diagnosed {
         causes: obstacles::obstacles(&status),
         outcome: awaited.or_else(|| outcome::end(&status)),
-        rollback_concerns: assessment::concerns(&status),
+        rollback_evidence: assessment::evidence(&status),
         status,
     }
 }

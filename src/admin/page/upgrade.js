@@ -104,7 +104,7 @@ function state(transaction, mesh) {
     reason && h("p", { class: phase === "failed" && "bad" }, "Reason: ", prose(reason), "."),
     mesh.outcome && h("p", null, prose(mesh.outcome)),
     mesh.is_assessing && h("p", { class: "note" }, "The nodes are assessing a rollback."),
-    (mesh.rollback_concerns ?? []).map((line) => h("p", { class: "note" }, line)),
+    (mesh.rollback_evidence ?? []).map((line) => h("p", { class: "note" }, line)),
     phase === "upgraded" &&
       transaction.until_ms &&
       h("p", null, `Without a command, it is finalized in ${duration(transaction.until_ms - mesh.at_ms)}.`),

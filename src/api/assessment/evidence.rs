@@ -33,6 +33,9 @@ pub struct Usage {
     /// Whether it would then evict keys, instead of refusing writes.
     #[serde(skip_serializing_if = "Not::not")]
     pub evicts: bool,
+    /// Whether it may evict only keys that have a TTL.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub needs_ttl: bool,
     /// Whether it is a master that already does either.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_full: bool,

@@ -59,9 +59,10 @@ impl Usage {
         }
         let excess = data_bytes.saturating_add(self.buffer_bytes).saturating_sub(limit);
         let share = |whole| scale(whole, excess.min(data_bytes), data_bytes).max(1);
+        let otherwise = if self.needs_ttl { ", or refuse writes if too few have a TTL" } else { "" };
         match self.keys {
-            0 => format!("evict about {} % of the keys", share(100)),
-            keys => format!("evict about {} of {keys} keys", share(keys)),
+            0 => format!("evict about {} % of the keys{otherwise}", share(100)),
+            keys => format!("evict about {} of {keys} keys{otherwise}", share(keys)),
         }
     }
 }

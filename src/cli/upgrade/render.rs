@@ -190,6 +190,7 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
     }
     lines.extend(notices(status));
     lines.extend(impact(status, transaction));
+    lines.extend(assessment::evidence(status));
     for snapshot in &transaction.snapshots {
         lines.push(format!("saved on {}", escape_control(snapshot)));
     }
@@ -223,7 +224,7 @@ pub(super) fn notices(status: &FullStatus) -> Vec<String> {
     lines
 }
 
-/// Describes the upgrade's impact so far: the number of losses, the longest write pause, and what a rollback would cost.
+/// Describes the upgrade's impact so far: the number of losses and the longest write pause.
 fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     let mut lines = Vec::new();
     // The links count the same content for each replica and sync, and an assessment once.
@@ -235,7 +236,6 @@ fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some(pause_ms) = transaction.longest_pause_ms {
         lines.push(format!("longest pause of writes: {pause_ms} ms"));
     }
-    lines.extend(assessment::concerns(status));
     lines
 }
 
@@ -243,7 +243,12 @@ fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
 /// timer or the operator, or has finished.
 pub(super) fn arrival(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     if let Some((state, remedy)) = decision(status) {
-        return [impact(status, transaction), vec![state, format!("what to do: {remedy}")]].concat();
+        return [
+            impact(status, transaction),
+            assessment::concerns(status),
+            vec![state, format!("what to do: {remedy}")],
+        ]
+        .concat();
     }
     if transaction.until_ms.is_some_and(|until| until > status.at_ms) {
         return next(transaction).into_iter().collect();

@@ -64,6 +64,7 @@ pub fn usage(info: &Info) -> Usage {
         buffer_bytes,
         limit_bytes,
         evicts: info.get("maxmemory_policy") != Some("noeviction"),
+        needs_ttl: info.get("maxmemory_policy").is_some_and(|policy| policy.starts_with("volatile")),
         is_full: info.is_master() && limit_bytes.is_some_and(is_at),
         spare_bytes: None,
     }

@@ -64,7 +64,8 @@ pub fn lacks(level: StoreVersion, command: &str) -> bool {
 pub fn may_store_newer(level: StoreVersion, command: &str) -> bool {
     const CREATING: &str = "arinsert armset arring arseek arset function|load function|restore hexpire hexpireat hgetex hpexpire \
                             hpexpireat hsetex vadd xnack";
-    command.starts_with("restore") || CREATING.split(' ').any(|name| name == command) && lacks(level, command)
+    let brings_anything = command.starts_with("restore") || command.starts_with("module|load");
+    brings_anything || CREATING.split(' ').any(|name| name == command) && lacks(level, command)
 }
 
 /// Returns whether a replica may have got this command from its master instead of a client.

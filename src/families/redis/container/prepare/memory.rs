@@ -31,6 +31,10 @@ pub(super) fn warning(target: &Target, converted: &Path) -> Option<String> {
             .and_then(|limit| bytes_of(limit))
             .filter(|limit| *limit > 0),
         evicts: target.command.text("maxmemory-policy").is_some_and(|policy| policy != "noeviction"),
+        needs_ttl: target
+            .command
+            .text("maxmemory-policy")
+            .is_some_and(|policy| policy.starts_with("volatile")),
         spare_bytes: spare_bytes(std::process::id().into(), 0),
         ..Usage::default()
     };
