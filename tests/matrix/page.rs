@@ -76,7 +76,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     lab.stores[2].run("start", "redis-8.0", Some(lab.stores[0].dial_address()))?;
     lab.override_hook(2, "start", "")?;
     answer_by_keyboard(&browser, "Resume…", "Resume the upgrade")?;
-    browser.await_text("#upgrade", &["All nodes run redis-8.0, but still send each other only"])?;
+    browser.await_text("#upgrade", &["All nodes run redis-8.0, and a rollback is possible"])?;
 
     answer_by_keyboard(&browser, "Roll back…", "Roll the upgrade back")?;
     browser.await_text("#upgrade", &["all nodes run redis-6.0 as before, with the newest writes"])?;
@@ -84,7 +84,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     browser.click_button("Start an upgrade…")?;
     browser.write("[name=to]", "redis-8.0")?;
     browser.click_button("Start the upgrade")?;
-    browser.await_text("#upgrade", &["All nodes run redis-8.0, but still send each other only"])?;
+    browser.await_text("#upgrade", &["All nodes run redis-8.0, and a rollback is possible"])?;
 
     change_the_translation_of_a_peer(&browser)?;
     answer_by_keyboard(&browser, "Finalize…", "Finalize the upgrade")?;

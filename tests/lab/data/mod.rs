@@ -2,6 +2,7 @@
 
 mod core;
 mod newer;
+pub mod shapes;
 mod streams;
 mod strings;
 mod typical;

@@ -401,3 +401,16 @@ fn a_server_that_may_be_made_a_replica_gets_a_warning_with_its_conversion() -> R
     ensure!(volume.prepare("redis-7.0", &["--only"])? == (true, String::new()));
     Ok(())
 }
+
+#[test]
+fn a_conversion_warns_if_the_data_will_exceed_maxmemory() -> Result<()> {
+    for (limit, is_short) in [("8mb", true), ("32mb", false)] {
+        let volume = Volume::new()?;
+        let fill = "for i = 1, 30000 do redis.call('sadd', i, 'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h') end";
+        volume.run("redis-8.0", false, &[], |server| command!("EVAL", fill, 0).exec(server))?;
+        let (is_done, messages) =
+            volume.prepare("redis-7.0", &["--only", "--", "redis-server", "--maxmemory", limit])?;
+        ensure!(is_done && messages.contains("refuse writes") == is_short, "{limit}: {messages}");
+    }
+    Ok(())
+}

@@ -1,6 +1,7 @@
 //! Tests `[upgrade.host]` on realistic setups. A node's state must survive, anything that can't survive must be refused up front,
 //! and nothing may be left behind.
 
+mod assessment;
 mod outside;
 mod reader;
 
@@ -29,6 +30,18 @@ fn trio(releases: &[&str], lines: &str) -> Result<Site> {
     site.replicate()?;
     site.start(releases[0], &[])?;
     Ok(site)
+}
+
+fn form_two_shards(nodes: &[Node]) -> Result<()> {
+    let member = |node: &Node| {
+        Ok((node.connect()?, SocketAddr::from(([127, 0, 0, 1], node.port)), node.port + BUS_OFFSET))
+    };
+    form_shards(nodes.iter().map(member).collect::<Result<_>>()?, 2)
+}
+
+fn await_text(site: &Site, command: &str, part: &str) -> Result<()> {
+    let found = wait_for(SYNC_TIME_MAX, || Ok(site.segue(0, command)?.contains(part).then_some(())))?;
+    found.with_context(|| format!("{part} is not in {:?}", site.segue(0, command)))
 }
 
 fn assert_all_run(site: &Site, release: &str) -> Result<()> {
@@ -311,10 +324,7 @@ fn a_cluster_with_zones_and_an_empty_master_goes_to_valkey_9_1_and_back() -> Res
         "Cluster-Enabled yes\ncluster-config-file own.nodes\navailability-zone a\n",
     )?;
     site.start("valkey-8.1", &[])?;
-    let member = |node: &Node| {
-        Ok((node.connect()?, SocketAddr::from(([127, 0, 0, 1], node.port)), node.port + BUS_OFFSET))
-    };
-    form_shards(site.nodes[..4].iter().map(member).collect::<Result<_>>()?, 2)?;
+    form_two_shards(&site.nodes[..4])?;
     site.nodes[4].ask::<()>(&format!("CLUSTER MEET 127.0.0.1 {}", site.nodes[0].port))?;
     let is_known = |node: &Node| {
         node.ask::<String>("CLUSTER NODES")

@@ -9,11 +9,6 @@ use super::*;
 const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
 const IN_PLACE: &str = "order = \"master-first\"\nrestart_master_within = \"60s\"";
 
-fn await_text(site: &Site, command: &str, part: &str) -> Result<()> {
-    let found = wait_for(SYNC_TIME_MAX, || Ok(site.segue(0, command)?.contains(part).then_some(())))?;
-    found.with_context(|| format!("{part} is not in {:?}", site.segue(0, command)))
-}
-
 #[test]
 fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
     for persistence in ["appendonly yes\nsave \"\"\n", "appendonly yes\nsave 900 1\n", "save \"\"\n"] {
@@ -53,7 +48,7 @@ fn a_single_server_with_new_content_keeps_running_until_that_is_deleted() -> Res
     for command in ["SET kept 1", "HSET new field 1", "HEXPIRE new 9000 FIELDS 1 field"] {
         server.ask::<()>(command)?;
     }
-    assert_fails_with(site.upgrade("rollback --accept-losses"), &["delete what redis-7.0", "\"new\""])?;
+    assert_fails_with(site.upgrade("rollback --force"), &["1 key has content", "HPERSIST"])?;
     ensure!(!site.segue(0, "upgrade explain")?.contains("--loss"), "the remedy is that of another command");
     server.ask::<()>("DEL new")?;
     site.upgrade("resume")?;
@@ -65,7 +60,7 @@ fn a_single_server_with_new_content_keeps_running_until_that_is_deleted() -> Res
     for command in ["HSET new field 1", "HEXPIRE new 9000 FIELDS 1 field", "DEL new", "INCR kept"] {
         server.ask::<()>(command)?;
     }
-    site.upgrade("rollback --accept-losses")?;
+    site.upgrade("rollback")?;
     assert_all_run(&site, RELEASES[0])?;
     ensure!(server.ask::<u8>("GET kept")? == 2);
     Ok(())

@@ -87,10 +87,7 @@ fn losses_stop_the_upgrade_at_its_gate_and_a_rollback_must_accept_them() -> Resu
     let losses = total(&closed);
     let refused =
         lab.upgrade(1, &["rollback"])?.err().context("the rollback does not ask to accept the losses")?;
-    ensure!(
-        refused.contains("losses were counted since the start"),
-        "the refusal does not name the losses: {refused}"
-    );
+    ensure!(refused.contains("content that redis-6.0"), "the refusal does not name the losses: {refused}");
     ensure!(
         refused.contains("add --accept-losses"),
         "the refusal does not name the option to accept them: {refused}"

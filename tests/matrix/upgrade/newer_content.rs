@@ -40,9 +40,12 @@ fn upgraded_nodes_exchange_content_that_the_old_release_lacks_and_a_rollback_mus
     ensure!(status["transaction"]["phase"] == "upgraded", "the upgrade did not stay complete: {status:#}");
     let counted = lab.nodes[master].sidecar.metric("segue_upgrade_rollback_losses")?;
     ensure!(counted > Some(0.0), "the metric does not tell the cost: {counted:?}");
+    ensure!(lab.upgrade(master, &["assess"])?.is_err(), "the assessment finds nothing");
+    let is_against = lab.nodes[master].sidecar.metric("segue_upgrade_rollback_possible{answer=\"no\"}")?;
+    assert_eq!(is_against, Some(1.0));
     let explained = lab.upgrade(master, &["explain"])?.unwrap_or_default();
     ensure!(
-        explained.contains("a rollback is possible, and would lose it"),
+        explained.contains("a rollback would lose content"),
         "explain does not tell the cost: {explained}"
     );
     let named = lab.losses(master)?;

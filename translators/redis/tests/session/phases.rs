@@ -255,7 +255,7 @@ fn psync_waits_for_the_answers_before_it() {
 
 #[test]
 fn a_client_passes_unchanged() {
-    for first in [command("GET k"), "PING\r\n".to_owned(), "\x16\x03\x01".to_owned()] {
+    for first in [command("GET k"), "GET k\r\n".to_owned(), "\x16\x03\x01".to_owned()] {
         let mut link = Link::new(LossPolicy::Refuse);
         link.replica(command("AUTH pw"));
         link.master("+OK\r\n");
