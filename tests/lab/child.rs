@@ -105,16 +105,22 @@ impl ChildProcess {
         Ok(self.child.wait()?)
     }
 
-    /// Returns the current and peak resident set size (`VmRSS` and `VmHWM` in proc(5)).
     pub fn memory(&self) -> Result<Memory> {
-        let path = format!("/proc/{}/status", self.pid());
+        Memory::of(self.pid())
+    }
+}
+
+impl Memory {
+    /// Returns the current and peak resident set size (`VmRSS` and `VmHWM` in proc(5)).
+    pub fn of(pid: u32) -> Result<Self> {
+        let path = format!("/proc/{pid}/status");
         let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
         let bytes = |field: &str| -> Result<u64> {
             let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
             let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok());
             kilobytes.map(|kb| kb.saturating_mul(1024)).with_context(|| format!("no {field} in {path}"))
         };
-        Ok(Memory { resident_bytes: bytes("VmRSS")?, resident_peak_bytes: bytes("VmHWM")? })
+        Ok(Self { resident_bytes: bytes("VmRSS")?, resident_peak_bytes: bytes("VmHWM")? })
     }
 }
 
