@@ -83,10 +83,17 @@ impl Agent {
         Ok(())
     }
 
+    pub(super) fn needs_room_in_place(&self, context: &StepContext) -> bool {
+        let transaction = &context.transaction;
+        let has_served =
+            transaction.nodes.get(&self.node).is_some_and(|node| node.generation == Generation::New);
+        has_served && self.keeps_role(context) && is_rolling_back(transaction) && !accepts_overflow(context)
+    }
+
     /// Checks a master that is about to be rolled back in place, because it would evict as soon as it has started.
     pub(super) async fn check_room_in_place(&self, context: &StepContext) -> Result<(), StepError> {
         let Some(witness) = self.witness(context) else { return Ok(()) };
-        if !self.keeps_role(context) || !is_rolling_back(&context.transaction) || accepts_overflow(context) {
+        if !self.needs_room_in_place(context) {
             return Ok(());
         }
         let Some(signs) = witness.signs(Generation::Old).await else { return Ok(()) };

@@ -72,9 +72,7 @@ impl Agent {
         if let Some(before) = self.old_store(context).filter(|_| has_served) {
             self.record_settings(before, run).await;
         }
-        if has_served {
-            self.check_room_in_place(context).await?;
-        }
+        self.check_room_in_place(context).await?;
         let is_foreign = context.transaction.changed_outside(&self.node).is_some();
         if context.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
             self.try_on_host(Task::Prepare, generation, context, run).await?;

@@ -422,7 +422,10 @@ impl Agent {
     ) -> Result<(), StepError> {
         let StepContext { upgrade, transaction, .. } = context;
         let Some(host) = &upgrade.host else { return Ok(()) };
-        let request = self.host_request(task, generation, transaction);
+        let request = Request {
+            needs_room: self.needs_room_in_place(context),
+            ..self.host_request(task, generation, transaction)
+        };
         let limit = self.hook_limit(context, run.action);
         let report = |event| match event {
             Event::Note(note) => run.output.push(note),
@@ -454,6 +457,7 @@ impl Agent {
             to: Some(transaction.to.to_string()),
             is_rollback,
             master: self.upstream(transaction).map(|dial| dial.to_string()),
+            needs_room: false,
             accepts_losses: if is_rollback {
                 transaction.accepts_losses()
             } else {

@@ -89,7 +89,10 @@ fn rolled_back(status: &FullStatus, transaction: &TransactionStatus, other: Opti
         other.unwrap_or_else(|| format!("all nodes run {} as before", escape_control(&transaction.from)));
     let facts = status.facts.as_ref();
     let consent = facts.and_then(|facts| facts.consent.as_ref());
-    let may_evict = facts.is_some_and(|facts| facts.waived.contains(&CauseCode::ROLLBACK_MEMORY));
+    let doubts_memory =
+        consent.iter().flat_map(|consent| &consent.concerns).any(|found| found.topic == Topic::Memory);
+    let may_evict =
+        doubts_memory || facts.is_some_and(|facts| facts.waived.contains(&CauseCode::ROLLBACK_MEMORY));
     let was_omitted = transaction.losses > transaction.rollback_only;
     let is_lossy = consent.map_or(transaction.losses > 0, |consent| consent.accepts_losses || was_omitted);
     let exception = match (is_lossy, may_evict) {

@@ -53,6 +53,9 @@ pub struct Request {
     /// Whether a server without another copy of its data may lose what the next release can't hold.
     #[serde(default)]
     pub accepts_losses: bool,
+    /// Whether such a server has served with its present release, and must not run short of memory with the next.
+    #[serde(default)]
+    pub needs_room: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,7 +99,16 @@ impl Request {
     /// Creates a request that is not part of any upgrade.
     #[must_use]
     pub const fn outside_upgrade(task: Task, to: Option<String>) -> Self {
-        Self { task, transaction: 0, from: None, to, is_rollback: false, master: None, accepts_losses: false }
+        Self {
+            task,
+            transaction: 0,
+            from: None,
+            to,
+            is_rollback: false,
+            master: None,
+            accepts_losses: false,
+            needs_room: false,
+        }
     }
 
     /// Sends the request to a helper and waits for the result, passing notes and progress events to `report`.

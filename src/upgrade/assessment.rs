@@ -34,29 +34,43 @@ impl Transaction {
             for &node in &nodes {
                 let (Some(own), true) = (evidence.get(node), self.topology.answers(node)) else {
                     findings.push(
-                        Finding::new(Topic::Means, Answer::Unknown, "the node does not answer".to_owned())
-                            .on(node),
+                        Finding::new(
+                            Topic::Means,
+                            Answer::Unknown,
+                            "its server or its sidecar does not answer".to_owned(),
+                        )
+                        .on(node),
                     );
                     continue;
                 };
                 witnesses.push((node, own));
                 commands.extend(own.signs.newer_commands.iter().cloned());
-                let problems = own.build_problem.iter().chain(&own.untranslated);
-                findings.extend(
-                    problems.map(|problem| Finding::new(Topic::Means, Answer::No, problem.clone()).on(node)),
+                findings.extend(judge_means(own).map(|finding| finding.on(node)));
+            }
+            if proven.contains(&shard) {
+                let finding = Finding::new(
+                    Topic::Content,
+                    Answer::Yes,
+                    format!("its master holds the same data with {release}"),
                 );
+                findings.extend(nodes.first().map(|node| finding.on(node)));
+                continue;
             }
-            if !proven.contains(&shard) {
-                findings.push(self.judge_content(&release, &nodes, &witnesses));
-                findings.extend(judge_memory(&release, &witnesses));
+            findings.push(self.judge_content(&release, &nodes, &witnesses));
+            // Silence doesn't withdraw what is known.
+            if witnesses.is_empty() {
+                witnesses.extend(nodes.iter().filter_map(|node| evidence.get_key_value(*node)));
             }
+            findings.extend(judge_memory(&release, &witnesses));
         }
         findings.extend(Finding::of_commands(&release, &commands));
         Some(Assessment::new(release, findings))
     }
 
     fn judge_content(&self, release: &str, nodes: &[&PeerName], witnesses: &Witnesses<'_>) -> Finding {
-        let doubt = |text: String| Finding::new(Topic::Content, Answer::Unknown, text).with_remedy(ASSESS);
+        let remedy =
+            if witnesses.is_empty() { "run segue upgrade assess once the server answers" } else { ASSESS };
+        let doubt = |text: String| Finding::new(Topic::Content, Answer::Unknown, text).with_remedy(remedy);
         let has_changed = witnesses.is_empty() || witnesses.iter().any(|(_, own)| own.may_have_newer_content);
         let changed = || doubt(format!("clients may have stored content that {release} can't hold"));
         let reader =
@@ -84,6 +98,15 @@ impl Transaction {
         }
         .on(reader)
     }
+}
+
+fn judge_means(evidence: &Evidence) -> impl Iterator<Item = Finding> {
+    let against = |text| Finding::new(Topic::Means, Answer::No, text);
+    let build = evidence.build_problem.as_ref().map(|problem| {
+        against(format!("at the last assessment, {problem}"))
+            .with_remedy("repair that, and run segue upgrade assess again")
+    });
+    build.into_iter().chain(evidence.untranslated.clone().map(against))
 }
 
 /// Judges every server by the shard's newest need, because any may become master, and returns the worst finding.

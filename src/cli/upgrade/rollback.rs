@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use segue_api::{assessment::Answer, facts::FullStatus};
+use segue_api::{
+    assessment::Answer,
+    facts::{FullStatus, Inquiry},
+};
 use segue_ops::client::Sidecar;
 use segue_upgrade::phase_kind::PhaseKind;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     ActionArgs, Caller, LongAction, LongActionArgs, RollbackArgs, Until,
@@ -22,6 +25,8 @@ use crate::{
 };
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
+/// How long an assessment waits for a node that has stopped answering, which may only be busy.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 pub(super) async fn assess(args: &ActionArgs) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
@@ -73,6 +78,7 @@ pub(super) async fn run(
     }
     match &before.rollback {
         _ if args.action.json => {}
+        Some(_) if overrides.force => print_lines(concerns(&before))?,
         Some(assessment) => {
             print_lines([concerns(&before), vec![capitalized(verdict(assessment)) + "."]].concat())?
         }
@@ -107,15 +113,27 @@ async fn inquire(
     before: &FullStatus,
     precedes_rollback: bool,
 ) -> Result<FullStatus, Failure> {
-    let number = |status: &FullStatus| Some(status.facts.as_ref()?.inquiry.as_ref()?.number);
+    let number = |status: &FullStatus| Some(inquiry(status)?.number);
     post_action(admin, "assess", json!({ "precedes_rollback": precedes_rollback })).await?;
+    let mut active_at = Instant::now();
     loop {
         let status = fetch(admin).await?;
-        if status.rollback.is_none() || number(&status) != number(before) && !status.is_assessing {
+        if status.rollback.is_none() {
+            return Ok(status);
+        }
+        if number(&status) == number(before) || status.is_assessing {
+            active_at = Instant::now();
+        } else if inquiry(&status).is_none_or(|inquiry| inquiry.awaited.is_empty())
+            || active_at.elapsed() > SILENCE_MAX
+        {
             return Ok(status);
         }
         sleep(POLL_PERIOD).await;
     }
+}
+
+fn inquiry(status: &FullStatus) -> Option<&Inquiry> {
+    status.facts.as_ref()?.inquiry.as_ref()
 }
 
 fn print_lines(lines: Vec<String>) -> Result<(), Failure> {

@@ -8,8 +8,10 @@
 //! | `content` | counts and lists what the release can't hold |
 //! | `sample` | picks keys of every type and size |
 //! | `scale` | weighs them on a real server of the release |
+//! | `files` | does that for a server that isn't running |
 
 mod content;
+mod files;
 mod sample;
 mod scale;
 mod signs;
@@ -34,6 +36,7 @@ use segue_store::driver::ConnectOptions;
 
 use crate::{connection::Connection, convert::read_chunk};
 use content::Tally;
+pub use files::limits;
 use sample::Sample;
 pub use scale::{Scale, shapes_memory};
 pub use signs::{local_usage, newer_commands, overflow_by_release, signs, usage};

@@ -146,7 +146,7 @@ impl DataFiles {
     }
 
     /// Returns the paths of the non-empty append-only files, excluding the manifest.
-    pub(super) fn log_parts(&self, dir: &Path) -> Vec<PathBuf> {
+    pub(crate) fn log_parts(&self, dir: &Path) -> Vec<PathBuf> {
         let is_empty = |file: &PathBuf| fs::metadata(file).is_ok_and(|file| file.len() == 0);
         let files = self.append_only(dir).into_iter().map(|name| dir.join(name));
         files.filter(|file| !is_manifest(file) && !is_empty(file)).collect()

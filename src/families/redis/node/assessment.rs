@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Result, anyhow, bail};
 use segue_api::assessment::{Answer, Finding, Reading};
 use segue_config::hook::Hook;
+use segue_hosts::process::available_bytes;
 use segue_redis::{SharedModules, releases};
 use segue_store::upkeep::{Activity, Work};
 
@@ -80,6 +81,37 @@ impl Node<'_> {
             "waive content"
         };
         bail!("{}; or accept that with segue upgrade {alternatives}", finding.message())
+    }
+
+    /// Fails unless the old build has room for the files of a server that couldn't be assessed while it ran.
+    pub(super) fn check_room_for_files(&self, record: &Record) -> Result<()> {
+        let Side { build, changes } = &record.old;
+        let server = record.server()?;
+        let mut files = server.read()?;
+        changes.apply(&mut files, build.level()?, &record.edits);
+        let mut settings = record.before.clone();
+        let names = record.before.keys().map(String::as_str).chain(["maxmemory", "maxmemory-policy"]);
+        settings.extend(names.filter_map(|name| Some((name.to_owned(), files.config.value(name)?))));
+
+        let modules = changes.loaded.as_deref().unwrap_or_default();
+        let scale = Scale {
+            build,
+            settings: &settings,
+            modules,
+            usage: assess::limits(&settings, available_bytes()),
+        };
+        let data = &record.data;
+        let concern = server.service.account.run(|| {
+            let loads_log = data.appends && !data.has_fresh_snapshot(&server.dir);
+            let parts =
+                if loads_log { data.log_parts(&server.dir) } else { vec![server.dir.join(&data.snapshot)] };
+            Ok(scale.concern_about(&parts, &record.writer()?))
+        })?;
+        let Some(concern) = concern else { return Ok(()) };
+        bail!(
+            "{}; to accept that, run segue upgrade rollback --waive rollback-memory; the server's files are intact",
+            concern.message()
+        )
     }
 
     /// Has the server save a snapshot, and opens it.

@@ -301,6 +301,7 @@ impl Node<'_> {
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
         record.servers[0].update(running.server);
+        record.is_prepared = true;
         self.save(&record)?;
         // Clients wait from the stop on, so everything that can precede it does.
         if self.has_only_copy(&record)
@@ -363,6 +364,8 @@ impl Node<'_> {
         self.installer().complete_move(&mut record)?;
         // The data come first, because a refusal has to leave everything as it is.
         if let Err(why) = self.fit_data(&mut record) {
+            record.is_prepared = false;
+            let _may_lack_space = self.save(&record);
             return self.serve_again(record, why).await;
         }
 
@@ -380,6 +383,7 @@ impl Node<'_> {
         {
             account.replace(&nodes, fitted.as_bytes(), false)?;
         }
+        record.is_prepared = false;
         (record.has_new_data, record.stopped) = (!self.request.is_rollback, None);
         if self.request.is_rollback {
             record.edits.clear()
@@ -406,6 +410,9 @@ impl Node<'_> {
         let Server { dir, service, .. } = record.server()?;
         let refit = self.refit(dir, record.data.clone(), record.writer()?, record.target(self.request))?;
         if self.has_only_copy(record) {
+            if self.request.needs_room && record.has_new_data && !record.is_prepared {
+                self.check_room_for_files(record)?;
+            }
             let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
             let fitted = service.account.run(|| refit.for_only_copy(record.skips_save, original.as_deref()));
             return fitted.map_err(|why| {

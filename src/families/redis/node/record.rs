@@ -48,6 +48,9 @@ pub struct Record {
     /// Whether the server is stopped without saving a snapshot, because its append-only files can be converted instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_save: bool,
+    /// Whether the running server was checked before this stop. One that was down or silent was not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_prepared: bool,
     /// Systemd units that are masked while their package is being installed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held_units: Vec<Unit>,
@@ -100,6 +103,7 @@ impl Record {
             stopped: None,
             has_stray_snapshot: false,
             skips_save: false,
+            is_prepared: false,
             held_units: Vec::new(),
             neighbours: Vec::new(),
             lacks_server: false,

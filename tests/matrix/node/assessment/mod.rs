@@ -62,6 +62,28 @@ fn a_rollback_that_has_changed_nothing_can_be_withdrawn() -> Result<()> {
 }
 
 #[test]
+fn a_single_server_that_is_down_is_judged_by_its_files() -> Result<()> {
+    for persistence in ["", "appendonly yes\nsave \"\"\n"] {
+        let site = upgraded(1, &format!("{persistence}maxmemory 14mb\nmaxmemory-policy allkeys-lru\n"))?;
+        let server = master(&site)?;
+        SMALL_SETS.fill(&mut server.connect()?, 0..KEYS, &ALL_SLOTS)?;
+        assert_fails_with(site.segue(0, "upgrade assess"), &["evict"])?;
+        server.stop()?;
+        assert_fails_with(site.segue(0, "upgrade rollback"), &["is refused", "evict"])?;
+        assert_fails_with(
+            site.segue(0, "upgrade rollback --force --wait"),
+            &["maxmemory", "files are intact"],
+        )?;
+
+        set_everywhere(&site, "maxmemory 64mb")?;
+        site.upgrade("resume")?;
+        assert_all_run(&site, RELEASES[0])?;
+        assert_eq!(server.ask::<u64>("DBSIZE")?, KEYS);
+    }
+    Ok(())
+}
+
+#[test]
 fn without_a_prediction_the_first_changed_replica_holds_the_rollback() -> Result<()> {
     let site = upgraded(3, "maxmemory 16mb\nmaxmemory-policy allkeys-lru\n")?;
     SMALL_SETS.fill(&mut master(&site)?.connect()?, 0..KEYS, &ALL_SLOTS)?;
