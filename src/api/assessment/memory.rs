@@ -137,8 +137,9 @@ fn judge(release: &str, usage: &Usage, need: &Need) -> Finding {
         return finding(Answer::Unknown, consequence + "; it is already at that limit");
     }
     let enough_mib = with_margin(at_most.saturating_add(usage.buffer_bytes)).div_ceil(1 << 20);
-    finding(Answer::No, consequence)
-        .with_remedy(&format!("raise maxmemory to {enough_mib}mb on every server, or delete data"))
+    finding(Answer::No, consequence).with_remedy(&format!(
+        "raise maxmemory to at least {enough_mib}mb on every server and in its config, or delete data"
+    ))
 }
 
 fn with_margin(bytes: u64) -> u64 {

@@ -270,7 +270,8 @@ impl Upkeep for RedisDriver {
 }
 
 /// Updates config files to match the running server's role. Also restores the original `repl-backlog-size`, because Sentinel may
-/// have saved the larger value that is used during an upgrade. With `has_login`, `masteruser` and `masterauth` are written too.
+/// have saved the larger value that is used during an upgrade, and saves a raised `maxmemory`.
+/// With `has_login`, `masteruser` and `masterauth` are written too.
 pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has_login: bool) {
     let master = info.follows().filter(|_| !info.is_master());
     if !info.is_of_cluster() && master != Some(parking_address()) {
@@ -280,6 +281,13 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
         && files.value(BACKLOG).is_some_and(|saved| bytes_of(&saved) != bytes_of(size))
     {
         files.set_value(BACKLOG, size);
+    }
+    // The old release may fit only since the operator has raised the limit, and would evict after its next restart.
+    let saved_limit = files.value("maxmemory").and_then(|saved| bytes_of(&saved)).filter(|saved| *saved > 0);
+    if let Some((saved, limit)) = saved_limit.zip(settings.get("maxmemory"))
+        && bytes_of(limit).is_some_and(|limit| limit == 0 || limit > saved)
+    {
+        files.set_value("maxmemory", limit);
     }
     if has_login {
         role_file::align_login(files, settings);

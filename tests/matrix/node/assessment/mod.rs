@@ -93,6 +93,10 @@ fn without_a_prediction_the_first_changed_replica_holds_the_rollback() -> Result
 
     set_everywhere(&site, "maxmemory 64mb")?;
     site.upgrade("rollback")?;
+    let is_saved =
+        |node: &Node| fs::read_to_string(node.file()).is_ok_and(|text| text.contains("maxmemory 67108864"));
+    wait_for(SYNC_TIME_MAX, || Ok(site.nodes.iter().all(is_saved).then_some(())))?
+        .context("a restart would lower the limit")?;
     assert_eq!(master(&site)?.ask::<u64>("DBSIZE")?, KEYS);
     assert_all_run(&site, RELEASES[0])
 }
