@@ -11,7 +11,6 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     access::{Client, author},
-    audit::BY_FORCE,
     http::{Answer, ApiError},
     upgrade::{CommandBody, propose, waivers},
 };
@@ -29,7 +28,9 @@ pub(super) async fn assess(control: &dyn UpgradeControl, body: &[u8]) -> Result<
         Some(running) if running.facts().is_none() => {
             "this upgrade began with an older sidecar, so use segue rehearse instead"
         }
-        Some(_) => "no upgraded node reports on a rollback; see segue upgrade status",
+        Some(_) => {
+            "that is possible from the first upgraded node on, until a rollback or finalize begins; see segue upgrade status"
+        }
         None => "no upgrade is running; segue rehearse --to RELEASE tries any release",
     };
     Err(ApiError(StatusCode::CONFLICT, why.to_owned()))
@@ -42,7 +43,7 @@ pub(super) async fn begin(
 ) -> Result<Answer, ApiError> {
     let CommandBody { who, accept_losses, waive, force, assessed, .. } = CommandBody::parse(body)?;
     let terms = Terms { accept_losses, waive: waivers(&waive)?, force };
-    let who = author(who, client) + if force { BY_FORCE } else { "" };
+    let who = author(who, client) + if force { " (by force)" } else { "" };
     let state = control.state();
     let facts = state.running().and_then(Transaction::facts);
     if facts.is_none_or(|facts| facts.evidence.is_empty() && facts.consent.is_none())

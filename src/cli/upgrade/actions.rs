@@ -112,7 +112,7 @@ pub struct Overrides {
     /// Checks to skip, such as rollback-memory, which accepts that keys are evicted. The report records them.
     #[arg(long, value_name = "CODE,…", value_parser = checks::waiver, value_delimiter = ',')]
     pub waive: Vec<CauseCode>,
-    /// Begin at once, without assessing the data. This accepts no loss: the rollback pauses if it meets one.
+    /// Begin at once, without assessing the data. This accepts no loss: the rollback stops at the first node that meets one.
     #[arg(long)]
     pub force: bool,
 }

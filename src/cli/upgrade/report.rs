@@ -134,7 +134,14 @@ impl Record {
         let omitted = report.losses.saturating_sub(report.rollback_only);
         rows.push(("Content omitted for older nodes", loss_count(omitted)));
         let rollback_only = match self.consent() {
-            Some(Consent { accepts_losses: true, .. }) => "accepted; see below".to_owned(),
+            Some(Consent { accepts_losses: true, concerns })
+                if concerns.iter().any(|found| !found.lost.is_empty()) =>
+            {
+                "accepted; see below".to_owned()
+            }
+            Some(Consent { accepts_losses: true, .. }) => {
+                "accepted, but none was known beforehand; see the timeline and segue losses".to_owned()
+            }
             Some(_) if omitted == 0 => "none".to_owned(),
             _ => match self.status.rollback.as_ref().map(|found| found.answer_on(Content)) {
                 Some(Answer::Yes) => "none".to_owned(),

@@ -128,7 +128,9 @@ impl Report {
             release: self.release.clone(),
             keys: self.keys,
             differences: self.differences_total,
-            losses: lost(&self.losses),
+            // The summary has no field for a lack of memory, and must not look like a pass.
+            losses: lost(&self.losses)
+                .max(self.findings.iter().any(|found| found.answer == Answer::No).into()),
         }
     }
 
