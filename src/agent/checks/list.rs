@@ -7,8 +7,6 @@ use super::{Check, Method, Stage, host, server};
 const EVERY_STAGE: &[Stage] = &[Stage::Live, Stage::Plan, Stage::Preflight];
 /// For checks that take too long for `plan`.
 const THOROUGH: &[Stage] = &[Stage::Live, Stage::Preflight];
-/// For checks that need a snapshot.
-const PREFLIGHT: &[Stage] = &[Stage::Preflight];
 const LIVE: &[Stage] = &[Stage::Live];
 
 macro_rules! on_server {
@@ -63,11 +61,11 @@ checks! {
         waiver CauseCode::KEY_RIGHTS => "The gates compare no keys.";
     START = "start", THOROUGH, Method::OfStage =>
         "Both releases are available, and start with the server's settings.";
-    CONTENT = "content", PREFLIGHT, Method::OfStage =>
-        "The new release can hold every key. Only warns if the data can't be read, or with `loss = \"degrade\"`.",
+    CONTENT = "content", THOROUGH, on_server!(content) =>
+        "The new release can hold every key. Only the preflight reads the data. Only warns if it can't, or with `loss = \"degrade\"`.",
         waiver CauseCode::CONTENT => "A single server loses that content, and keeps its original snapshot. Links still follow `loss`.";
-    MEMORY = "memory", PREFLIGHT, Method::OfStage =>
-        "The new release has room for the data. Only warns if that can't be estimated, because it is measured later.",
+    MEMORY = "memory", THOROUGH, on_server!(memory) =>
+        "The new release has room for the data. Only the preflight estimates that. Without an estimate, only warns.",
         waiver CauseCode::MEMORY => "The upgraded master evicts keys or refuses writes.";
     DIAL = "dial", THOROUGH, Method::OfStage =>
         "The server can reach every peer through a sidecar.";

@@ -1,6 +1,6 @@
 //! The checks that query the node's server.
 
-use segue_api::{cause_code::CauseCode, code::Code};
+use segue_api::{assessment::Signs, cause_code::CauseCode, code::Code};
 use segue_config::{Config, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release};
 use segue_store::{
@@ -41,6 +41,41 @@ pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Che
     }
     verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
     Ok(verdicts)
+}
+
+pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let doubt = signs(subject, server).await?.filter(|(_, signs)| signs.newer_writes > 0);
+    Ok(Vec::from_iter(
+        doubt
+            .map(|(to, _)| until_preflight(&format!("clients may have stored content that {to} can't hold"))),
+    ))
+}
+
+pub(super) async fn memory(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let doubt = signs(subject, server).await?.filter(|(_, signs)| !signs.usage.is_far_below_limits());
+    Ok(Vec::from_iter(
+        doubt.map(|(to, _)| {
+            until_preflight(&format!("it is not known yet whether {to} has room for the data"))
+        }),
+    ))
+}
+
+/// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.
+async fn signs<'a>(
+    subject: &Subject<'a>,
+    server: &Server<'_>,
+) -> Result<Option<(&'a Release, Signs)>, DriverError> {
+    match (subject.stage, subject.to, server.driver.setup().upkeep()) {
+        (Stage::Live, Some(to), Some(upkeep)) => Ok(Some((to, upkeep.signs(to).await?))),
+        _ => Ok(None),
+    }
+}
+
+fn until_preflight(doubt: &str) -> Verdict {
+    Verdict::warning(
+        doubt,
+        "the upgrade checks that itself; to find out now, run segue rehearse --to RELEASE",
+    )
 }
 
 fn without_peers() -> Verdict {
