@@ -19,6 +19,9 @@ use crate::{
     survey, write_refusal,
 };
 
+const JSON_DIFFERS: &str = "between RedisJSON and valkey-json, only the writes in docs/redis.md are replicated, and a number that \
+                            doesn't fit 64 bits may change without notice";
+
 /// The `masteruser` and `masterauth` of a server.
 type Login = [String; 2];
 
@@ -65,6 +68,11 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Readiness,
     let is_since_7 = roles.to.and_then(releases::level).is_some_and(|level| level.major >= 7);
     if is_since_7 && !own.info.is_since(7, 0) {
         check_protection(&own.effective, roles, &mut found);
+    }
+    let changes_product =
+        roles.to.zip(own.info.release()).is_some_and(|(to, from)| to.store() != from.store());
+    if changes_product && ["ReJSON", "json"].iter().any(|name| own.effective.modules.contains_key(*name)) {
+        found.notes.push(JSON_DIFFERS.to_owned());
     }
     Ok(found)
 }
