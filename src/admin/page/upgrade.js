@@ -164,6 +164,8 @@ function now(transaction, mesh) {
 
 function details(transaction, mesh) {
   const { losses, rollback_only: own, over, phase } = transaction;
+  // The links' counters know less than an assessment.
+  const isAssessed = Boolean(mesh.facts?.evidence);
   const isPossible = !over && phase !== "finalizing";
   const cost =
     losses === 0
@@ -183,8 +185,9 @@ function details(transaction, mesh) {
       "Longest pause for writes",
       transaction.longest_pause_ms === null ? "none yet" : `${transaction.longest_pause_ms} ms`,
     ],
-    ["A rollback would lose", isPossible ? cost : null],
-    ["Losses since the start", over ? losses : null],
+    ["A rollback would lose", isPossible && !isAssessed ? cost : null],
+    ["Omitted for old nodes", isAssessed ? losses - own : null],
+    ["Losses since the start", over && !isAssessed ? losses : null],
     ["Snapshots from before", transaction.snapshots.length > 0 ? transaction.snapshots.join("; ") : "none"],
   );
 }

@@ -27,6 +27,8 @@ pub struct Usage {
     pub data_bytes: u64,
     /// The buffers of clients and of replication, as far as they count towards the limit.
     pub buffer_bytes: u64,
+    /// The part of those that only the target release would allocate.
+    pub unallocated_bytes: u64,
     /// The limit that the server would enforce as master.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_bytes: Option<u64>,

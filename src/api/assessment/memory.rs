@@ -14,7 +14,7 @@ const GROWTH_FACTOR_MAX: u64 = 20;
 impl Usage {
     #[must_use]
     pub const fn used_bytes(&self) -> u64 {
-        self.data_bytes.saturating_add(self.buffer_bytes)
+        self.data_bytes.saturating_add(self.buffer_bytes).saturating_sub(self.unallocated_bytes)
     }
 
     /// Returns whether the data is so far below every limit that any release has room for it.
@@ -46,6 +46,7 @@ impl Usage {
         (self.limit_bytes, self.evicts, self.is_full)
             != (earlier.limit_bytes, earlier.evicts, earlier.is_full)
             || !is_within(2, self.used_bytes(), earlier.used_bytes())
+            || !is_within(25, self.unallocated_bytes, earlier.unallocated_bytes)
             || !is_within(25, spare, earlier_spare)
     }
 

@@ -25,9 +25,9 @@ pub async fn signs(server: &ConnectOptions, to: &Release) -> Result<Signs, Store
     let mut usage = local_usage(&info);
     // Before 7.0, the backlog is allocated as a whole.
     if level.is_some_and(|level| level.major < 7) && info.is_set("repl_backlog_active") {
-        let unfilled =
+        usage.unallocated_bytes =
             info.number("repl_backlog_size").saturating_sub(info.number("mem_replication_backlog"));
-        usage.buffer_bytes = usage.buffer_bytes.saturating_add(unfilled);
+        usage.buffer_bytes = usage.buffer_bytes.saturating_add(usage.unallocated_bytes);
     }
     let mut writes = info.calls();
     writes.retain(|(name, _)| level.is_some_and(|level| client_commands::may_store_newer(level, name)));
@@ -62,6 +62,7 @@ pub fn usage(info: &Info) -> Usage {
         keys: info.keys(),
         data_bytes: used - buffer_bytes,
         buffer_bytes,
+        unallocated_bytes: 0,
         limit_bytes,
         evicts: info.get("maxmemory_policy") != Some("noeviction"),
         needs_ttl: info.get("maxmemory_policy").is_some_and(|policy| policy.starts_with("volatile")),
