@@ -8,6 +8,7 @@
 //! | `content` | counts and lists what the release can't hold |
 //! | `sample` | picks keys of every type and size |
 //! | `scale` | weighs them on a real server of the release |
+//! | `slots` | adds what the slots of a cluster take |
 //! | `files` | does that for a server that isn't running |
 
 mod content;
@@ -15,6 +16,7 @@ mod files;
 mod sample;
 mod scale;
 mod signs;
+pub(crate) mod slots;
 mod transfer;
 
 use std::{

@@ -30,7 +30,7 @@ const RESIZE_DB: u8 = 251;
 const EXPIRY: u8 = 252;
 const LENGTH_32: u8 = 0x80;
 /// The end of a snapshot that has no checksum.
-const END: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
+pub const END: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
 /// Replaces each key's expiry, so that none expires before it is weighed.
 const DISTANT_MS: u64 = 1 << 45;
 

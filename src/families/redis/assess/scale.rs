@@ -24,7 +24,7 @@ use segue_redis::releases::{
 };
 use segue_store::upkeep::Settings;
 
-use super::sample::Sample;
+use super::{sample::Sample, slots};
 use crate::{
     files::{Word, join},
     info::Info,
@@ -37,8 +37,8 @@ const SERVING_BYTES: f64 = (768 << 10) as f64;
 const HAS_BUCKETS: Since = valkey(8, 1);
 /// The releases that have tables for each slot of a cluster, instead of additional bytes for each key.
 const HAS_SLOT_TABLES: Since = redis(7, 4).redict(7, 3).valkey(8, 0);
-const SLOTS: u64 = 16_384;
-const SLOT_TABLE_BYTES: u64 = 128;
+/// The size of a slot's table of expiries.
+const SLOT_EXPIRIES_BYTES: u64 = 128;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(300);
 const POLL_PERIOD: Duration = Duration::from_millis(2);
 
@@ -51,6 +51,8 @@ pub struct Scale<'a> {
     pub modules: &'a [Vec<Word>],
     /// The usage of the running server. A sample may take half of its spare memory.
     pub usage: Usage,
+    /// Number of cluster slots in which it has keys, if that is known.
+    pub used_slots: Option<u64>,
 }
 
 /// Returns whether a setting decides how values are encoded in memory.
@@ -77,12 +79,14 @@ impl Scale<'_> {
     pub(super) fn weigh(&self, sample: &Sample, may_go_on: &dyn Fn() -> Result<()>) -> Result<u64> {
         let level = self.build.level()?;
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
-        let mut total = SERVING_BYTES + self.load(dir.path(), may_go_on)?.empty_bytes as f64;
+        let has_slot_tables = self.is_of_cluster() && HAS_SLOT_TABLES.has(level);
+        let load = |in_cluster| self.load(dir.path(), in_cluster, may_go_on);
+        let mut total = SERVING_BYTES + load(self.is_of_cluster())?.empty_bytes as f64;
         // Each database has one table for all keys, and one for those that expire.
         let mut tables = BTreeMap::<u64, [u64; 2]>::new();
         for (shape, group) in &sample.groups {
             sample.write(*shape, group, &dir.path().join("dump.rdb")).context("cannot write a sample")?;
-            let Weight { loaded_bytes, empty_bytes } = self.load(dir.path(), may_go_on)?;
+            let Weight { loaded_bytes, empty_bytes } = load(self.is_of_cluster() && !has_slot_tables)?;
             let mut weight = loaded_bytes.saturating_sub(empty_bytes) as f64;
             for entries in tables.entry(shape.db).or_default().iter_mut().take(1 + usize::from(shape.expires))
             {
@@ -91,10 +95,13 @@ impl Scale<'_> {
             }
             total += weight.max(0.0) * group.bytes as f64 / group.picked_bytes.max(1) as f64;
         }
-        for entries in tables.into_values().flatten() {
-            total += table_bytes(level, entries);
-            if self.is_of_cluster() && HAS_SLOT_TABLES.has(level) {
-                total += (entries.min(SLOTS) * SLOT_TABLE_BYTES) as f64;
+        total += tables.values().flatten().map(|entries| table_bytes(level, *entries)).sum::<f64>();
+        if has_slot_tables {
+            let slot_bytes = slots::weigh_one(&dir.path().join("dump.rdb"), || Ok(load(true)?.loaded_bytes))?;
+            for counts in tables.values() {
+                let [with_keys, with_expiries] =
+                    counts.map(|keys| keys.min(self.used_slots.unwrap_or(slots::ALL)));
+                total += (with_keys * slot_bytes + with_expiries * SLOT_EXPIRIES_BYTES) as f64;
             }
         }
         Ok(total as u64)
@@ -105,9 +112,9 @@ impl Scale<'_> {
     }
 
     /// Starts a server with the snapshot in `dir`, and flushes it.
-    fn load(&self, dir: &Path, may_go_on: &dyn Fn() -> Result<()>) -> Result<Weight> {
+    fn load(&self, dir: &Path, in_cluster: bool, may_go_on: &dyn Fn() -> Result<()>) -> Result<Weight> {
         let password = secret::random()?;
-        fs::write(dir.join("conf"), self.config(password.reveal())?)?;
+        fs::write(dir.join("conf"), self.config(password.reveal(), in_cluster)?)?;
         let log = File::create(dir.join("log"))?;
         let mut command = self.build.command();
         command.arg("conf").current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -142,7 +149,7 @@ impl Scale<'_> {
         bail!("{} can't load a sample: {}", self.build.name(), log_tail(&dir.join("log")).unwrap_or_default())
     }
 
-    fn config(&self, password: &str) -> Result<Vec<u8>> {
+    fn config(&self, password: &str, in_cluster: bool) -> Result<Vec<u8>> {
         let level = self.build.level()?;
         let mut options = vec![
             ("port", "0".to_owned()),
@@ -159,7 +166,7 @@ impl Scale<'_> {
         if self.settings.get("maxmemory").is_some_and(|limit| limit != b"0") {
             options.push(("maxmemory", i64::MAX.to_string()));
         }
-        if self.is_of_cluster() && !HAS_SLOT_TABLES.has(level) {
+        if in_cluster {
             options.extend([("cluster-enabled", "yes".to_owned()), ("port", cluster_port()?.to_string())]);
         }
         let shaping = self.settings.iter().filter(|(name, _)| shapes_memory(name));

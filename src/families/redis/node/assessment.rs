@@ -57,8 +57,14 @@ impl Node<'_> {
                 self.fresh_snapshot(&mut running).await?
             };
         drop(lock);
+        let used_slots = if running.info.is_of_cluster() {
+            assess::slots::count_used(&mut running.connection).await
+        } else {
+            None
+        };
         let modules = target.changes.loaded.as_deref().unwrap_or_default();
-        let scale = Scale { build: &target.build, settings: &running.effective.settings, modules, usage };
+        let scale =
+            Scale { build: &target.build, settings: &running.effective.settings, modules, usage, used_slots };
         self.reporter.reading(self.read(snapshot, &running, target, Some(&scale))?);
         Ok(())
     }
@@ -98,6 +104,7 @@ impl Node<'_> {
             build,
             settings: &settings,
             modules,
+            used_slots: None,
             usage: assess::limits(&settings, available_bytes()),
         };
         let data = &record.data;

@@ -227,3 +227,19 @@ fn a_rollback_ends_as_it_was_assessed() -> Result<()> {
     }
     Ok(())
 }
+
+/// Redis 8.2 has a histogram for each slot, which 8.10 lacks.
+#[test]
+fn the_slots_of_a_cluster_count_towards_the_need() -> Result<()> {
+    let case = Case {
+        releases: ["redis-8.2", "redis-8.10"],
+        layout: Layout::TwoShards,
+        persistence: "",
+        shapes: vec![SMALL_SETS],
+        data_bytes: 4 << 20,
+        fill_percent: 60,
+        policy: "allkeys-lru",
+        vector_sets: 0,
+    };
+    case.run()
+}
