@@ -148,7 +148,7 @@ impl Case {
                 Err(error) if error.to_string().contains("OOM") => masters.accept_writes = false,
                 other => other?,
             }
-            masters.keys += server.ask::<u64>("DBSIZE")?;
+            masters.keys += keys(server)?;
             masters.used_bytes = masters.used_bytes.max(used_bytes(server)?);
         }
         // The role may have moved on from a server that has evicted.
@@ -176,7 +176,7 @@ impl Case {
                 "{concerns}"
             );
             ensure!(
-                after.keys == before.keys && after.accept_writes,
+                after.keys == before.keys && after.evicted_keys == 0 && after.accept_writes,
                 "after a yes, {before:?} became {after:?}"
             );
             return assert_all_run(&site, self.releases[0]);

@@ -4,6 +4,7 @@ mod commands;
 mod generated;
 
 use segue_lab::data::shapes::{ALL_SLOTS, Kind, Shape};
+use segue_redis::carry::PROBE_KEY;
 
 use super::*;
 
@@ -23,6 +24,15 @@ fn upgraded(servers: usize, lines: &str) -> Result<Site> {
 
 fn master(site: &Site) -> Result<&Node> {
     Ok(&site.nodes[*site.masters().first().context("there is no master")?])
+}
+
+/// Counts the keys, except for the short-lived one with which a switchover is confirmed. A reply with all keys could cause evictions.
+fn keys(server: &Node) -> Result<u64> {
+    // Unlike KEYS, SCAN deletes the expired keys that it meets.
+    let (_, probes): (u64, Vec<String>) =
+        server.ask(&format!("SCAN 0 MATCH {PROBE_KEY}* COUNT 100000000"))?;
+    probes.iter().try_for_each(|probe| server.ask::<()>(&format!("DEL {probe}")))?;
+    server.ask("DBSIZE")
 }
 
 fn set_everywhere(site: &Site, setting: &str) -> Result<()> {
@@ -57,7 +67,7 @@ fn a_rollback_that_has_changed_nothing_can_be_withdrawn() -> Result<()> {
     assert_fails_with(site.upgrade("rollback --force"), &["evict", "abort"])?;
     site.segue(0, "upgrade abort")?;
     site.upgrade("finalize")?;
-    assert_eq!(master(&site)?.ask::<u64>("DBSIZE")?, KEYS);
+    assert_eq!(keys(master(&site)?)?, KEYS);
     assert_all_run(&site, RELEASES[1])
 }
 
@@ -97,7 +107,7 @@ fn without_a_prediction_the_first_changed_replica_holds_the_rollback() -> Result
         |node: &Node| fs::read_to_string(node.file()).is_ok_and(|text| text.contains("maxmemory 67108864"));
     wait_for(SYNC_TIME_MAX, || Ok(site.nodes.iter().all(is_saved).then_some(())))?
         .context("a restart would lower the limit")?;
-    assert_eq!(master(&site)?.ask::<u64>("DBSIZE")?, KEYS);
+    assert_eq!(keys(master(&site)?)?, KEYS);
     assert_all_run(&site, RELEASES[0])
 }
 
