@@ -82,7 +82,7 @@ fn a_survey_lists_the_keys_that_cannot_go_back() -> Result<()> {
     let mut run =
         |command: redis::Cmd| cluster.enter(|| set.client.query::<redis::Value>(&command).map(drop));
     run(command!("HSETEX", "session", "EX", 86_400, "FIELDS", 1, "field", 1))?;
-    survey(1, &["can't hold some of its data", "\"session\""])?;
+    survey(1, &["1 key has content", "HPERSIST", "\"session\""])?;
     run(command!("HPERSIST", "session", "FIELDS", 1, "field"))?;
     survey(1, &["can't hold some of its append-only file", "BGREWRITEAOF"])
 }
