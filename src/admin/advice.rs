@@ -180,6 +180,8 @@ pub(crate) const LOSSES: &[Advice] = &[
         "nothing, because clients of the older release can't subscribe to shard channels"),
     advice(&["slot-import", "slot-migration", "slot-trim"], "The replica doesn't know that slots are moving, and keeps keys that have moved.",
         "complete the slot migration, and force a full sync of the replica before you fail over to it"),
+    advice(&["json-number"], "RedisJSON rounds a number of which valkey-json keeps all digits.",
+        "store that number as a string"),
     advice(&["stream-nacked"], "Entries released by `XNACK` are pending for a placeholder consumer.",
         "claim these entries from the consumer segue:nacked (XCLAIM); none is missing"),
     advice(&["stream-counters", "stream-consumer-active-time", "stream-idempotence"], "Internal values of a stream are missing. This is bookkeeping, which is omitted under either policy.",

@@ -94,12 +94,13 @@ const PROVOKED_LOSSES: [&str; 17] = [
     "vector-set",
 ];
 /// Kinds of loss that no test in this module triggers a refusal for, each with an explanation.
-const NOT_PROVOKED_LOSSES: [(&str, &str); 15] = [
+const NOT_PROVOKED_LOSSES: [(&str, &str); 16] = [
     ("bitmap", "needs Redis 8.12, which can't be fetched"),
     ("eviction-protection", "needs Redis 8.12, which can't be fetched"),
     ("set-member-ttl", "needs Redis 8.12, which can't be fetched"),
     ("path-hash", "needs Valkey 9.2, which can't be fetched"),
     ("missing-key", "only follows another loss that was accepted"),
+    ("json-number", "needs valkey-json, which can't be fetched"),
     ("key-metadata", "no module that can be fetched writes it"),
     ("slot-import", "needs three nodes: an older replica of a master whose slots move"),
     ("slot-migration", "needs three nodes: an older replica of a master whose slots move"),

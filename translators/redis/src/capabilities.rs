@@ -62,7 +62,7 @@ pub static CAPABILITIES: [Entry; 3] = [
             lacking: Some(missing_modules),
         },
         is_missing: |configuration| configuration.modules.any_missing(),
-        losses: &["module-type", "module-command", "module-aux", "key-metadata"],
+        losses: &["module-type", "module-command", "module-aux", "key-metadata", "json-number"],
     },
 ];
 

@@ -7,6 +7,7 @@
 //! and the server then exits. A newer module version often still writes the same encoding.
 
 pub mod json;
+pub(crate) mod json_numbers;
 
 use segue_core::{Capabilities, Module, capabilities::includes};
 
@@ -382,6 +383,14 @@ impl MasterModules {
     pub(crate) fn dialects_of(&self, name: &[u8]) -> Option<json::Dialects> {
         let dialects = self.json?;
         name.get(..json::PREFIX.len())?.eq_ignore_ascii_case(json::PREFIX).then_some(dialects)
+    }
+
+    /// Returns whether documents may go from valkey-json to RedisJSON. Without the lists of modules, the receiver's release decides.
+    pub(crate) fn may_round_json(&self, receiver: StoreVersion) -> bool {
+        match self.listed.as_ref().filter(|_| !self.is_partial) {
+            Some(listed) => listed.iter().any(|module| module.name == "json" && module.counterpart.is_some()),
+            None => receiver.line != StoreKind::Valkey,
+        }
     }
 
     fn lacks_type(&self, name: &str) -> bool {

@@ -95,6 +95,7 @@ fn fix(kind: &str) -> &'static str {
         "hash-field-ttl" => "HPERSIST key FIELDS n field…",
         "set-member-ttl" => "SREM and SADD of the member",
         "function-library" => "FUNCTION DELETE library",
+        "json-number" => "JSON.SET of that number as a string",
         "stream-nacked" => "XAUTOCLAIM key group consumer 0 0",
         "module-aux" | "key-metadata" => "its module's command, such as FT.DROPINDEX",
         "slot-import" => "CLUSTER CANCELSLOTMIGRATIONS on its source",

@@ -19,8 +19,8 @@ use crate::{
     survey, write_refusal,
 };
 
-const JSON_DIFFERS: &str = "between RedisJSON and valkey-json, only the writes in docs/redis.md are replicated, and a number that \
-                            doesn't fit 64 bits may change without notice";
+const JSON_DIFFERS: &str = "between RedisJSON and valkey-json, only the writes in docs/redis.md are replicated, and an increment \
+    that overflows 64 bits has another result in each";
 
 /// The `masteruser` and `masterauth` of a server.
 type Login = [String; 2];

@@ -6,10 +6,12 @@
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
-use super::version;
+use super::{json_numbers::any_rounded, version};
 use crate::resp::{Command, integer};
 
 pub const PREFIX: &[u8] = b"JSON.";
+/// The type and encoding that both modules read. It stores a document as one JSON text.
+pub(crate) const SHARED_ENCODING: (&str, u64) = ("ReJSON-RL", 3);
 /// The RedisJSON of the comparison. Later versions delete a key when the last member of its root is deleted.
 const COMPARED: u64 = version(2, 8, 3);
 /// Both modules take an index beyond the end of an array for its last element.
@@ -74,9 +76,11 @@ impl Dialects {
     }
 }
 
-/// Each module tolerates other mistakes: RedisJSON trailing text, and valkey-json invalid UTF-8.
+/// Returns whether both modules store the same value. Each tolerates other mistakes: RedisJSON trailing text, and valkey-json invalid
+/// UTF-8.
 fn is_json(value: &Bytes) -> bool {
     str::from_utf8(value).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+        && !any_rounded(value)
 }
 
 /// valkey-json appends a string only up to its first null character.
@@ -154,6 +158,12 @@ mod tests {
             }
         }
         assert!(passed > 1000, "only {passed} writes pass");
+    }
+
+    #[test]
+    fn a_number_that_only_valkey_keeps_does_not_pass() {
+        let passes = |write| Dialects::new(false, None).translate(&command(write, "$.a")).is_some();
+        assert!(passes("SET PATH [18446744073709551615]") && !passes("SET PATH [18446744073709551617]"));
     }
 
     #[test]

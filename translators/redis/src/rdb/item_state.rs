@@ -1,7 +1,7 @@
 use segue_core::{Grade, Loss};
 
 use super::layout::{Item, Role};
-use crate::{functions, rules::databases::DATABASE};
+use crate::{functions, modules::json_numbers::Scanner, rules::databases::DATABASE};
 
 /// State collected while parsing the current RDB item.
 #[derive(Debug, Default)]
@@ -15,6 +15,8 @@ pub struct ItemState {
     /// The name of the module whose auxiliary data is being dropped, if that data has been all zeros so far. Some modules write
     /// empty auxiliary data, and dropping it isn't a loss.
     pub zeros_of: Option<String>,
+    /// Set for a JSON document whose numbers the target may round.
+    pub json: Option<Scanner>,
     pub stream: Stream,
     /// A count saved for a later [`Op::Times`](super::layout::Op::Times), which repeats fields that don't directly follow their
     /// count in the RDB.
@@ -45,6 +47,7 @@ impl ItemState {
     pub fn reset(&mut self, keyed: bool) {
         self.text.clear();
         self.keyed = keyed;
+        self.json = None;
         (self.lost, self.zeros_of, self.stream) = (false, None, Stream::default());
     }
 
@@ -84,6 +87,15 @@ impl ItemState {
             _ => ("hash-field-ttl", "field TTLs of a hash"),
         };
         self.loss(item, kind, Grade::Data, what.to_owned())
+    }
+
+    pub fn json_number_loss(&self, item: &Item) -> Loss {
+        self.loss(
+            item,
+            "json-number",
+            Grade::Data,
+            "digits of a JSON number that doesn't fit 64 bits".to_owned(),
+        )
     }
 
     pub fn nacked_loss(&self, item: &Item) -> Loss {

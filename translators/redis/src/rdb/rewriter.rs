@@ -109,7 +109,7 @@ impl Rewriter {
     /// # Errors
     ///
     /// * [`FaultKind::Refused`]: the policy forbids a loss. None of the item has been written, except that a stream may have been
-    ///   written up to the lost part.
+    ///   written up to the lost part, and a JSON document as a whole.
     /// * [`FaultKind::Malformed`]: the snapshot is corrupt, or uses a format newer than Segue supports.
     /// * [`FaultKind::TooLarge`]: more than [`Limits::held_bytes_max`] would have to be buffered.
     /// * [`FaultKind::Checksum`]: the content was corrupted in transit.

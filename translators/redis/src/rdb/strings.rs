@@ -28,6 +28,8 @@ enum Usage {
     Opaque,
     /// Like `Opaque`, but the leading bytes are captured for use in reports.
     Noted,
+    /// The string is a JSON document, which is passed through and scanned for numbers.
+    Json,
     /// The string is a listpack, which is buffered completely and then converted.
     Held(Packed),
     /// The string is a list element, which is wrapped in a one-entry ziplist.
@@ -76,7 +78,7 @@ impl Walk {
         };
         let len = lzf.as_ref().map_or(left, |(_, len)| *len);
         match usage {
-            Usage::Opaque | Usage::Noted | Usage::Whole(_) => {
+            Usage::Opaque | Usage::Noted | Usage::Json | Usage::Whole(_) => {
                 if let Usage::Whole(kind) = usage {
                     self.hold_whole(kind, len, editor)?;
                 }
@@ -120,6 +122,14 @@ impl Walk {
             Usage::Noted => {
                 if !self.note(bytes, text.lzf.as_mut()) {
                     text.usage = Usage::Opaque;
+                }
+                editor.take(bytes.len(), text.pass)?;
+            }
+            Usage::Json => {
+                if self.scan_json(bytes, text.lzf.as_mut()).is_err() {
+                    // The loading server reports the damage.
+                    text.usage = Usage::Opaque;
+                    self.state.json = None;
                 }
                 editor.take(bytes.len(), text.pass)?;
             }
@@ -176,7 +186,7 @@ impl Walk {
                 self.take_whole(kind, &whole)?;
                 self.buffer = whole;
             }
-            Usage::Opaque | Usage::Noted => {}
+            Usage::Opaque | Usage::Noted | Usage::Json => {}
         }
         self.drop_buffer();
         Ok(())
@@ -216,6 +226,7 @@ impl Walk {
             ) => Usage::Whole(kind),
             Op::Packed(kind) if self.fate == Fate::Older => Usage::Held(kind),
             Op::PlainNode if self.fate == Fate::Older => Usage::OnlyEntry,
+            Op::Text(_) if self.state.json.is_some() => Usage::Json,
             _ => Usage::Opaque,
         }
     }
@@ -230,7 +241,7 @@ impl Walk {
         editor: &mut Editor<'_>,
     ) -> Result<(), FaultKind> {
         match usage {
-            Usage::Opaque => editor.take(size, pass),
+            Usage::Opaque | Usage::Json => editor.take(size, pass),
             Usage::Noted => {
                 self.state.text.extend_from_slice(value.to_string().as_bytes());
                 editor.take(size, pass)
@@ -305,6 +316,21 @@ impl Walk {
             }
         }
         text.len() < TEXT_BYTES_MAX
+    }
+
+    fn scan_json(&mut self, bytes: &[u8], lzf: Option<&mut lzf::Decoder>) -> Result<(), Damage> {
+        let Some(scanner) = &mut self.state.json else { return Ok(()) };
+        let Some(lzf) = lzf else {
+            scanner.feed(bytes);
+            return Ok(());
+        };
+        for mut piece in bytes.chunks(PACKED_STEP_BYTES) {
+            let known = self.buffer.len();
+            lzf.decode(&mut piece, &mut self.buffer)?;
+            scanner.feed(self.buffer.get(known..).unwrap_or_default());
+            self.buffer.drain(..self.buffer.len().saturating_sub(lzf::WINDOW_BYTES));
+        }
+        Ok(())
     }
 
     /// Decodes LZF bytes and streams the result to the output, keeping only the back-reference window in `buffer`.

@@ -46,7 +46,7 @@ pub const ANY: Row = row(
     &[],
     "values and data of modules that do not ship with the server",
     LEFT_OUT,
-    &["module-type", "module-aux", "key-metadata"],
+    &["module-type", "module-aux", "key-metadata", "json-number"],
 );
 
 const FIELD_TTLS: &str = "hash with field TTLs";

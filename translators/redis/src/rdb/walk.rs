@@ -13,6 +13,7 @@ use super::{
     templates::Templates,
     versions::{self, Codes},
 };
+use crate::modules::{json, json_numbers::Scanner};
 
 /// Parses RDB items one at a time using the tables in [`layout`], and emits the parts that the target can load. It can pause
 /// after any byte and resume on the next call.
@@ -360,6 +361,11 @@ impl Walk {
                 self.content.add_module_type(&name);
                 if self.target.loads_module_type(&name, encoding) {
                     editor.commit();
+                    if (&*name, encoding) == json::SHARED_ENCODING
+                        && self.target.configuration.modules.may_round_json(self.target.level)
+                    {
+                        self.state.json = Some(Scanner::default());
+                    }
                 } else {
                     editor.discard();
                     self.fate = Fate::LeftOut;
@@ -491,6 +497,9 @@ impl Walk {
     fn end(&mut self, losses: &mut Vec<Loss>) -> Result<(), FaultKind> {
         if std::ptr::eq(self.item, &layout::UNKNOWN) {
             return Err(self.unknown());
+        }
+        if self.state.json.take().is_some_and(Scanner::finish) {
+            return self.lose(self.state.json_number_loss(self.item), losses);
         }
         match (self.fate, self.item.older) {
             (Fate::LeftOut, _)

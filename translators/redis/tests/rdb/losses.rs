@@ -373,3 +373,30 @@ fn a_field_without_meaning_goes_out_for_every_16_kib_that_are_left_out() {
         }
     }
 }
+
+#[test]
+fn a_json_number_that_redis_would_round_is_a_loss() {
+    const DOCUMENT: &[u8] = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05";
+    // A literal `1`, and a reference that repeats it 24 times.
+    const COMPRESSED: &[u8] = b"\xc3\x05\x19\x001\xe0\x0f\x00";
+    let mut target = target(11);
+    segue_redis::TargetStore { modules: segue_redis::SharedModules::All, ..Default::default() }
+        .add_to(&mut target);
+    let rounded = data("json-number", "digits of a JSON number that doesn't fit 64 bits", Some(b"j"));
+    for (text, expected) in [
+        (string(b"[18446744073709551615]"), vec![]),
+        (string(b"[18446744073709551617]"), vec![rounded.clone()]),
+        (COMPRESSED.to_vec(), vec![rounded]),
+    ] {
+        let source = snapshot(11, &[b"\xfe\x02", DOCUMENT, &text, b"\0", AFTER]);
+        for piece_bytes in [1, source.len()] {
+            let degraded = rewrite_in(
+                source.chunks(piece_bytes),
+                target.clone(),
+                LossPolicy::Degrade,
+                Limits::default(),
+            );
+            assert_eq!((&degraded.losses, &degraded.out), (&expected, &source));
+        }
+    }
+}
