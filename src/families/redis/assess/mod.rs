@@ -25,7 +25,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
 use segue_api::assessment::{Content, Method, Need, Reading};
 use segue_core::{Limits, Loss, LossPolicy, Release};
@@ -51,6 +51,7 @@ pub struct Reader {
     output: BytesMut,
     losses: Vec<Loss>,
     tally: Tally,
+    knows_modules: bool,
 }
 
 impl Reader {
@@ -69,7 +70,18 @@ impl Reader {
         TargetStore { modules, ..TargetStore::default() }.add_to(&mut target);
         target.configuration.modules.exclude(lacking_types);
         let rewriter = Rewriter::new(target, LossPolicy::Degrade, Limits::default());
-        Ok(Self { rewriter, output: BytesMut::new(), losses: Vec::new(), tally: Tally::default() })
+        Ok(Self {
+            rewriter,
+            output: BytesMut::new(),
+            losses: Vec::new(),
+            tally: Tally::default(),
+            knows_modules: true,
+        })
+    }
+
+    /// Like [`Self::new`], for a server that a hook starts with whatever modules it likes.
+    pub(crate) fn with_unknown_modules(from: &Release, to: &Release) -> Result<Self> {
+        Ok(Self { knows_modules: false, ..Self::new(from, to, SharedModules::All, &[])? })
     }
 
     /// Also lists the affected keys in a file in `state_dir`, if that can be written.
@@ -90,7 +102,7 @@ impl Reader {
         while self.feed(&mut input)? == Progress::More {
             transfer::receive(&mut snapshot, &mut input).await.context("the snapshot was cut off")?;
         }
-        Ok(self.tally.finish())
+        self.finish()
     }
 
     /// Reads a saved snapshot, and weighs a sample of it if there is a `scale`. `progress` gets the number of bytes read so far,
@@ -127,7 +139,22 @@ impl Reader {
                 present_bytes: scale.usage.data_bytes,
             })
         });
-        Ok(Reading { content: Ok(self.tally.finish()), need: need.map_err(|error| format!("{error:#}")) })
+        Ok(Reading {
+            content: self.finish().map_err(|error| format!("{error:#}")),
+            need: need.map_err(|error| format!("{error:#}")),
+        })
+    }
+
+    /// Returns what would be lost. Fails if that is nothing only as long as unknown modules are loaded.
+    fn finish(self) -> Result<Content> {
+        let types = Vec::from_iter(self.rewriter.content().module_types.iter().cloned());
+        let content = self.tally.finish();
+        ensure!(
+            self.knows_modules || types.is_empty() || !content.kinds.is_empty(),
+            "the data has the module types {}, and Segue can't see whether the start hook loads their modules",
+            types.join(", ")
+        );
+        Ok(content)
     }
 
     fn feed(&mut self, input: &mut BytesMut) -> Result<Progress> {
@@ -138,7 +165,7 @@ impl Reader {
     }
 }
 
-/// Reads the data of a server that hooks restart, for a release that is taken to have the same modules.
+/// Reads the data of a server that hooks restart.
 pub(crate) async fn without_binary(
     server: &ConnectOptions,
     to: &Release,
@@ -147,11 +174,11 @@ pub(crate) async fn without_binary(
     let mut connection = Connection::open(server).await?;
     let info = connection.info().await?;
     let from = info.release().context("the server reports no version")?;
-    if reads_snapshots(&from, to) {
+    if reads_snapshots(&from, to) && !info.has_added_modules() {
         return Ok(without_snapshot());
     }
     transfer::check_harmless(&mut connection, &info).await?;
-    let reader = Reader::new(&from, to, SharedModules::All, &[])?.listing_in(state_dir, server);
+    let reader = Reader::with_unknown_modules(&from, to)?.listing_in(state_dir, server);
     Ok(Reading { content: Ok(reader.read_server(server).await?), need: Err(NO_BINARY.to_owned()) })
 }
 
@@ -168,4 +195,22 @@ pub fn now_ms() -> u64 {
         .as_millis()
         .try_into()
         .unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn module_data_is_in_doubt_unless_the_modules_are_known() {
+        const JSON: &[u8] = b"\x07\x01j\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03\x05\x02{}\0";
+        let [new, old] = ["redis-8.0", "redis-7.0"].map(|name| name.parse().unwrap());
+        let read = |reader: Result<Reader>, item: &[u8]| {
+            let snapshot = [b"REDIS0012", item, sample::END].concat();
+            reader.unwrap().read_file(&mut &snapshot[..], None, &|_| Ok(())).unwrap().content
+        };
+        assert!(read(Reader::with_unknown_modules(&new, &old), JSON).unwrap_err().contains("ReJSON-RL"));
+        assert_eq!(read(Reader::with_unknown_modules(&new, &old), b"\0\x01k\x01v").unwrap().keys, 0);
+        assert_eq!(read(Reader::new(&new, &old, SharedModules::All, &[]), JSON).unwrap().keys, 0);
+    }
 }

@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use segue_api::assessment::{Answer, Finding, Reading};
 use segue_config::hook::Hook;
 use segue_hosts::process::available_bytes;
@@ -76,7 +76,8 @@ impl Node<'_> {
             return Ok(());
         }
         let snapshot = self.fresh_snapshot(running).await?;
-        let content = self.read(snapshot, running, target, None)?.content.map_err(|why| anyhow!(why))?;
+        // The assessment has named any doubt about a hook's modules.
+        let Ok(content) = self.read(snapshot, running, target, None)?.content else { return Ok(()) };
         let finding = Finding::of_content(&target.build.name(), Ok(&content));
         if finding.answer == Answer::Yes {
             return Ok(());
@@ -148,16 +149,21 @@ impl Node<'_> {
         scale: Option<&Scale<'_>>,
     ) -> Result<Reading> {
         let account = &running.server.service.account;
-        let lacking_types = match target.changes.module_files() {
-            Some(files) => account.run(|| {
-                Ok(modules::lacking(segue_redis::widespread_types().map(str::to_owned).collect(), &files))
-            })?,
-            None => Vec::new(),
+        let from = release_of(&running.info)?;
+        let to = target.build.release()?;
+        let reader = match target.changes.module_files() {
+            None => Reader::with_unknown_modules(&from, &to)?,
+            Some(files) if files.is_empty() => Reader::new(&from, &to, SharedModules::default(), &[])?,
+            Some(files) => {
+                let types = segue_redis::widespread_types().map(str::to_owned).collect();
+                Reader::new(
+                    &from,
+                    &to,
+                    SharedModules::All,
+                    &account.run(|| Ok(modules::lacking(types, &files)))?,
+                )?
+            }
         };
-        let has_modules = target.changes.loaded.as_ref().is_none_or(|loaded| !loaded.is_empty());
-        let shared = if has_modules { SharedModules::All } else { SharedModules::default() };
-        let reader =
-            Reader::new(&release_of(&running.info)?, &target.build.release()?, shared, &lacking_types)?;
         let reader = reader.listing_in(self.record_file.parent().unwrap_or(Path::new("/")), &self.options);
         let total_bytes = Some(snapshot.metadata()?.len());
         let progress = |done_bytes| {

@@ -155,7 +155,8 @@ impl Rewriter {
         Ok(if self.stage == Stage::Done { Progress::Done } else { Progress::More })
     }
 
-    pub(crate) const fn content(&self) -> &Content {
+    #[doc(hidden)]
+    pub const fn content(&self) -> &Content {
         &self.walk.content
     }
 
