@@ -120,7 +120,8 @@ async fn handle_connection(
         }
     };
     let diverted = fixed_address::divert(&context, &kind, &dialer, dialer_address.ip()).map(Arc::new);
-    let carries = diverted.is_some() || context.config().carrying_links.contains(&kind.listen());
+    let is_diverted = diverted.is_some();
+    let carries = is_diverted || context.config().carrying_links.contains(&kind.listen());
     let kind = diverted.unwrap_or(kind);
     // Boxed, so that their variables are freed here: those that live across an await cost each idle link their size.
     let ticket = if carries { Box::pin(Ticket::get(&context)).await } else { None };
@@ -128,7 +129,10 @@ async fn handle_connection(
     let Some((mut link, mut route, mut streams)) = established else { return };
     let mut undecided = Some(undecided);
     let mut unread = BytesMut::new();
-    if let Some(ticket) = ticket {
+    if let Some(mut ticket) = ticket {
+        if is_diverted {
+            ticket.stand_in();
+        }
         undecided = None;
         match Box::pin(connection::run(&context, &mut link, &mut route, &mut streams, ticket)).await {
             Outcome::Foreign(bytes) => unread = bytes,

@@ -49,6 +49,11 @@ impl Ticket {
         let order = context.stop.run_until_cancelled(context.carried.roster.await_open()).await?;
         Some(Self { carrier, order })
     }
+
+    /// See [`Carrier::stand_in`].
+    pub fn stand_in(&mut self) {
+        self.carrier.stand_in();
+    }
 }
 
 /// How the handling of a client connection to the master finished.

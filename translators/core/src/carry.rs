@@ -36,6 +36,10 @@ pub trait Carrier: Send {
     /// Returns the number of bytes retained for restoring the session.
     fn held_bytes(&self) -> usize;
 
+    /// Declares that the client believes it is connected to another server. Commands that concern one server are then refused.
+    #[doc(hidden)]
+    fn stand_in(&mut self) {}
+
     /// Gives the carrier access to the state shared by all of the sidecar's client connections.
     #[doc(hidden)]
     fn share(&mut self, _memory: Arc<dyn Memory>) {}

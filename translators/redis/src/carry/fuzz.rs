@@ -13,6 +13,9 @@ use super::RedisCarrier;
 /// and length of the input chunk that follows it.
 pub fn fuzz(mut data: &[u8]) {
     let mut carrier = RedisCarrier::default();
+    if data.len() % 2 == 1 {
+        carrier.stand_in();
+    }
     let mut inputs = [Vec::new(), Vec::new()];
     while let Some((&event, rest)) = data.split_first() {
         let out = &mut Output::default();

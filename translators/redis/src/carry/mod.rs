@@ -12,6 +12,7 @@
 //! | `state` | settings and subscriptions |
 //! | `standby` | restoring the state on a second connection before the move |
 //! | `scan` | scan cursors |
+//! | `screen` | commands that must not reach another server |
 //! | `own_messages` | pub/sub messages caused by the switchover itself |
 
 mod command;
@@ -20,6 +21,7 @@ mod own_messages;
 mod replies;
 mod requests;
 mod scan;
+mod screen;
 mod standby;
 mod state;
 #[cfg(test)]
@@ -41,6 +43,7 @@ use command::{Blocking, Kind};
 #[doc(hidden)]
 pub use fuzz::fuzz;
 use requests::Request;
+use screen::Screen;
 use state::{Change, Restoring, State};
 
 /// Memory limit that applies separately to a command whose arguments must be parsed, an open transaction, and the queue of
@@ -116,6 +119,7 @@ pub(crate) struct RedisCarrier {
     /// Number of unconsumed bytes at the front of the client's input that have already been sent to the server.
     sent_ahead: usize,
     memory: Option<Arc<dyn Memory>>,
+    screen: Option<Screen>,
     is_held: bool,
     is_urgent: bool,
     is_detached: bool,
@@ -210,7 +214,12 @@ impl RedisCarrier {
         } else {
             Standing::Bound
         };
-        *self = Self { end: Some(end), sent_ahead: self.sent_ahead, ..Self::default() };
+        *self = Self {
+            end: Some(end),
+            sent_ahead: self.sent_ahead,
+            screen: self.screen.take(),
+            ..Self::default()
+        };
     }
 
     /// Returns whether the next command depends on earlier ones and so must go to the same server.
@@ -279,10 +288,8 @@ impl RedisCarrier {
             out.to_client.extend_from_slice(INVALIDATE_ALL);
         }
     }
-}
 
-impl Carrier for RedisCarrier {
-    fn feed(&mut self, from: Side, input: &[u8], now: Duration, out: &mut Output) -> usize {
+    fn forward(&mut self, from: Side, input: &[u8], now: Duration, out: &mut Output) -> usize {
         let taken = match from {
             Side::Dialer => self.take_requests(input, now, out),
             Side::Listener => self.take_replies(input, out),
@@ -296,6 +303,28 @@ impl Carrier for RedisCarrier {
             Side::Listener => out.to_client.extend_from_slice(rest),
         }
         input.len()
+    }
+}
+
+impl Carrier for RedisCarrier {
+    fn feed(&mut self, from: Side, input: &[u8], now: Duration, out: &mut Output) -> usize {
+        let Some(mut screen) = self.screen.take_if(|_| from == Side::Dialer) else {
+            return self.forward(from, input, now, out);
+        };
+        let taken = self.forward(from, screen.clear(input), now, out);
+        screen.consume(taken);
+        let is_answered = self.due.is_empty() && self.replies.is_idle();
+        if screen.is_refusing() && is_answered && !matches!(self.end, Some(Standing::Broken(_))) {
+            out.to_client.extend_from_slice(screen::REFUSAL);
+            self.end =
+                Some(Standing::Broken("it has sent a command that is meant for one particular server"));
+        }
+        self.screen = Some(screen);
+        taken
+    }
+
+    fn stand_in(&mut self) {
+        self.screen = Some(Screen::default());
     }
 
     fn set_pace(&mut self, pace: Pace) {

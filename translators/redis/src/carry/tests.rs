@@ -398,3 +398,12 @@ fn a_message_or_a_change_ends_the_quiet_but_a_ping_does_not() {
     assert_ne!(relay.client("PSUBSCRIBE b").server("*3 $10 psubscribe $1 b :2").carrier.quiet_mark(), served);
     assert_eq!(relay.carrier.withdrawal().unwrap().commands, commands("UNSUBSCRIBE a;PUNSUBSCRIBE b"));
 }
+
+#[test]
+fn a_stand_in_refuses_a_shutdown_after_the_earlier_replies() {
+    let mut relay = Relay::default();
+    relay.carrier.stand_in();
+    relay.client("GET k;SHUTDOWN;GET k").sends("GET k").stands(Standing::Busy).server("$-1").sends("");
+    assert!(relay.is_broken());
+    assert_eq!(relay.out.to_client, [b"$-1\r\n", screen::REFUSAL].concat());
+}
