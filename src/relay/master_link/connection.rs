@@ -158,6 +158,11 @@ impl Connection<'_> {
             Standing::Detached if !expects_move && exchange.is_sent() => {
                 Some(Event::Broken("its server has closed it".into()))
             }
+            // All clients share this host's source ports, and an orderly close would occupy one for a minute.
+            _ if exchange.is_finished() => {
+                copy::reset(halves[1].1.tcp());
+                Some(Event::Ended(EndReason::Closed))
+            }
             _ if exchange.is_over() => Some(Event::Ended(EndReason::Closed)),
             _ => None,
         }

@@ -103,6 +103,12 @@ impl<'a> Exchange<'a> {
         self.ends[SERVER].has_closed && self.is_sent() && self.carrier.standing() != Standing::Detached
     }
 
+    /// Returns whether the client has closed its connection after receiving all replies.
+    pub fn is_finished(&self) -> bool {
+        let is_idle = || self.carrier.standing() == Standing::Idle && !self.has_held_input();
+        self.is_abandoned() && self.ends.iter().all(|end| end.unsent.is_empty()) && is_idle()
+    }
+
     pub fn is_sent(&self) -> bool {
         self.ends[CLIENT].unsent.is_empty()
     }
@@ -177,8 +183,10 @@ impl<'a> Exchange<'a> {
             let _pending = pin!(yield_now()).poll(cx);
             Ok(())
         })?;
+        let is_finished = self.is_finished();
         let [client, server] = &mut self.ends;
         if client.has_closed
+            && !is_finished
             && (client.unread.is_empty() || !self.flow.holds_commands())
             && server.unsent.is_empty()
             && !server.is_shut_down
