@@ -12,6 +12,7 @@
 //! | [`guard`] | removes the rules when the sidecar is gone |
 //! | [`watch`] | restores rules that something else has removed |
 //! | `standby` | a second table that intercepts connections until the rules are restored |
+//! | `tracking` | whether clients can be exempt from connection tracking |
 //! | [`verify`] | tests each rule with a real connection |
 //! | `probe_host` | a virtual host for test connections that must come from outside |
 //!
@@ -22,6 +23,7 @@ mod legacy;
 mod nft;
 mod probe_host;
 mod standby;
+mod tracking;
 
 pub mod apply;
 pub mod fixed_address;

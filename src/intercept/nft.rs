@@ -1,6 +1,9 @@
 //! Converts a plan to text for nft(8) and ip(8).
 
-use std::fmt::{self, Write};
+use std::{
+    collections::BTreeSet,
+    fmt::{self, Write},
+};
 
 use segue_config::{Direction, InterceptMode, StoreProcess};
 
@@ -34,6 +37,51 @@ impl Plan {
         let mut text = String::new();
         let _infallible = self.write_table(&mut text, Table::Standby(name));
         text
+    }
+
+    /// Like [`Self::standby_ruleset`], but with [`Self::exemptions`].
+    pub(crate) fn exempting_ruleset(&self, name: &str) -> String {
+        let table = self.standby_ruleset(name);
+        format!("{}{}}}\n", table.strip_suffix("}\n").unwrap_or(&table), self.exemptions())
+    }
+
+    /// Returns the chains that exempt bypassing clients from connection tracking.
+    fn exemptions(&self) -> String {
+        let mut requests = String::new();
+        let mut replies = String::new();
+        for rule in &self.inbound {
+            let Match::Outside(family, included) = &rule.when else { continue };
+            let outside = |end: &str| match &**included {
+                [] => format!("meta nfproto {family}"),
+                ranges => format!("{} {end} != {}", protocol(*family), set(ranges)),
+            };
+            let ports = set(&self.captured_ports());
+            requests += &format!("{} tcp dport {ports} fib daddr type local notrack\n", outside("saddr"));
+            replies += &format!("{} tcp sport {ports} notrack\n", outside("daddr"));
+        }
+        if requests.is_empty() || self.captured_ports().is_empty() {
+            return String::new();
+        }
+        // What the server's user sends is redirected even if it stays on this host, as a Sentinel's connection does.
+        let redirected = self.outbound.iter().filter(|rule| matches!(rule.when, Match::FromStore(..)));
+        let kept: String =
+            redirected.map(|rule| self.matches(&rule.when, Direction::Outbound) + " accept\n").collect();
+        let chain = |hook: &str, rules: &str| {
+            format!(
+                "chain untracked_{hook} {{\ntype filter hook {hook} priority raw; policy accept;\n{rules}}}\n"
+            )
+        };
+        chain("prerouting", &requests) + &chain("output", &[kept, requests, replies].concat())
+    }
+
+    fn captured_ports(&self) -> Vec<u16> {
+        let mut captured = BTreeSet::new();
+        for rule in &self.inbound {
+            if let Match::ToStore(_, ports) = &rule.when {
+                captured.extend(ports.iter().copied());
+            }
+        }
+        Vec::from_iter(captured)
     }
 
     /// Returns commands for `nft -f -` that remove the table, and succeed even if it does not exist.

@@ -37,27 +37,31 @@ struct Owner {
     nft: Child,
     /// The table's ruleset, and the ID that the server's cgroup had when it was installed.
     rules: (String, Option<u64>),
+    exempts: bool,
     since: Instant,
 }
 
 impl Standby {
-    /// Adds the standby table, or replaces it if its rules differ from `plan`.
+    /// Adds the standby table, or replaces it if its rules differ from `plan`. With `exempts`, it also keeps clients untracked.
     ///
     /// # Errors
     /// The kernel or `nft` doesn't support owned tables, or this process is not allowed to add one. In that case, no standby
     /// table remains.
-    pub fn follow(&mut self, plan: &Plan) -> Result<(), InterceptError> {
+    pub fn follow(&mut self, plan: &Plan, exempts: bool) -> Result<(), InterceptError> {
         let plan = cgroup::applicable(plan);
         let rules =
             (plan.ruleset(), cgroup::directory(&plan).and_then(|directory| cgroup::number(&directory)));
         let is_current = |owner: &mut Owner| {
-            owner.rules == rules && owner.since.elapsed() < RENAMING_PERIOD && owner.is_running()
+            owner.rules == rules
+                && owner.exempts == exempts
+                && owner.since.elapsed() < RENAMING_PERIOD
+                && owner.is_running()
         };
         if self.0.as_mut().is_some_and(is_current) {
             return Ok(());
         }
         // The old table stays until the new one is there.
-        match Owner::start(&plan, rules) {
+        match Owner::start(&plan, rules, exempts) {
             Ok(owner) => self.0 = Some(owner),
             Err(error) => {
                 self.0 = None;
@@ -74,19 +78,20 @@ impl Standby {
 }
 
 impl Owner {
-    fn start(plan: &Plan, rules: (String, Option<u64>)) -> Result<Self, InterceptError> {
+    fn start(plan: &Plan, rules: (String, Option<u64>), exempts: bool) -> Result<Self, InterceptError> {
+        let ruleset = if exempts { Plan::exempting_ruleset } else { Plan::standby_ruleset };
         // The interactive program reports errors only as text, so the rules are tried first.
-        nft(&["-c", "-f", "-"], &plan.standby_ruleset(&name(plan, 0)))?;
+        nft(&["-c", "-f", "-"], &ruleset(plan, &name(plan, 0)))?;
         let mut command = Command::new("nft");
         // The program would save a history of its commands in the home directory.
         command.arg("-i").env("HOME", "/dev/null").env("LC_ALL", "C");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let nft = command.spawn().map_err(|error| InterceptError::NotRun { program: "nft", error })?;
-        let mut owner = Self { nft, rules, since: Instant::now() };
+        let mut owner = Self { nft, rules, exempts, since: Instant::now() };
         let table = name(plan, owner.nft.id());
         if let Some(stdin) = &mut owner.nft.stdin {
             // The program reads a line at a time. If it has ended, its standard error has the reason.
-            let line = plan.standby_ruleset(&table).replace('\n', ";") + "\n";
+            let line = ruleset(plan, &table).replace('\n', ";") + "\n";
             let _unread = stdin.write_all(line.as_bytes()).and_then(|()| stdin.flush());
         }
         let until = Instant::now() + ADD_TIME_MAX;

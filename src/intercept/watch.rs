@@ -5,7 +5,11 @@ use std::{
     io::{self, BufRead, BufReader},
     path::Path,
     process::{Child, Command, Stdio},
-    sync::mpsc::{Receiver, Sender},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{Receiver, Sender},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -16,6 +20,7 @@ use super::{
     cgroup,
     plan::Rule,
     standby::{self, Standby},
+    tracking,
 };
 
 /// Marker file in the state directory. It exists while the rules should be installed, and contains the desired ruleset.
@@ -126,8 +131,8 @@ pub enum Event {
 struct Monitor(Option<Child>);
 
 impl Monitor {
-    /// Starts `nft monitor`. Each removal of the table is sent as an event.
-    fn start(table: &str, events: Sender<Event>) -> Self {
+    /// Starts `nft monitor`. Each removal of the table is sent as an event, and so is the first rule that needs tracking.
+    fn start(table: &str, events: Sender<Event>, needs_tracking: Arc<AtomicBool>) -> Self {
         let mut monitor = Command::new("nft");
         monitor.arg("monitor").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut monitor = monitor.spawn().ok();
@@ -139,7 +144,9 @@ impl Monitor {
                 let mut words = line.split(' ');
                 words.next() == Some("delete") && words.any(|word| word == table)
             };
-            for _ in lines.filter(is_removal) {
+            let begins_tracking =
+                |line: &str| tracking::is_needed_by(line) && !needs_tracking.swap(true, Relaxed);
+            for _ in lines.filter(|line| is_removal(line) || begins_tracking(line)) {
                 let _ignored = events.send(Event::Changed);
             }
         });
@@ -176,6 +183,8 @@ pub struct Watch<'a> {
     guarded: Option<String>,
     /// True while connections bypass a hung sidecar.
     is_bypassed: bool,
+    /// Set once another firewall has needed connection tracking. It stays set, because a reload removes that firewall briefly.
+    needs_tracking: Arc<AtomicBool>,
 }
 
 impl<'a> Watch<'a> {
@@ -197,12 +206,13 @@ impl<'a> Watch<'a> {
             is_standby_missed: false,
             guarded: None,
             is_bypassed: false,
+            needs_tracking: Arc::default(),
         }
     }
 
     /// Keeps the rules repaired until the sidecar exits. `sender` must be the sending half of `events`.
     pub fn run(&mut self, sender: &Sender<Event>, events: &Receiver<Event>) {
-        let mut monitor = Monitor::start(&self.plan.table, sender.clone());
+        let mut monitor = Monitor::start(&self.plan.table, sender.clone(), self.needs_tracking.clone());
         let mut cgroup_number = None;
         // A sidecar that starts accepts no connections yet, so nothing is installed for it. A successor accepts those of its
         // predecessor, whose guard may have missed a loss.
@@ -226,7 +236,7 @@ impl<'a> Watch<'a> {
                     }
                 }
                 None if !monitor.is_running() => {
-                    monitor = Monitor::start(&self.plan.table, sender.clone());
+                    monitor = Monitor::start(&self.plan.table, sender.clone(), self.needs_tracking.clone());
                 }
                 None => {}
             }
@@ -293,7 +303,9 @@ impl<'a> Watch<'a> {
         }
         self.last_failure = failure;
         self.guarded = Some(wanted);
-        let standby = self.standby.follow(&self.plan);
+        let exempts = !self.needs_tracking.load(Relaxed) && !tracking::is_needed();
+        self.needs_tracking.fetch_or(!exempts, Relaxed);
+        let standby = self.standby.follow(&self.plan, exempts);
         if let (Err(error), false) = (&standby, self.is_standby_missed) {
             // More lines would repeat the rules.
             let reason = error.to_string();
