@@ -97,10 +97,5 @@ pub(super) fn uses_tls(raw: Option<Located<bool>>, has_tls: bool, problems: &mut
 const AUTH_CLIENTS_EXPECTED: &str = "\"yes\", \"no\" or \"optional\"";
 
 fn auth_clients(text: &str) -> Result<AuthClients, String> {
-    match text {
-        "yes" => Ok(AuthClients::Yes),
-        "no" => Ok(AuthClients::No),
-        "optional" => Ok(AuthClients::Optional),
-        _ => Err(format!("expected {AUTH_CLIENTS_EXPECTED}")),
-    }
+    AuthClients::named(text).ok_or_else(|| format!("expected {AUTH_CLIENTS_EXPECTED}"))
 }

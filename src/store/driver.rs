@@ -4,7 +4,7 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use segue_base::tls::Keys;
+use segue_base::tls::{AuthClients, Keys};
 use segue_config::{Credentials, StoreAddress};
 use segue_core::{Capabilities, Content, Held, PeerName, StreamPosition};
 use serde::{Deserialize, Serialize};
@@ -117,6 +117,12 @@ pub trait Probe: Send + Sync + 'static {
     /// for an ordinary server.
     async fn monitored(&self, _options: &ConnectOptions) -> Vec<StoreAddress> {
         Vec::new()
+    }
+
+    /// Queries whether a server's TLS clients need a certificate. They do unless it reports otherwise.
+    #[doc(hidden)]
+    async fn auth_clients(&self, _options: &ConnectOptions) -> AuthClients {
+        AuthClients::Yes
     }
 
     /// Queries whether a server is a master.

@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::{
     self, ClientConfig, RootCertStore, ServerConfig,
     client::WebPkiServerVerifier,
@@ -27,7 +28,7 @@ pub use crate::legacy::keys::*;
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
 /// The PEM files of an endpoint that acts as both TLS server and client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Files {
     /// The certificate, followed by its chain. It is presented to dialers, and to servers that request a client certificate.
     pub certificate: PathBuf,
@@ -37,15 +38,36 @@ pub struct Files {
 }
 
 /// Whether dialers must present a client certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum AuthClients {
+    #[default]
     Yes,
     No,
     /// Accepts dialers without a certificate, but verifies a certificate that is sent.
     Optional,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl AuthClients {
+    /// Returns the value as it is spelled in a config file.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Yes => "yes",
+            Self::No => "no",
+            Self::Optional => "optional",
+        }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn named(label: &str) -> Option<Self> {
+        [Self::Yes, Self::No, Self::Optional].into_iter().find(|value| value.label() == label)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TlsOptions {
     pub files: Files,
     pub auth_clients: AuthClients,

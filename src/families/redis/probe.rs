@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use redis::{FromRedisValue, RedisError, RedisResult, Value, from_redis_value};
-use segue_base::net::transparent;
+use segue_base::{net::transparent, tls::AuthClients};
 use segue_config::StoreAddress;
 use segue_core::{Capabilities, Capability, Content, Fact, Held, Reply, Untold};
 use segue_store::{
@@ -179,6 +179,10 @@ impl Probe for RedisProbe {
         (0..info.number("sentinel_masters")).map_while(address).collect()
     }
 
+    async fn auth_clients(&self, options: &ConnectOptions) -> AuthClients {
+        auth_clients(options).await.unwrap_or_default()
+    }
+
     async fn is_master(&self, options: &ConnectOptions) -> Result<bool, DriverError> {
         Ok(replication(options).await?.is_master())
     }
@@ -239,6 +243,11 @@ impl Probe for RedisProbe {
 /// Connect timeout for checking whether a port is in use. A timeout counts as free, because a firewall may drop the connection
 /// attempt.
 const PORT_TIME_MAX: Duration = Duration::from_secs(1);
+
+pub async fn auth_clients(options: &ConnectOptions) -> Option<AuthClients> {
+    options.keys.as_ref()?;
+    AuthClients::named(&Connection::open(options).await.ok()?.setting("tls-auth-clients").await.ok()??)
+}
 
 async fn replication(options: &ConnectOptions) -> Result<Info, DriverError> {
     within(options.limit, pool::info(options, "replication")).await.map_err(not_yet(options))

@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use segue_base::tls::AuthClients;
 use segue_config::{Secret, StoreAddress};
 use segue_hosts::{
     command::{run, tool},
@@ -103,6 +104,8 @@ pub struct Server {
     pub manager_password: Option<String>,
     /// The names and contents of the server's TLS files, to be copied for the sidecar.
     pub tls_files: Vec<(String, String)>,
+    #[serde(default)]
+    pub auth_clients: AuthClients,
     /// An IP address at which the server is reachable from its own host.
     #[serde(default)]
     pub local_ip: Option<IpAddr>,

@@ -74,7 +74,12 @@ fn check_single(hosts: &[Named], servers: &[&Server]) -> Result<(), Error> {
 fn node_of(Named { id, address, .. }: &Named, server: &Server) -> Result<Node, Error> {
     let store = StoreAddress::from_parts(address, &server.port.to_string())
         .ok_or_else(|| Error::failed(format_args!("{address} is not a host name or address")))?;
-    Ok(Node { id: id.clone(), address: store, description: server.description.clone() })
+    Ok(Node {
+        id: id.clone(),
+        address: store,
+        description: server.description.clone(),
+        auth_clients: server.auth_clients,
+    })
 }
 
 /// Returns the IP addresses that `name` resolves to on the cluster's hosts. The operator's machine may resolve it differently, or

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use segue_base::tls::Keys;
+use segue_base::tls::{AuthClients, Keys};
 use segue_config::{Credentials, StoreAddress, mesh::MEMBERS_MAX};
 use segue_store::{
     driver::{ConnectOptions, DriverError, Probe, StoreDescription},
@@ -25,6 +25,7 @@ pub struct Node {
     pub id: String,
     pub address: StoreAddress,
     pub description: StoreDescription,
+    pub auth_clients: AuthClients,
 }
 
 impl Node {
@@ -125,7 +126,11 @@ pub async fn find(
             )));
         }
     }
-    Ok(named(found.into_values().collect()))
+    let mut nodes = named(found.into_values().collect());
+    for node in &mut nodes {
+        node.auth_clients = probe.auth_clients(&options(node.address.clone(), credentials, keys)).await;
+    }
+    Ok(nodes)
 }
 
 /// Checks that TLS options were given if and only if the server uses TLS to connect to its peers. Sidecars must use the same port
@@ -168,7 +173,12 @@ fn unreachable(error: &DriverError, named_by: Option<StoreAddress>) -> Error {
 /// Names the servers `n1`, `n2` and so on, in address order.
 fn named(mut stores: Vec<(StoreAddress, StoreDescription)>) -> Vec<Node> {
     stores.sort_by_key(|(address, _)| (address.socket_addr(), address.clone()));
-    let node = |(at, (address, description))| Node { id: format!("n{at}"), address, description };
+    let node = |(at, (address, description))| Node {
+        id: format!("n{at}"),
+        address,
+        description,
+        auth_clients: AuthClients::Yes,
+    };
     (1..).zip(stores).map(node).collect()
 }
 

@@ -6,6 +6,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _},
 };
 
+use segue_base::tls::AuthClients;
 use segue_config::{
     StoreAddress,
     admin::TOKEN_FILE,
@@ -178,6 +179,7 @@ pub struct Content<'a> {
     pub way: &'a Way,
     /// Whether the servers use TLS between each other.
     pub uses_tls: bool,
+    pub auth_clients: AuthClients,
     pub has_login: bool,
     pub username: Option<&'a str>,
     /// The name of the file that holds the managers' (Sentinels') password, if they have one.
@@ -239,6 +241,13 @@ impl Content<'_> {
             if self.uses_tls {
                 writeln!(text, "\n# Shown to the servers, and to check theirs.\n[tls]")?;
                 write_files(text, [tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE])?;
+                if self.auth_clients != AuthClients::Yes {
+                    writeln!(
+                        text,
+                        "# As on the server.\nauth_clients = {}",
+                        quoted(self.auth_clients.label())
+                    )?;
+                }
             }
         }
         writeln!(text, "\n[mesh]\nlisten = {}", quoted(&own.listen(own.ports.mesh)))?;

@@ -406,6 +406,7 @@ impl Plan {
             members: &self.members,
             way: &self.way,
             uses_tls: self.access.keys.is_some() || self.access.has_own_keys,
+            auth_clients: planned.map(|planned| planned.node.auth_clients).unwrap_or_default(),
             has_login: self.access.credentials.is_some(),
             username: self.access.credentials.as_ref().and_then(|login| login.username.as_deref()),
             manager_password_file: self.access.manager_password.as_ref().map(|_| MANAGER_PASSWORD_FILE),

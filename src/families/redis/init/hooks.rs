@@ -56,7 +56,12 @@ mod tests {
         let mut description = description("a", &[]);
         description.program = Some(program.into());
         description.config_file = (!config.is_empty()).then(|| config.into());
-        Node { id: "n1".to_owned(), address: "10.0.0.1:6379".parse().unwrap(), description }
+        Node {
+            auth_clients: Default::default(),
+            id: "n1".to_owned(),
+            address: "10.0.0.1:6379".parse().unwrap(),
+            description,
+        }
     }
 
     #[test]

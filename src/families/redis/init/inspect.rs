@@ -20,6 +20,7 @@ use crate::{
     describe::describe,
     files::ConfigFiles,
     node::{PRODUCTS, is_sentinel, watched},
+    probe::auth_clients,
 };
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -193,6 +194,7 @@ async fn log_in(
                     login,
                     manager_password: sentinel_password(sentinels, port),
                     tls_files,
+                    auth_clients: auth_clients(&options).await.unwrap_or_default(),
                     local_ip: Some(address.ip()),
                     others,
                 })));
