@@ -60,6 +60,7 @@ pub struct StepRun<'a> {
     pub stopped_run: Option<String>,
     /// Set once the restarted server's settings have been restored.
     has_settings: bool,
+    is_settled: bool,
     /// When the server stopped answering, or when it was last restarted because of that.
     pub silent_since: Option<Instant>,
     /// When the server that is to be stopped was first seen without its link.
@@ -81,6 +82,7 @@ impl<'a> StepRun<'a> {
             stop_prepared: false,
             stopped_run: None,
             has_settings: false,
+            is_settled: false,
             silent_since: None,
             unlinked_since: None,
             failover_requests: 0,
@@ -133,6 +135,7 @@ impl Agent {
             other => other,
         })?;
         let own = self.check_started(context, run).await?;
+        self.settle_host(context, run).await?;
         self.check_replica(context, &own).await?;
         let generation = self.target_generation(&context.transaction);
         self.check_release(context, &own, generation)?;
@@ -157,6 +160,23 @@ impl Agent {
                 Ok(())
             }
         }
+    }
+
+    /// Has the host do what it has put off until the server runs again, which includes restarting its managers.
+    async fn settle_host(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        if run.is_settled || context.upgrade.host.is_none() {
+            return Ok(());
+        }
+        // Another manager may have failed while the server was loading. It gets some time to return first.
+        let is_recent = self.hook_ended_at().is_some_and(|at| self.clock.since(at) < MANAGER_TIME_MAX);
+        if let Some(why) =
+            context.driver.managers().needed().filter(|_| is_recent && self.is_early(run.action, context))
+        {
+            return Err(StepError::waits(Code::GateManager, why));
+        }
+        self.run_task(Task::Settle, self.target_generation(&context.transaction), context, run).await?;
+        run.is_settled = true;
+        Ok(())
     }
 
     /// Waits until this node's server is connected to the agreed master and has caught up with it.

@@ -24,14 +24,27 @@ pub fn gid(group: &str) -> Result<u32, String> {
 /// Returns the name of a user, or `uid 1000` if it has none.
 #[must_use]
 pub fn user_name(uid: u32) -> String {
-    let number = uid.to_string();
-    let users = fs::read_to_string(USERS).unwrap_or_default();
-    let name = users.lines().find_map(|line| {
+    name(USERS, uid).unwrap_or_else(|| format!("uid {uid}"))
+}
+
+/// Returns the name of a user, or its ID if it has none.
+#[must_use]
+pub fn user_or_id(uid: u32) -> String {
+    name(USERS, uid).unwrap_or_else(|| uid.to_string())
+}
+
+/// Returns the name of a group, or its ID if it has none.
+#[must_use]
+pub fn group_or_id(gid: u32) -> String {
+    name(GROUPS, gid).unwrap_or_else(|| gid.to_string())
+}
+
+fn name(file: &str, id: u32) -> Option<String> {
+    fs::read_to_string(file).ok()?.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
-        (fields.nth(1)? == number).then(|| name.to_owned())
-    });
-    name.unwrap_or_else(|| format!("uid {uid}"))
+        (fields.nth(1)?.parse() == Ok(id)).then(|| name.to_owned())
+    })
 }
 
 /// Resolves a name or numeric ID using `/etc/passwd` or `/etc/group`. In both files, a line starts with `name:password:id`.

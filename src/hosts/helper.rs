@@ -75,6 +75,8 @@ pub enum Task {
     SetAside,
     Install,
     Start,
+    /// Completes what was put off until the server runs again, such as the restart of its Sentinels.
+    Settle,
     /// Writes the role in [`Request::master`] to the config files, if the running server has that role.
     WriteRole,
     /// Makes the config files of a running master start it as a replica of [`Request::master`].

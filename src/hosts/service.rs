@@ -100,6 +100,7 @@ impl Service {
     /// systemd rejects the request, or the process can't be signaled.
     pub fn request_stop(&self, process: Option<Process>) -> Result<()> {
         match &self.unit {
+            Some(unit) if unit.staged().is_some() => unit.control(&["stop", "--no-block"]),
             Some(unit) => unit.relax(&[]).and_then(|()| unit.control(&["stop", "--no-block"])),
             None => process.map_or(Ok(()), Process::terminate),
         }

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result};
 use segue_base::atomic_file;
 
-use super::{Packages, ROOT, create, create_public};
+use super::{Packages, ROOT, create, create_public, library_path};
 use crate::command::{run, tool};
 
 /// The directory for persistent copies of unpacked server packages, one subdirectory each. Unlike the download cache, it is kept
@@ -40,6 +40,14 @@ impl Copied {
     #[must_use]
     pub fn root(&self) -> PathBuf {
         self.copy.join(ROOT)
+    }
+
+    /// Returns the `LD_LIBRARY_PATH` for the copy's binaries, or `None` if it has no libraries.
+    #[must_use]
+    pub fn library_path(&self) -> Option<String> {
+        let path = library_path(&self.root());
+        let mut files = path.split(':').flat_map(fs::read_dir).flatten().flatten();
+        files.any(|file| file.file_name().to_string_lossy().contains(".so")).then(|| path.clone())
     }
 
     /// Reads the package names and version from the manifest of the unpacked package directory that contains this file.

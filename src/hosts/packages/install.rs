@@ -168,7 +168,8 @@ fn dnf_command(verb: &str, files: &[PathBuf]) -> Result<Command> {
 }
 
 fn offline(mut command: Command) -> Command {
-    command.env(OFFLINE, "1");
+    // needrestart would restart the server whose binary has just been replaced.
+    command.env(OFFLINE, "1").env("NEEDRESTART_SUSPEND", "1");
     command
 }
 

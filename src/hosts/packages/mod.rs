@@ -149,6 +149,12 @@ impl Packages {
         self.directory().join(ROOT)
     }
 
+    /// Returns the fetched packages' own version of an installed file, if they ship one.
+    #[must_use]
+    pub fn shipped(&self, installed: &Path) -> Option<PathBuf> {
+        Some(self.root().join(installed.strip_prefix("/").ok()?)).filter(|file| file.exists())
+    }
+
     /// Returns the systemd services that the fetched packages ship, excluding template units.
     #[must_use]
     pub fn units(&self) -> Vec<Unit> {

@@ -1,7 +1,23 @@
 //! Inspects and controls a server's systemd unit.
+//!
+//! | module | contents |
+//! |---|---|
+//! | this file | properties, commands and drop-ins |
+//! | `dependents` | the units that stop with it |
+//! | `staging` | changes its binary without a reload |
+//! | `crossing`, `old_socket` | move a server to another unit, and keep its old name and socket working |
+//! | `sandbox` | runs a trial under its restrictions |
+
+mod crossing;
+mod dependents;
+mod old_socket;
+mod sandbox;
+mod staging;
 
 use std::{
     fs,
+    io::{self, Write},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -12,9 +28,13 @@ use serde::{Deserialize, Serialize};
 use crate::{
     account::Account,
     command::{run, tail, tool},
-    packages::{copies::Copied, library_path},
+    packages::copies::Copied,
     process::Process,
 };
+pub use crossing::Crossing;
+pub use dependents::running_services;
+pub use old_socket::Socket;
+pub use sandbox::Sandboxed;
 
 const PERSISTENT: &str = "/etc/systemd/system";
 const RUNTIME: &str = "/run/systemd/system";
@@ -23,6 +43,7 @@ const RUNTIME: &str = "/run/systemd/system";
 const RELEASE: &str = "zz-release.conf";
 /// The temporary drop-in that exists only while Segue is stopping or starting the unit.
 const TRANSIENT: &str = "zzz-segue.conf";
+const NO_TIMEOUTS: &str = "[Service]\nTimeoutStartSec=infinity\nTimeoutStopSec=infinity\n";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unit(pub String);
@@ -76,9 +97,9 @@ pub fn selected_programs() -> Vec<PathBuf> {
         .collect()
 }
 
-fn parse_services(shown: &str) -> Vec<Loaded> {
+fn parse_services(blocks: &str) -> Vec<Loaded> {
     let parse = |block: &str| {
-        let property = |name: &str| block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        let property = |name: &str| shown(block, name);
         let is_running = !matches!(property("ActiveState")?, "inactive" | "failed");
         Some(Loaded {
             unit: Unit(property("Id")?.to_owned()),
@@ -86,7 +107,7 @@ fn parse_services(shown: &str) -> Vec<Loaded> {
             is_in_use: is_running || property("UnitFileState") == Some("enabled"),
         })
     };
-    shown.split("\n\n").filter_map(parse).collect()
+    blocks.split("\n\n").filter_map(parse).collect()
 }
 
 /// Extracts the argument list from an `ExecStart` value printed by `systemctl show`.
@@ -119,12 +140,14 @@ impl Unit {
         systemctl(&[command, &["--", &self.0]].concat()).map(drop)
     }
 
-    /// Returns whether the unit is neither running nor masked.
+    /// Returns whether the unit could start a server, and hasn't.
     ///
     /// # Errors
     /// systemd can't be queried.
     pub fn is_idle(&self) -> Result<bool> {
-        Ok(self.property("MainPID")? == "0" && self.property("LoadState")? != "masked")
+        Ok(self.property("MainPID")? == "0"
+            && self.property("LoadState")? != "masked"
+            && !self.is_placeholder())
     }
 
     /// Returns the unit's command line split into arguments, with variables unexpanded.
@@ -155,12 +178,14 @@ impl Unit {
             .is_ok_and(|path| path.starts_with("/usr/lib/") || path.starts_with("/lib/"))
     }
 
-    /// Returns the drop-ins under `/etc` that apply specifically to this unit or its template.
+    /// Returns the operator's drop-ins under `/etc` that apply specifically to this unit or its template.
     #[must_use]
     pub fn drop_ins(&self) -> Vec<PathBuf> {
         let paths = self.property("DropInPaths").unwrap_or_default();
         let is_own = |path: &&str| path.starts_with("/etc/") && !path.contains("/service.d/");
-        paths.split(' ').filter(is_own).map(PathBuf::from).collect()
+        let is_segues =
+            |path: &PathBuf| crossing::DROP_INS.iter().chain([&RELEASE]).any(|name| path.ends_with(name));
+        paths.split(' ').filter(is_own).map(PathBuf::from).filter(|path| !is_segues(path)).collect()
     }
 
     /// Returns the last lines that the unit's processes have logged.
@@ -178,17 +203,33 @@ impl Unit {
     /// # Errors
     /// The drop-in can't be written.
     pub fn set_program(&self, program: &Path) -> Result<()> {
+        if self.staged().as_deref() == Some(program) {
+            return self.flip();
+        }
+        self.unstage()?;
+        self.drop_in(PERSISTENT, RELEASE, self.release_drop_in(program)?.as_ref())
+    }
+
+    /// Returns `None` if the unit starts `program` by itself.
+    fn release_drop_in(&self, program: &Path) -> Result<Option<String>> {
         let Start { prefixes, program: own, arguments } = self.start(&[RELEASE, TRANSIENT])?;
+        if Path::new(&own) == program {
+            return Ok(None);
+        }
         let mut text =
             format!("[Service]\nExecStart=\nExecStart=\"{prefixes}{}\" {arguments}\n", escaped(program));
+        if let Some(libraries) = libraries_of(program) {
+            text += &format!("Environment=\"LD_LIBRARY_PATH={}\"\n", escaped(libraries.as_ref()));
+        }
+        Ok(Some(text + &self.permission_to_run(program)?))
+    }
+
+    fn permission_to_run(&self, program: &Path) -> Result<String> {
+        if self.property("NoExecPaths")?.is_empty() {
+            return Ok(String::new());
+        }
         let root = Copied::at(program).map(|copied| copied.root());
-        if let Some(root) = &root {
-            text += &format!("Environment=\"LD_LIBRARY_PATH={}\"\n", escaped(library_path(root).as_ref()));
-        }
-        if !self.property("NoExecPaths")?.is_empty() {
-            text += &format!("ExecPaths=\"{}\"\n", escaped(root.as_deref().unwrap_or(program)));
-        }
-        self.drop_in(PERSISTENT, RELEASE, (Path::new(&own) != program).then_some(&text))
+        Ok(format!("ExecPaths=\"{}\"\n", escaped(root.as_deref().unwrap_or(program))))
     }
 
     /// Lets a sandboxed unit write to a directory.
@@ -216,7 +257,11 @@ impl Unit {
     /// # Errors
     /// The drop-in can't be written.
     pub fn relax(&self, more: &[&str]) -> Result<()> {
-        let mut text = "[Service]\nTimeoutStartSec=infinity\nTimeoutStopSec=infinity\n".to_owned();
+        if self.is_flipped() {
+            return self.set_staged_arguments(more);
+        }
+        self.unstage()?;
+        let mut text = NO_TIMEOUTS.to_owned();
         if !more.is_empty() {
             let Start { prefixes, program, arguments } = self.start(&[TRANSIENT])?;
             text +=
@@ -225,12 +270,13 @@ impl Unit {
         self.drop_in(RUNTIME, TRANSIENT, Some(&text))
     }
 
-    /// Removes the temporary drop-in written by [`Self::relax`].
+    /// Removes the temporary drop-in written by [`Self::relax`] or [`Self::stage`].
     ///
     /// # Errors
     /// The drop-in can't be removed.
     pub fn restore(&self) -> Result<()> {
-        self.drop_in(RUNTIME, TRANSIENT, None)
+        self.drop_in(RUNTIME, TRANSIENT, None)?;
+        self.forget_staging()
     }
 
     fn start(&self, without: &[&str]) -> Result<Start> {
@@ -240,19 +286,52 @@ impl Unit {
 
     /// Writes a drop-in, or removes it if `text` is `None`. Reloads systemd if anything changed.
     fn drop_in(&self, root: &str, name: &str, text: Option<&String>) -> Result<()> {
-        let directory = Path::new(root).join(format!("{}.d", self.0));
-        let file = directory.join(name);
         let is_loaded = self.property("NeedDaemonReload")? == "no";
-        if fs::read_to_string(&file).ok().as_ref() == text && is_loaded {
+        if fs::read_to_string(self.file(root, name)).ok().as_ref() == text && is_loaded {
             return Ok(());
         }
-        match text {
-            Some(text) => fs::create_dir_all(&directory).and_then(|()| fs::write(&file, text)),
-            None => atomic_file::remove(&file).map(|()| drop(fs::remove_dir(&directory))),
-        }
-        .with_context(|| format!("cannot write {}", file.display()))?;
-        systemctl(&["daemon-reload"]).map(drop)
+        self.put(root, name, text.map(String::as_str))?;
+        reload()
     }
+
+    /// Writes or removes a file in the unit's drop-in directory, without a reload.
+    fn put(&self, root: &str, name: &str, text: Option<&str>) -> Result<()> {
+        let file = self.file(root, name);
+        match text {
+            Some(text) => write_public(&file, text),
+            None => atomic_file::remove(&file).map(|()| drop(file.parent().map(fs::remove_dir))),
+        }
+        .with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    fn file(&self, root: &str, name: &str) -> PathBuf {
+        Path::new(root).join(format!("{}.d", self.0)).join(name)
+    }
+}
+
+fn reload() -> Result<()> {
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+/// Replaces a file that everybody may read, so that a power cut leaves either version.
+fn write_public(file: &Path, text: &str) -> io::Result<()> {
+    let directory = file.parent().unwrap_or(Path::new("/"));
+    fs::create_dir_all(directory)?;
+    let mut new = tempfile::NamedTempFile::new_in(directory)?;
+    new.write_all(text.as_bytes())?;
+    new.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
+    new.as_file().sync_all()?;
+    new.persist(file)?;
+    fs::File::open(directory)?.sync_all()
+}
+
+fn libraries_of(program: &Path) -> Option<String> {
+    Copied::at(program)?.library_path()
+}
+
+/// Returns a property from one unit's part of the output of `systemctl show`.
+fn shown<'a>(block: &'a str, name: &str) -> Option<&'a str> {
+    block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Escapes a path for use inside double quotes in a unit file.

@@ -135,7 +135,7 @@ pub fn remove(
         progress(Event::Step(format!("{id}: removed")));
         if shell.run(&format!("test -e {COPIES}"))?.code == 0 {
             progress(Event::Warning(format!(
-                "{id}: {COPIES} stays, because a server starts from it until the others on its host have the same release"
+                "{id}: {COPIES} stays, because a server runs from it; delete it once all servers there have the same release, and have restarted"
             )));
         }
         Ok(is_packaged.then(|| id.to_owned()))

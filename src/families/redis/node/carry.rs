@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, os::unix::ffi::OsStrExt, path::PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_hosts::helper::Reporter;
+use segue_hosts::{helper::Reporter, service::Service};
 use segue_redis::releases::{StoreVersion, settings::lacks_option};
 use segue_store::upkeep::Settings;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use super::{
     Node,
     builds::Build,
     server::{Running, ServerFiles},
-    trial::{Refusal, trial},
+    trial::{Refusal, trial, trial_in_sandbox},
 };
 use crate::{
     acl,
@@ -150,6 +150,7 @@ impl Node<'_> {
                     problems.join(", ")
                 );
             }
+            self.check_sandbox(running, current, (target, &edited), &given).await?;
             let hooks = &self.upgrade.hooks;
             // A hook may load further modules.
             changes.loaded = hooks.start.is_built_in().then(|| loaded_modules(&edited, &given));
@@ -173,6 +174,39 @@ impl Node<'_> {
             return Ok(changes);
         }
         bail!("{} refuses more than {TRIALS_MAX} options of {}", target.name(), server.config.display())
+    }
+
+    /// Fails if the restrictions of the server's unit keep `target` from starting with its `files`. The `current` build is the
+    /// control, because a trial can't imitate every unit.
+    async fn check_sandbox(
+        &self,
+        running: &Running,
+        current: &Build,
+        (target, files): (&Build, &ServerFiles),
+        given: &[Vec<Word>],
+    ) -> Result<()> {
+        let Service { unit: Some(unit), account, .. } = &running.server.service else { return Ok(()) };
+        if target.is_run_by(&running.info)
+            || !self.switches_build()
+            || is_ignored("sandbox", &self.upgrade.ignore_settings)
+        {
+            return Ok(());
+        }
+        let Err(why) = trial_in_sandbox(target, files, given, (unit, account), self.reporter).await else {
+            return Ok(());
+        };
+        ensure!(
+            trial_in_sandbox(current, &running.files, given, (unit, account), self.reporter).await.is_err(),
+            "{} does not start in the sandbox of {}: {why:#}; relax that unit, or add \"sandbox\" to ignore_settings in [upgrade]",
+            target.name(),
+            unit.0
+        );
+        self.reporter.note(format!(
+            "{} could only be tried outside the sandbox of {}",
+            target.name(),
+            unit.0
+        ));
+        Ok(())
     }
 }
 

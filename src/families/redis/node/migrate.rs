@@ -15,7 +15,7 @@ use anyhow::{Context, Result};
 use segue_hosts::{
     account::Account,
     helper::Reporter,
-    systemd::{Unit, systemctl},
+    systemd::{Crossing, Unit},
 };
 
 use super::{
@@ -67,7 +67,7 @@ pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let Some(Unit(unit)) = unit_to_leave(server, build) else { return };
     reporter.note(format!(
         "{unit} is replaced by {}, with the user {to} and {}; paths in /var/lib/{from}, /var/log/{from} and /run/{from} move likewise, \
-         so adapt your backups and any clients of a Unix socket",
+         so adapt your backups; the old unit's name and any Unix socket keep working",
         renamed(unit, to),
         moved(&server.config, from, to).display()
     ));
@@ -100,15 +100,34 @@ pub fn release_units(held: &[Unit]) -> Result<()> {
     Ok(())
 }
 
-/// Copies a stopped server's systemd drop-ins and config files to the paths that the product of `build` uses, and returns the
-/// server's updated description. Returns `None` if no migration is needed.
-pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
-    let Some(old_unit) = unit_to_leave(server, build) else { return Ok(None) };
-    let from = &server.product;
-    let to = &build.product;
-    let old = &server.service.account;
+/// Returns the unit to which `build` moves the server, if any.
+pub fn destination(server: &Server, build: &Build) -> Option<Unit> {
+    unit_to_leave(server, build).map(|unit| Unit(renamed(&unit.0, &build.product)))
+}
+
+/// Describes the move of a server to the unit `destination` of the product `to`.
+pub fn crossing(server: &Server, destination: &Unit, to: &str) -> Result<Crossing> {
+    let origin = server.service.unit.as_ref().context("the server has no unit")?;
+    let socket = server.socket.clone().map(|socket| {
+        let path = moved(&socket.path, &server.product, to);
+        (socket, path)
+    });
+    Crossing::new(origin, destination, socket)
+}
+
+/// Sets up the unit `destination` of the product `to` like the server's present one. The server may still be running.
+pub fn open(server: &Server, crossing: &Crossing, destination: &Unit, to: &str) -> Result<()> {
+    let origin = server.service.unit.as_ref().context("the server has no unit")?;
+    copy_drop_ins(origin, &server.product, to)?;
+    crossing.open(origin)?;
+    if moved(&server.dir, &server.product, to) == server.dir && server.dir != Path::new("/") {
+        destination.allow_writes(&server.dir)?;
+    }
+    Ok(())
+}
+
+fn copy_drop_ins(old_unit: &Unit, from: &str, to: &str) -> Result<()> {
     let place = |path: &Path| moved(path, from, to);
-    let unit = Unit(renamed(&old_unit.0, to));
     for file in old_unit.drop_ins() {
         let word = |word: &str| match word.find('/') {
             Some(at) if word[at..].starts_with("/usr/bin/") => word.replace(from, to),
@@ -130,9 +149,13 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
         fs::write(&copy, text)?;
         fs::set_permissions(&copy, fs::metadata(&file)?.permissions())?;
     }
-    // An earlier move has masked it.
-    unit.control(&["unmask", "--no-reload"])?;
-    systemctl(&["daemon-reload"])?;
+    Ok(())
+}
+
+/// Copies a stopped server's config files to the paths of the product `to`, and returns its description under `unit`.
+pub fn copy_config(server: &Server, unit: Unit, to: &str) -> Result<Server> {
+    let old = &server.service.account;
+    let place = |path: &Path| moved(path, &server.product, to);
     let new = unit.account()?;
 
     let mut files = server.read()?;
@@ -166,32 +189,24 @@ pub fn copy_config(server: &Server, build: &Build) -> Result<Option<Server>> {
         }
     }
     let mut moved = server.clone();
-    (moved.service.unit, moved.service.account, moved.product) = (Some(unit), new, to.clone());
+    (moved.service.unit, moved.service.account, moved.product) = (Some(unit), new, to.to_owned());
     (moved.config, moved.cwd, moved.dir) = (place(&server.config), place(&server.cwd), place(&server.dir));
-    moved.starts_at_boot = old_unit.property("UnitFileState")? == "enabled";
+    moved.socket = None;
     moved.log = server.log.as_deref().map(place);
     moved.named =
         named.into_iter().chain([server.config.clone()]).filter(|file| place(file) == *file).collect();
-    Ok(Some(moved))
+    Ok(moved)
 }
 
-/// Completes a server's migration to another product's unit, user and paths. `left` describes the server before the migration,
-/// and `server` after it. This moves the data files, changes the owner of files that stay in place, and enables the new unit at
-/// boot. Neither unit can start while the files are moving, and the old one stays masked because it would start without its data.
-pub fn take_over(
-    left: &Server,
-    server: &Server,
-    data: Option<&DataFiles>,
-    reporter: &Reporter,
-) -> Result<()> {
+/// Moves a server's data files to another product's paths, and changes the owner of files that stay in place. `left` describes the
+/// server before the migration, and `server` after it. Neither unit can start while the files are moving.
+pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Result<()> {
     let old = &left.service.account;
     let new = &server.service.account;
     let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
-    let old_state = old_unit.property("UnitFileState")?;
-    if old_state != "masked" {
-        old_unit.control(&["disable", "--no-reload"])?;
-        old_unit.control(&["mask"])?;
-    }
+    old_unit.hold()?;
+    // A boot may have started it again.
+    old_unit.control(&["stop"])?;
     for dir in [Some(&*server.dir), server.log.as_deref().and_then(Path::parent)].into_iter().flatten() {
         create_dir(dir, &server.product, new)?;
     }
@@ -212,18 +227,7 @@ pub fn take_over(
     let is_in_place = left.dir == server.dir && data.is_some();
     let stayed = server.named.iter().map(PathBuf::as_path).chain(is_in_place.then_some(&*server.dir));
     stayed.flat_map(Path::ancestors).try_for_each(|path| give(path, old, new))?;
-    if is_in_place {
-        unit.allow_writes(&server.dir)?;
-    }
-    if server.starts_at_boot || old_state == "enabled" {
-        // Both units may claim the same alias.
-        unit.control(&["enable", "--force"])?;
-    }
-    let Unit(name) = old_unit;
-    reporter.note(format!(
-        "{name} is masked, so that it can't start without its files; systemctl unmask {name} undoes that"
-    ));
-    Ok(())
+    unit.release()
 }
 
 /// Creates a directory owned by the product's user, if it doesn't exist yet.

@@ -50,6 +50,7 @@ use segue_hosts::{
     helper::{ROOT_STATE_DIR, Reporter, Request, Task},
     process::{available_bytes, is_listened_on},
     properties::Properties,
+    systemd::Unit,
 };
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
@@ -115,6 +116,7 @@ pub async fn run(
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
         Task::Start => node.start().await,
+        Task::Settle => node.settle().await,
         Task::WriteRole => {
             node.observe().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
         }
@@ -222,6 +224,11 @@ impl Node<'_> {
         Installer { record_file: &self.record_file, reporter: self.reporter, selects_server }
     }
 
+    /// Returns whether Segue both installs a build and starts it, rather than the operator's hooks.
+    fn switches_build(&self) -> bool {
+        self.upgrade.hooks.install.is_built_in() && self.upgrade.hooks.start.is_built_in()
+    }
+
     /// Returns whether the server will restart as a master, and so can't recover its data from another node.
     const fn has_only_copy(&self, record: &Record) -> bool {
         self.request.master.is_none() && !record.is_of_cluster
@@ -300,31 +307,33 @@ impl Node<'_> {
             record.servers.splice(1.., self.sentinels(&running, !record.neighbours.is_empty()).await);
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
-        record.servers[0].update(running.server);
-        record.is_prepared = true;
+        record.servers[0].update(running.server.clone());
         self.save(&record)?;
-        // Clients wait from the stop on, so everything that can precede it does.
-        if self.has_only_copy(&record)
-            && self.upgrade.hooks.install.is_built_in()
-            && self.upgrade.hooks.start.is_built_in()
-        {
-            self.provide_build(&mut record)?;
+        if self.switches_build() {
+            self.provide_early(&mut record, &running)?;
         }
-        Ok(())
+        if !self.upgrade.hooks.stop.is_built_in() {
+            self.installer().note_dependents(&mut record, 0)?;
+        }
+        record.is_prepared = true;
+        self.save(&record)
     }
 
     /// Chooses the next build, and checks that it starts.
     async fn plan_target(&self, record: &mut Record, running: &Running) -> Result<()> {
-        let known = [&record.old, &record.new].into_iter().find(|side| side.build.is_run_by(&running.info));
-        let current = match known {
-            Some(side) => side.build.clone(),
-            None => builds::running(&self.host.kind, running)?,
-        };
+        let current = self.current_build(record, running)?;
         self.choose_target(record, &current)?;
         if !record.target(self.request).build.is_run_by(&running.info) {
             self.plan_changes(record, running, &current).await?;
         }
         Ok(())
+    }
+
+    fn current_build(&self, record: &Record, running: &Running) -> Result<Build> {
+        match [&record.old, &record.new].into_iter().find(|side| side.build.is_run_by(&running.info)) {
+            Some(side) => Ok(side.build.clone()),
+            None => builds::running(&self.host.kind, running),
+        }
     }
 
     /// Computes and records the config edits that give the target build the running server's settings, users and modules.
@@ -451,9 +460,30 @@ impl Node<'_> {
         self.check_down()?;
         let mut record = self.record().await?;
         self.installer().complete_move(&mut record)?;
-        self.provide_build(&mut record)?;
         let build = record.target(self.request).build.clone();
-        self.installer().switch_to(&mut record, &build).await
+        if !Installer::is_staged(&record, &build)? {
+            self.provide_late(&mut record)?;
+        }
+        if record.servers.len() > 1 {
+            record.awaits_sentinels = true;
+            self.save(&record)?;
+        }
+        self.installer().switch(&mut record, 0, &build)
+    }
+
+    async fn settle(&self) -> Result<()> {
+        let Some(mut record) = self.stored_record()? else { return Ok(()) };
+        let installer = self.installer();
+        installer.complete_move(&mut record)?;
+        installer.settle(&mut record, 0)?;
+        if !record.awaits_sentinels {
+            return Ok(());
+        }
+        let build = record.target(self.request).build.clone();
+        installer.switch_sentinels(&mut record, &build).await?;
+        record.server()?.service.unit.iter().for_each(Unit::relink_old_socket);
+        record.awaits_sentinels = false;
+        self.save(&record)
     }
 
     async fn finish(&self) -> Result<()> {
@@ -463,6 +493,7 @@ impl Node<'_> {
         let Some(mut record) = atomic_file::read_json(&self.record_file)?.filter(is_over) else {
             return Ok(());
         };
+        self.installer().settle(&mut record, 0)?;
         let server = &running.server;
         if !record.keeps_aside {
             server.service.account.run(|| record.data.clear_aside(&server.dir))?;

@@ -6,7 +6,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use segue_base::atomic_file;
 use segue_core::Release;
-use segue_hosts::{helper::Request, packages::Packages, systemd::Unit};
+use segue_hosts::{
+    helper::Request,
+    packages::Packages,
+    systemd::{Crossing, Unit},
+};
 use segue_store::upkeep::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +62,15 @@ pub struct Record {
     /// disabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub neighbours: Vec<Unit>,
+    /// The units that a stop has stopped too, and that have yet to be started again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dependents: Vec<Unit>,
+    /// The moves to another product's unit that are not complete.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub crossings: Vec<Crossing>,
+    /// Whether the server has changed its build, and the Sentinels have yet to follow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_sentinels: bool,
     /// Whether the host runs only Sentinels, in which case the first entry of `servers` is a Sentinel too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_server: bool,
@@ -106,6 +119,9 @@ impl Record {
             is_prepared: false,
             held_units: Vec::new(),
             neighbours: Vec::new(),
+            dependents: Vec::new(),
+            crossings: Vec::new(),
+            awaits_sentinels: false,
             lacks_server: false,
         }
     }

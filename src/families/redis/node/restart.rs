@@ -25,7 +25,7 @@ use super::{
 use crate::{
     assess,
     connection::{Connection, StoreError},
-    effective::{SAVE_AT_EXIT, set},
+    effective::{SAVE_AT_EXIT, is_ignored, set},
     files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
     survey,
 };
@@ -208,6 +208,11 @@ impl Node<'_> {
 
     pub(super) async fn stop(&self) -> Result<()> {
         let mut record = self.record().await?;
+        self.installer().note_dependents(&mut record, 0)?;
+        if record.is_prepared && self.switches_build() {
+            let build = record.target(self.request).build.clone();
+            self.installer().stage(&mut record, &build)?;
+        }
         if let Ok(mut connection) = Connection::open(&self.options).await {
             self.prepare_exit(&mut record, &mut connection).await?;
         }
@@ -247,7 +252,12 @@ impl Node<'_> {
                 asked_at = Instant::now();
             }
         }
-        service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
+        // The server's own unit is restored after its start.
+        service
+            .unit
+            .as_ref()
+            .filter(|_| service.unit != server.service.unit)
+            .map_or(Ok(()), |unit| unit.restore())
     }
 
     /// Returns whether the server may be started with AOF temporarily disabled. It then loads the snapshot, which, unlike the
@@ -320,13 +330,27 @@ impl Node<'_> {
                 self.reporter.pause().await?;
             }
         }
-        server.service.unit.as_ref().map(|unit| unit.restore()).transpose()?;
         if record.has_stray_snapshot {
             let snapshot = server.dir.join(&record.data.snapshot);
             server.service.account.run(|| Ok(atomic_file::remove(&snapshot)?))?;
             record.has_stray_snapshot = false;
             self.save(&record)?;
         }
+        self.check_old_socket(&record)?;
+        self.installer().settle(&mut record, 0)
+    }
+
+    /// Fails an upgrade that has cut off the clients of a Unix socket. A rollback only notes that.
+    fn check_old_socket(&self, record: &Record) -> Result<()> {
+        let Some(unit) = &record.server()?.service.unit else { return Ok(()) };
+        let Err(why) = record.crossings.iter().try_for_each(|crossing| crossing.check_socket(unit)) else {
+            return Ok(());
+        };
+        ensure!(
+            self.request.is_rollback || is_ignored("unixsocket", &self.upgrade.ignore_settings),
+            "{why:#}; to accept that, add \"unixsocket\" to ignore_settings in [upgrade]"
+        );
+        self.reporter.note(format!("{why:#}"));
         Ok(())
     }
 
@@ -356,9 +380,6 @@ pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter
         ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));
         let _abandoned = reporter.pause().await;
     }
-    if let Some(unit) = &sentinel.service.unit {
-        unit.restore()?;
-    }
     let mut files = sentinel.read()?;
     let level = build.level()?;
     files.config.fit_sentinel(level);
@@ -385,5 +406,5 @@ pub async fn start_sentinel(sentinel: &Server, build: &Build, reporter: &Reporte
             ),
         }
     }
-    sentinel.service.unit.as_ref().map_or(Ok(()), |unit| unit.restore())
+    Ok(())
 }

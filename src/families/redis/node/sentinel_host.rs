@@ -69,7 +69,7 @@ async fn switch(mut record: Record, record_file: &Path, reporter: &Reporter) -> 
     let mut switch_to = async |build: &Build| {
         installer.complete_move(&mut record)?;
         installer.install_packages(&mut record, build)?;
-        installer.switch_to(&mut record, build).await
+        installer.switch_sentinels(&mut record, build).await
     };
     let upgraded = switch_to(&new).await;
     if let Err(why) = &upgraded {

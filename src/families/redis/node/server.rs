@@ -10,7 +10,12 @@ use anyhow::{Context, Result, anyhow, ensure};
 use segue_base::accounts::user_name;
 use segue_config::StoreAddress;
 use segue_hosts::{
-    command::tail, packages::copies::Copied, process::Process, service::Service, supervisor::Supervisor,
+    command::tail,
+    packages::copies::Copied,
+    process::Process,
+    service::Service,
+    supervisor::Supervisor,
+    systemd::{Socket, Unit},
 };
 use segue_redis::releases::settings::portable_name;
 use segue_store::{
@@ -51,9 +56,11 @@ pub struct Server {
     /// Paths in the server's config that stayed in place when the server was migrated to another product, such as from Redis to
     /// Valkey.
     pub named: Vec<PathBuf>,
-    /// Whether to enable the server's unit at boot once a migration is complete.
+    /// Whether to enable the unit after a migration that Segue 0.4 has begun.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starts_at_boot: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub socket: Option<Socket>,
     /// Whether the server keeps its unit, user and paths when switching products, because it may share them with other servers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_place: bool,
@@ -124,6 +131,9 @@ impl Server {
             daemonize: None,
             named: Vec::new(),
             starts_at_boot: false,
+            socket: files
+                .value("unixsocket")
+                .and_then(|file| Socket::at(&dir.join(path_of(&file)), &service.account)),
             keeps_place: false,
             unit_program: words.first().map(PathBuf::from),
             is_trusted: words.iter().any(|word| Path::new(word) == config),
@@ -214,21 +224,40 @@ impl Server {
 
     /// Points the server's systemd unit, if it has one, at the binary of `build`.
     pub fn select(&self, build: &Build) -> Result<()> {
-        let (Some(unit), Some(original)) = (&self.service.unit, &self.unit_program) else { return Ok(()) };
-        let sentinel = build.program.with_file_name(format!("{}-sentinel", build.product));
-        let program = match &build.packages {
+        let Some(unit) = &self.service.unit else { return Ok(()) };
+        match self.staged_program(unit, build) {
+            Some(program) => unit.set_program(&program),
+            None => unit.set_program(&self.program_of(build)?),
+        }
+    }
+
+    /// Returns the binary for which `unit` is staged, if that is still `build`.
+    pub fn staged_program(&self, unit: &Unit, build: &Build) -> Option<PathBuf> {
+        unit.staged().filter(|program| build.is_at(program, &self.service.account))
+    }
+
+    /// Returns the binary with which the server's unit would run `build`.
+    pub fn program_of(&self, build: &Build) -> Result<PathBuf> {
+        let original = self.unit_program.as_ref().unwrap_or(&build.program);
+        Ok(match &build.packages {
             Some(packages) => {
-                let original =
-                    Copied::at(original).map_or_else(|| original.clone(), |copied| copied.installed);
-                let installed = PathBuf::from(renamed(&original.to_string_lossy(), &build.product));
+                let installed = self.installed_program(build);
                 let copied = packages.in_copy(&installed);
-                if !packages.are_installed()? && copied.exists() { copied } else { installed }
+                if copied.exists() && !packages.are_installed()? { copied } else { installed }
             }
             None if build.is_at(original, &self.service.account) => original.clone(),
-            None if original.to_string_lossy().ends_with("sentinel") => sentinel,
+            None if original.to_string_lossy().ends_with("sentinel") => {
+                build.program.with_file_name(format!("{}-sentinel", build.product))
+            }
             None => build.program.clone(),
-        };
-        unit.set_program(&program)
+        })
+    }
+
+    /// Returns the path of the unit's binary in the packages of `build`.
+    pub fn installed_program(&self, build: &Build) -> PathBuf {
+        let original = self.unit_program.as_ref().unwrap_or(&build.program);
+        let original = Copied::at(original).map_or_else(|| original.clone(), |copied| copied.installed);
+        renamed(&original.to_string_lossy(), &build.product).into()
     }
 
     /// Returns the last lines of the server's log, formatted as a suffix for an error message. `elsewhere` is additional output
@@ -308,6 +337,7 @@ impl Running {
         }
         server.log =
             Some(effective.text("logfile")).filter(|file| !file.is_empty()).map(|file| server.dir.join(file));
+        server.socket = Socket::at(&server.dir.join(effective.text("unixsocket")), &server.service.account);
         let files = server
             .service
             .account

@@ -3,6 +3,7 @@
 
 use std::{
     fs::{self, File},
+    io::{Read, Write},
     net::{Ipv4Addr, TcpListener},
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
@@ -10,9 +11,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use segue_config::{Credentials, Secret, secret};
-use segue_hosts::{account::Account, helper::Reporter};
+use segue_hosts::{
+    account::Account,
+    helper::Reporter,
+    packages::Packages,
+    systemd::{Sandboxed, Unit},
+};
 use segue_redis::releases::settings::{lacks_option, portable_name};
 use segue_store::driver::ConnectOptions;
 use tokio::net::UnixStream;
@@ -112,6 +118,38 @@ pub async fn trial(
     }
     let log = account.run(|| Ok(log_tail(&dir.path().join("log")).unwrap_or_default()))?;
     Err(refusal(build, files, &log, &origins, dir.path()).into())
+}
+
+/// Starts `build` as [`trial`] does, but under the restrictions of the server's unit.
+pub async fn trial_in_sandbox(
+    build: &Build,
+    files: &ServerFiles,
+    extra: &[Vec<Word>],
+    (unit, account): (&Unit, &Account),
+    reporter: &Reporter,
+) -> Result<()> {
+    let sandbox = Sandboxed::like(unit, account)?;
+    let dir = sandbox.directory();
+    account.run(|| write_config(&dir, files, extra, None))?;
+    let executable = build.packages.as_ref().map(Packages::root).filter(|root| root.exists());
+    sandbox.start(build.command().arg(dir.join("conf")), executable.as_ref().unwrap_or(&build.program))?;
+    let until = Instant::now() + START_TIME_MAX;
+    while sandbox.runs() && Instant::now() < until {
+        if account.run(|| answers(&dir.join("socket"))).is_ok() {
+            return Ok(());
+        }
+        reporter.pause().await?;
+    }
+    let log = log_tail(&sandbox.output()).filter(|log| !log.is_empty());
+    bail!(log.unwrap_or_else(|| format!("systemd can't execute {}", build.command().get_program().display())))
+}
+
+/// Waits for any reply, which a server sends only once it has loaded its users and modules.
+fn answers(socket: &Path) -> Result<()> {
+    let mut stream = std::os::unix::net::UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(START_TIME_MAX))?;
+    stream.write_all(b"PING\r\n")?;
+    Ok(stream.read_exact(&mut [0])?)
 }
 
 /// Merges all config files into a single trial config, and returns the source file and line number of each line.
