@@ -11,7 +11,9 @@ use segue_agent::{checks, control::UpgradeControl};
 use segue_api::{
     INHERIT, TranslationChange,
     cause_code::CauseCode,
-    facts::FullStatus,
+    facts::{Facts, FullStatus},
+    remarks::Remarked,
+    routes::{Outlook, Route, Way},
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
@@ -153,6 +155,8 @@ pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let is_going_up = report.reason.is_none();
     let to = if is_going_up { report.to.parse().ok() } else { None };
     let mut remarked = super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await);
+    remarked.remarks.routes =
+        state.transaction.iter().filter_map(Transaction::facts).flat_map(Facts::routes).cloned().collect();
     remarked.remarks.earlier = segue_upgrade::report::earlier(&state);
     remarked.remarks.journal_types = journal::newest_types(&state, remarked.main.journal.len());
     Ok(json(StatusCode::OK, &remarked))
@@ -167,12 +171,13 @@ pub(super) async fn run_action(
 ) -> Result<Answer, ApiError> {
     let control = control(sidecar)?;
     if matches!(action, UpgradeAction::Plan | UpgradeAction::Start) {
-        let (request, waivers) = read_request(body)?;
+        let (request, terms) = read_request(body)?;
+        let waivers = waivers(&terms.waive)?;
         check_target(&request, &sidecar.status().node.protocol)?;
         let until = Instant::now() + REPORTED_TIME_MAX;
         let (validated, options, transaction) = loop {
             require_reports(&*control).await?;
-            let validated = validate(&request, &*control)?;
+            let validated = validate(&request, &terms, &*control)?;
             // The nodes of a cluster with shards choose their master's address themselves.
             if !validated.topology.has_shards() {
                 check_dials(&request, &*control)?;
@@ -188,23 +193,7 @@ pub(super) async fn run_action(
             }
         };
         return match action {
-            UpgradeAction::Plan => {
-                let mut plan = PlanStatus {
-                    managers: control.managers(),
-                    modules: control.modules_to_load(&transaction.to),
-                    ..status::plan(&transaction, &control.state())
-                };
-                if let Some(effect) = control.effect_on_clients(&transaction)
-                    && let Some(first_move) =
-                        plan.steps.iter_mut().find(|step| step.step == Step::MoveMaster.label())
-                {
-                    first_move.does += &format!("; {effect}");
-                }
-                let managers = control.manager_processes().await;
-                let mut remarked = super::remarks::on_plan(plan, &transaction, &managers);
-                remarked.remarks.checks = control.failing_checks(&transaction, &waivers).await;
-                Ok(json(StatusCode::OK, &remarked))
-            }
+            UpgradeAction::Plan => Ok(json(StatusCode::OK, &plan(&*control, &transaction, &waivers).await)),
             _ => {
                 let mut who = author(request.who, client);
                 if request.force {
@@ -243,15 +232,48 @@ pub(super) async fn run_action(
     }
 }
 
-/// Reads the body of `plan` or `start`: an [`UpgradeRequest`], which can't gain a field, and the checks to waive.
-fn read_request(body: &[u8]) -> Result<(UpgradeRequest, Vec<CauseCode>), ApiError> {
+async fn plan(
+    control: &dyn UpgradeControl,
+    transaction: &Transaction,
+    waivers: &[CauseCode],
+) -> Remarked<PlanStatus> {
+    let plan = PlanStatus {
+        managers: control.managers(),
+        modules: control.modules_to_load(&transaction.to),
+        ..status::plan(transaction, &control.state())
+    };
+    let mut remarked = super::remarks::on_plan(plan, transaction, &control.manager_processes().await);
+    remarked.remarks.checks = control.failing_checks(transaction, waivers).await;
+    control.add_routes(transaction, waivers, &mut remarked.remarks).await;
+    let is_exception = |route: &Route| {
+        matches!((&route.way, route.outlook), (Way::Address(_), Outlook::Stranded | Outlook::Untried))
+    };
+    if let Some(effect) = control.effect_on_clients(transaction)
+        && !remarked.remarks.routes.iter().any(is_exception)
+        && let Some(first_move) =
+            remarked.main.steps.iter_mut().find(|step| step.step == Step::MoveMaster.label())
+    {
+        first_move.does += &format!("; {effect}");
+    }
+    remarked
+}
+
+/// The fields of `plan` and `start` that [`UpgradeRequest`] can't gain.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StartTerms {
+    waive: Vec<String>,
+    restart_master: bool,
+}
+
+fn read_request(body: &[u8]) -> Result<(UpgradeRequest, StartTerms), ApiError> {
     let what = "an upgrade request";
     let mut fields: Value = parse(body, what)?;
-    let Some(labels) = fields.as_object_mut().and_then(|fields| fields.remove("waive")) else {
-        return Ok((parse(body, what)?, Vec::new()));
-    };
-    let labels: Vec<String> = parse(labels.to_string().as_bytes(), what)?;
-    Ok((parse(fields.to_string().as_bytes(), what)?, waivers(&labels)?))
+    let removed = ["waive", "restart_master"].map(|name| fields.as_object_mut()?.remove(name));
+    if removed.iter().all(Option::is_none) {
+        return Ok((parse(body, what)?, StartTerms::default()));
+    }
+    Ok((parse(fields.to_string().as_bytes(), what)?, parse(body, what)?))
 }
 
 pub(super) fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
@@ -361,9 +383,21 @@ async fn require_reports(control: &dyn UpgradeControl) -> Result<(), ApiError> {
     Err(ApiError(StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
 }
 
-fn validate(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<ValidatedRequest, ApiError> {
+fn validate(
+    request: &UpgradeRequest,
+    terms: &StartTerms,
+    control: &dyn UpgradeControl,
+) -> Result<ValidatedRequest, ApiError> {
     let topology = control.topology().map_err(|reason| ApiError(StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    Ok(request.validate(&control.state(), control.strategy(), topology)?)
+    let mut strategy = control.strategy();
+    if terms.restart_master {
+        let refusal = "--restart-master needs a node whose [upgrade.host] adapts the data files, and no Redis Cluster; if your \
+            hooks keep the master's data in both directions, set restart_master_within in [upgrade] instead";
+        let restart = control.master_restart().filter(|_| !topology.has_shards());
+        strategy.master_restart =
+            Some(restart.ok_or_else(|| ApiError(StatusCode::CONFLICT, refusal.to_owned()))?);
+    }
+    Ok(request.validate(&control.state(), strategy, topology)?)
 }
 
 pub(super) async fn propose(control: &dyn UpgradeControl, entry: Entry) -> Result<Answer, ApiError> {

@@ -8,7 +8,13 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use segue_api::{cause_code::CauseCode, remarks::PlannedCheck, report::Tally, upgrade::UpgradeNode};
+use segue_api::{
+    cause_code::CauseCode,
+    remarks::{PlannedCheck, Remarks},
+    report::Tally,
+    upgrade::UpgradeNode,
+};
+use segue_config::upgrade::with_restart;
 use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::{
@@ -24,7 +30,7 @@ use segue_upgrade::{
     roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State},
     steps::Timestamp,
-    strategy::UpgradeStrategy,
+    strategy::{MasterRestart, UpgradeStrategy},
     topology::{NodeView, Role, Topology},
     transaction::Transaction,
 };
@@ -111,6 +117,16 @@ pub trait UpgradeControl: Send + Sync + 'static {
     #[doc(hidden)]
     async fn failing_checks(&self, _plan: &Transaction, _waived: &[CauseCode]) -> Vec<PlannedCheck> {
         Vec::new()
+    }
+
+    /// Adds the applications' routes to the remarks on a plan, with the checks that they fail.
+    #[doc(hidden)]
+    async fn add_routes(&self, _plan: &Transaction, _waived: &[CauseCode], _remarks: &mut Remarks) {}
+
+    /// Returns the terms on which the master could be restarted in place, or `None` if it might lose its data.
+    #[doc(hidden)]
+    fn master_restart(&self) -> Option<MasterRestart> {
+        None
     }
 
     /// Lists the modules that the servers currently have loaded and that `release` does not bundle.
@@ -267,6 +283,14 @@ impl UpgradeControl for Agent {
 
     async fn failing_checks(&self, plan: &Transaction, waived: &[CauseCode]) -> Vec<PlannedCheck> {
         self.check_plan(plan, waived).await
+    }
+
+    async fn add_routes(&self, plan: &Transaction, waived: &[CauseCode], remarks: &mut Remarks) {
+        self.plan_routes(plan, waived, remarks).await;
+    }
+
+    fn master_restart(&self) -> Option<MasterRestart> {
+        self.config().upgrade.clone().and_then(|upgrade| with_restart(upgrade).strategy.master_restart)
     }
 
     fn modules_to_load(&self, release: &Release) -> Vec<String> {

@@ -64,6 +64,11 @@ pub trait Environment: Send + Sync {
     }
 
     #[doc(hidden)]
+    fn carried_clients(&self) -> usize {
+        0
+    }
+
+    #[doc(hidden)]
     fn would_divert(&self, _from: IpAddr) -> bool {
         false
     }
@@ -171,6 +176,10 @@ impl Environment for Sidecar {
         self.0.serves_fixed_address()
     }
 
+    fn carried_clients(&self) -> usize {
+        self.0.carried_clients()
+    }
+
     fn would_divert(&self, from: IpAddr) -> bool {
         self.0.would_divert(from)
     }
@@ -180,6 +189,7 @@ impl Environment for Sidecar {
         let begin = move || {
             let config = relay.config();
             let addresses = fixed_address::of_server(&config)?;
+            relay.set_client_ports(fixed_address::ports(&config))?;
             // Before the rules, so that no client is intercepted and then left on this server.
             relay.serve_fixed_address(addresses.clone(), replicas::remembered(&config));
             let begun = fixed_address::begin(&config, &addresses).map_err(io::Error::other);

@@ -194,7 +194,7 @@ impl Witness<'_> {
         let report = |event| match event {
             Event::Read(reading) => found = Some(*reading),
             Event::Activity(activity) => *self.agent.host_activity.lock() = Some(activity),
-            Event::Note(_) | Event::Done | Event::Failed(_) => {}
+            Event::Note(_) | Event::Keys(_) | Event::Done | Event::Failed(_) => {}
         };
         self.agent
             .host_request(task, target, self.transaction)

@@ -5,16 +5,23 @@
 //! which reconnect through the sidecar and are proxied from then on.
 
 use std::{
+    io,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use segue_api::code::Code;
+use segue_base::net::listening::ClientPort;
 use segue_config::{Config, InterceptMode, LinkTarget};
+use segue_intercept::{fixed_address, replicas};
 use segue_store::cause::StepError;
 use segue_upgrade::{steps::Step, transaction::Transaction};
+use tokio::task::spawn_blocking;
 
-use super::{Agent, PERIOD};
+use super::{
+    Agent, PERIOD,
+    routes::{Survey, keys},
+};
 
 /// If a sleep between two polls lasts longer than this, the sidecar assumes that it was frozen and that clients may have reached
 /// the server directly. The interception guard process lets them bypass a sidecar that has been unresponsive for 1.5 s.
@@ -108,19 +115,49 @@ impl Agent {
     ) -> Result<Option<ClientRoute>, StepError> {
         let _changing = self.fixed_address.lock().await;
         let route = self.client_route(transaction);
+        let is_temporary = route == ClientRoute::FixedAddress && !self.is_home(transaction);
+        if is_temporary {
+            return Ok(None);
+        }
+        self.await_probes().await;
+        let is_surveyed = self.environment.serves_fixed_address() || transaction.topology.has_shards();
+        let survey = if is_surveyed { None } else { self.survey_own(transaction).await? };
+        survey.iter().try_for_each(|survey| self.check_new_clients(survey, transaction))?;
         if route != ClientRoute::FixedAddress {
             return Ok((transaction.topology.master_moves == 0).then_some(route));
         }
-        if !self.is_home(transaction) {
-            return Ok(None);
-        }
-        let is_served = self.environment.begin_fixed_address().await.map_err(|error| {
+        let is_served = self.begin_fixed_address(survey).await.map_err(|error| {
             StepError::waits(
                 Code::MasterStays,
                 format!("the sidecar can't take over the clients of this node's address: {error}"),
             )
         })?;
         Ok(Some(if is_served { route } else { ClientRoute::Unknown }))
+    }
+
+    /// Returns false if there is no address to serve. Without a survey, the ports of an earlier call apply.
+    async fn begin_fixed_address(&self, survey: Option<Survey>) -> io::Result<bool> {
+        if let Some(Survey { listeners, served_ports, peer_hosts, .. }) = survey {
+            let config = self.config();
+            let mut ports = Vec::new();
+            for number in served_ports {
+                let mut tls = None;
+                if listeners.tls_port == Some(number) {
+                    let keys = keys::of_server(&config, &listeners, &fixed_address::directory(&config)).await;
+                    tls = Some(
+                        keys.ok_or_else(|| io::Error::other("the server's TLS files can't be read"))?
+                            .options()
+                            .clone(),
+                    );
+                }
+                ports.push(ClientPort { number, tls });
+            }
+            fixed_address::record_ports(&config, &ports)?;
+            spawn_blocking(move || replicas::include(&config, &peer_hosts))
+                .await?
+                .map_err(io::Error::other)?;
+        }
+        self.environment.begin_fixed_address().await
     }
 
     async fn end_fixed_address(&self) {

@@ -13,7 +13,7 @@ use segue_store::{
 use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
 use super::{
-    Agent, guard,
+    Agent, guard, routes,
     steps::{StepContext, StepRun},
 };
 
@@ -55,7 +55,7 @@ impl Agent {
             self.check_rights(context).await?;
         }
         if is_master {
-            return Ok(());
+            return pass(routes::obstacle(transaction));
         }
         self.check_lag(context, &own).await?;
         if gate == Step::GateAfter {
@@ -75,7 +75,7 @@ impl Agent {
             let differing = driver.compare(&master, upgrade.sample_keys).await?;
             pass(keys_obstacle(&differing, gate))?;
         }
-        Ok(())
+        pass(routes::obstacle(transaction))
     }
 }
 

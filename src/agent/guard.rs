@@ -39,6 +39,7 @@ pub struct Stop {
     pub needed_manager: Option<String>,
     /// Why clients may not have learned of the master yet.
     pub misled_clients: Option<Cause>,
+    pub broken_route: Option<Cause>,
     /// `None` if the server is a master that is restarted in place.
     pub master: Option<Master>,
 }
@@ -164,6 +165,9 @@ impl Stop {
         }
         if let Some(why) = self.needed_manager {
             object(Cause::Family(Code::GateManager, why), Duration::MAX);
+        }
+        if let Some(cause) = self.broken_route {
+            object(cause, Duration::MAX);
         }
         if let Some(cause) = self.misled_clients {
             let repair_wait = REPAIR_WAIT_MAX.min(step_time_max / 2);

@@ -26,6 +26,7 @@
 //! | `guard` | decides whether the cluster will still serve after a stop or a promotion |
 //! | `evidence` | keeps this node's evidence on a rollback up to date |
 //! | `room` | checks that the next release can hold the data: predicted at first, and then measured |
+//! | `routes` | surveys how applications depend on the servers, and probes those routes |
 //! | `members` | removes a permanently lost node |
 //! | `outside_replicas` | discovers replicas outside the deployment, so that their streams are translated too |
 //! | `events` | delivers upgrade events to the operator's hook |
@@ -76,6 +77,7 @@ mod report;
 mod role_file;
 mod roles;
 mod room;
+mod routes;
 mod shards;
 mod start_check;
 mod steps;
@@ -191,6 +193,7 @@ pub struct Agent {
     outside_replicas: SyncMutex<BTreeSet<String>>,
     /// The server's use of memory just before this process stopped its old release.
     usage_before: SyncMutex<Option<Usage>>,
+    host: SyncMutex<Option<routes::host::Host>>,
     recent: RecentChanges,
     upgrade_clock: UpgradeClock,
     new_master: NewMasterRecord,
@@ -232,6 +235,7 @@ impl Agent {
             has_compared_clock: AtomicBool::new(false),
             outside_replicas: SyncMutex::default(),
             usage_before: SyncMutex::default(),
+            host: SyncMutex::default(),
             recent: RecentChanges::default(),
             upgrade_clock: UpgradeClock::default(),
             new_master: NewMasterRecord::open(&config.state.dir),
@@ -248,6 +252,8 @@ impl Agent {
         tasks.spawn(stop.clone().run_until_cancelled_owned(outside_replicas::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(fixed_address::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(evidence::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(routes::host::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(routes::probe::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }

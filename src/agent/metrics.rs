@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
+    Gauge, HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
     proto::MetricFamily,
 };
 use segue_api::assessment::Answer;
@@ -156,6 +156,9 @@ pub struct UpgradeMetrics {
     generation: IntGaugeVec,
     rollback_losses: IntGauge,
     rollback_possible: IntGaugeVec,
+    interruption: Gauge,
+    broken_routes: IntGauge,
+    lost_writes: IntGauge,
     step_seconds: HistogramVec,
     /// Sequence number of the latest step recorded in the histogram, or `None` before the first scrape.
     counted: Mutex<Option<u64>>,
@@ -193,6 +196,18 @@ impl UpgradeMetrics {
                 "1 for the answer to whether the upgraded nodes can be rolled back without harm: yes, no or unknown",
                 &["answer"],
             )?,
+            interruption: Gauge::new(
+                "segue_upgrade_interruption_seconds",
+                "The longest time without a write on any route in the newest upgrade",
+            )?,
+            broken_routes: IntGauge::new(
+                "segue_upgrade_broken_routes",
+                "Routes of applications that worked earlier in the running upgrade, and now fail",
+            )?,
+            lost_writes: IntGauge::new(
+                "segue_upgrade_probe_lost_writes",
+                "Acknowledged writes of the probes that have disappeared in the newest upgrade",
+            )?,
             step_seconds: HistogramVec::new(steps.buckets(STEP_SECONDS.into()), &["step"])?,
             counted: Mutex::default(),
         };
@@ -211,6 +226,9 @@ impl UpgradeMetrics {
             Box::new(self.generation.clone()),
             Box::new(self.rollback_losses.clone()),
             Box::new(self.rollback_possible.clone()),
+            Box::new(self.interruption.clone()),
+            Box::new(self.broken_routes.clone()),
+            Box::new(self.lost_writes.clone()),
             Box::new(self.step_seconds.clone()),
         ]
     }
@@ -230,12 +248,23 @@ impl UpgradeMetrics {
         for each in Answer::ALL {
             self.rollback_possible.with_label_values(&[each.label()]).set((answer == Some(each)).into());
         }
+        self.observe_routes(state);
         self.generation.reset();
         for (name, node) in state.transaction.iter().flat_map(|transaction| &transaction.nodes) {
             self.generation.with_label_values(&[name]).set((node.generation == Generation::New).into());
         }
         self.count_steps(node, state);
         self.registry.gather()
+    }
+
+    fn observe_routes(&self, state: &State) {
+        let newest = state.transaction.as_ref();
+        self.interruption
+            .set(newest.and_then(|newest| newest.interruption_ms()).unwrap_or_default() as f64 / 1000.0);
+        let broken = state.running().map_or(0, |running| running.broken_routes().count());
+        self.broken_routes.set(broken.try_into().unwrap_or(i64::MAX));
+        let lost = newest.and_then(|newest| newest.facts()).map_or(0, |facts| facts.lost_probe_writes());
+        self.lost_writes.set(lost.try_into().unwrap_or(i64::MAX));
     }
 
     /// Records the durations of the steps that `node` has completed since the last scrape. The first scrape records none, because

@@ -55,6 +55,7 @@ impl Agent {
             let why = "the other sidecars don't know yet that a manager runs on this node's host";
             return Err(StepError::waits(CauseCode::AWAITING_MESH, why));
         }
+        self.check_routes(transaction, &mut run.output).await?;
         self.record_old_store(context, &own, run).await;
         if !is_upgraded {
             self.check_both_start(context, run).await?;

@@ -23,6 +23,7 @@ use super::{
     loss_counter::Count,
     node_report::{IDLE_PERIOD, NodeReport, StoreReport},
     rehearsal, roles,
+    routes::host::WithHost,
 };
 
 /// Minimum interval between registrations that only change the node's in-sync flag. Without it, a node hovering around the lag
@@ -36,6 +37,7 @@ const RETURN_PERIOD: Duration = Duration::from_millis(20);
 pub async fn report_loop(agent: Arc<Agent>) {
     let mut last_store = StoreReport::default();
     let mut published: Option<(Arc<NodeReport>, Instant)> = None;
+    let mut published_host = None;
     loop {
         agent.note_changes();
 
@@ -44,13 +46,20 @@ pub async fn report_loop(agent: Arc<Agent>) {
             last_store = store.clone();
         }
         let report = Arc::new(report);
-        let has_changed =
-            published.as_ref().is_none_or(|(before, _)| report.differs_from(before, agent.lag_bytes_max()));
+        let host = agent.host.lock().clone();
+        let has_changed = host != published_host
+            || published
+                .as_ref()
+                .is_none_or(|(before, _)| report.differs_from(before, agent.lag_bytes_max()));
         let is_due = published.as_ref().is_none_or(|(_, at)| agent.clock.since(*at) >= IDLE_PERIOD);
         // Without a master, nobody can wait for the next idle report.
         let is_urgent = agent.state().running().is_some() || agent.role_report.lock().is_urgent;
         if is_urgent || has_changed || is_due {
-            match serde_json::to_vec(&*report) {
+            published_host.clone_from(&host);
+            match serde_json::to_vec(&WithHost {
+                report: &*report,
+                host: host.map(|host| agent.with_carried(host)),
+            }) {
                 Ok(body) if has_changed => agent.consensus.publish_changed_report(Bytes::from(body)),
                 Ok(body) => agent.consensus.publish_report(Bytes::from(body)),
                 Err(error) => {

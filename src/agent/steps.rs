@@ -450,7 +450,7 @@ impl Agent {
         let report = |event| match event {
             Event::Note(note) => run.output.push(note),
             Event::Activity(activity) => *self.host_activity.lock() = Some(activity),
-            Event::Read(_) | Event::Done | Event::Failed(_) => {}
+            Event::Read(_) | Event::Keys(_) | Event::Done | Event::Failed(_) => {}
         };
         let ended = process::within(&limit, request.send(host, report)).await;
         *self.hook_ended_at.lock() = Some(self.clock.now());

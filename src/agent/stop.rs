@@ -18,6 +18,7 @@ use segue_upgrade::{
 use super::{
     Agent,
     guard::{self, Act, Master, Quorum, Stop},
+    routes,
     steps::{StepContext, StepRun},
 };
 
@@ -91,6 +92,7 @@ impl Agent {
             ));
         }
         if !run.stop_prepared {
+            self.await_probes().await;
             // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
             self.consult_guard(context, run).await?;
             self.prepare_stop(context, &own, run).await?;
@@ -154,6 +156,12 @@ impl Agent {
             outdated_manager: outdated_manager.map(|manager| manager.description),
             needed_manager: driver.managers().needed(),
             misled_clients,
+            // A rollback may be the repair, and elsewhere a gate has just passed.
+            broken_route: self
+                .state()
+                .running()
+                .filter(|running| running.may_repeat_gate(run.action))
+                .and_then(routes::obstacle),
             master,
         };
         self.permit_stop(stop, observed_at, context, run).await
@@ -188,9 +196,9 @@ impl Agent {
     /// Returns to the node's gate if a cause persists that the gate checks too. A stop that times out would take the node back,
     /// whereas a gate pauses the upgrade.
     async fn leave_to_gate(&self, cause: &Cause, context: &StepContext, run: &StepRun<'_>) {
-        let gated = [CauseCode::MIN_REPLICAS, Code::GateManager.into()];
+        let gated = [CauseCode::MIN_REPLICAS, CauseCode::ROUTE_BROKEN, Code::GateManager.into()];
         if cause.any_code().is_some_and(|code| gated.contains(&code))
-            && !self.is_early(run.action, context)
+            && (!self.is_early(run.action, context) || context.transaction.paused.is_some())
             && run.silent_since.is_none()
             && context.transaction.may_repeat_gate(run.action)
         {

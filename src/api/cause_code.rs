@@ -35,19 +35,27 @@ added! {
     AWAITING_MESH = "awaiting-mesh": "The other sidecars haven't learned of a change on this node yet." => "Wait. If it lasts, check the connections between the sidecars.",
     CHANGED_OUTSIDE = "changed-outside": "Something other than Segue has changed a server's release." => "Make sure that it doesn't happen again.",
     CONTENT = "content": "The next release can't hold some of the data." => "Remove that content with the command in the message, or start the upgrade with `--waive content`.",
+    FLOATING_ADDRESS = "floating-address": "Clients use an additional address of the master's host, and Segue doesn't know what moves it."
+        => "Make the address follow the role (docs/applications.md) and add `--waive floating-address`, or add `--restart-master`.",
     KEY_RIGHTS = "key-rights": "The sidecar may not read the keys that the gates compare." => "Run the `ACL SETUSER` in the message, or set `sample_keys = 0`.",
     LOGIN_REJECTED = "login-rejected": "The server is running, but rejects its sidecar's password." => "Run `segue deploy` again, or update `password_file` on every node and reload.",
     MEMORY = "memory": "With the new release, the master would evict keys, refuse writes or run out of memory." => "Raise `maxmemory` on every server and in its config, or delete data. To accept the consequence, run `segue upgrade waive memory`.",
     MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, run `segue upgrade waive min-replicas`.",
     OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",
+    PROBE = "probe": "The probe has never been able to write through a route, so that route isn't measured."
+        => "See the reason in the report. To turn the probe off, add `--waive probe`.",
     RECONNECTING = "reconnecting": "Replicas are reconnecting with the new release's format." => "Wait. A replica may need a full sync.",
     ROLES_UNSETTLED = "roles-unsettled": "The servers don't have their agreed roles yet." => "Wait for the sidecars to correct them, and start any server or sidecar that is down.",
     ROLLBACK_MEMORY = "rollback-memory": "With the old release, the master would evict keys, refuse writes or run out of memory." => "Raise `maxmemory` on every server and in its config, or delete data. To accept the consequence, run `segue upgrade rollback --waive rollback-memory`.",
+    ROUTE_BROKEN = "route-broken": "A route of the applications worked earlier in this upgrade, and now fails."
+        => "Repair it. If it is no longer needed, run `segue upgrade waive route-broken`.",
     RULES_MISSING = "rules-missing": "The node's interception rules are not installed, so its replication bypasses Segue." => "Run `segue deploy` again, or `segue intercept install` as root on that node.",
     SAVING = "saving": "A server is writing its data files." => "Wait.",
     SERVER_ERROR = "server-error": "A query to a server failed, or its answer doesn't allow the step." => "Check the server in the message, and the sidecar's login and rights there.",
     SIDECAR_SLOW = "sidecar-slow": "An observation of the servers was outdated before the sidecar could act on it." => "If it lasts, check the load of that host and the response times of the servers.",
     STEP_TIMEOUT = "step-timeout": "A step didn't finish in time, and its sidecar reported no cause." => "Check that the node's sidecar is running, and read its log.",
+    STRANDED_CLIENTS = "stranded-clients": "Some clients can reach only this server, and couldn't write while it is a replica."
+        => "Start the upgrade with `--restart-master`, or give them another route. To accept their outage, waive `stranded-clients`.",
 }
 
 impl CauseCode {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     assessment::{Assessment, Content, Finding, Need, Signs},
     cause_code::CauseCode,
+    routes::{Route, Way},
     upgrade::UpgradeStatus,
 };
 
@@ -32,6 +33,42 @@ pub struct Facts {
     pub inquiry: Option<Inquiry>,
     /// The terms on which the operator has begun the rollback.
     pub consent: Option<Consent>,
+    /// The routes that are probed, by their nodes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<PeerName, Vec<Route>>,
+}
+
+impl Facts {
+    pub fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.routes.values().flatten()
+    }
+
+    /// Returns the routes that have stopped working, unless the operator has accepted that.
+    pub fn broken_routes(&self) -> impl Iterator<Item = &Route> {
+        let waives_any = |codes: &[CauseCode]| codes.iter().any(|code| self.waived.contains(code));
+        let may_refuse_writes =
+            waives_any(&[CauseCode::MEMORY, CauseCode::ROLLBACK_MEMORY, CauseCode::MIN_REPLICAS]);
+        let is_accepted = waives_any(&[CauseCode::ROUTE_BROKEN, CauseCode::PROBE])
+            || may_refuse_writes && self.is_master_failing();
+        self.routes().filter(move |route| route.is_broken() && !is_accepted)
+    }
+
+    #[must_use]
+    pub fn is_master_failing(&self) -> bool {
+        self.routes().any(|route| route.way == Way::Master && route.is_broken())
+    }
+
+    /// Returns the route on which a probe has waited longest for a write.
+    #[must_use]
+    pub fn slowest_route(&self) -> Option<&Route> {
+        let measured = self.routes().filter(|route| route.probed.has_worked && !route.way.is_unit());
+        measured.max_by_key(|route| route.probed.longest_gap_ms)
+    }
+
+    #[must_use]
+    pub fn lost_probe_writes(&self) -> u64 {
+        self.routes().fold(0, |sum, route| sum.saturating_add(route.probed.lost_writes))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,7 @@ pub mod facts;
 #[doc(hidden)]
 pub mod remarks;
 pub mod report;
+pub mod routes;
 pub mod strategy;
 pub mod tap;
 pub mod upgrade;

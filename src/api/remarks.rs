@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{cause_code::CauseCode, facts::LineType};
+use crate::{cause_code::CauseCode, facts::LineType, routes::Route};
 
 /// An API response with extra notes. The notes' fields are serialized alongside the response's own, which extends the JSON
 /// without changing a public Rust type.
@@ -29,9 +29,12 @@ pub struct Remarks {
     /// The upgrades that preceded the reported one, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierUpgrade>,
-    /// The checks of a plan that don't pass on the node that made it.
+    /// The checks of a plan that don't pass: those of the node that made it, and those of all routes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<PlannedCheck>,
+    /// What depends on the servers: as predicted in a plan, and as probed in a report.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
     /// The types of the newest lines of a report's journal, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub journal_types: Vec<LineType>,

@@ -229,7 +229,9 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
 /// Enables in-place restarts by default for a server without peers. This applies only if Segue manages the server itself
 /// (`[upgrade.host]`), because it can then guarantee that the data is kept. With hooks, `restart_master_within` must be set
 /// explicitly.
-pub(super) fn with_restart(mut upgrade: Upgrade) -> Upgrade {
+#[doc(hidden)]
+#[must_use]
+pub fn with_restart(mut upgrade: Upgrade) -> Upgrade {
     const SINGLE_RESTART_TIME_MAX: Duration = Duration::from_secs(3600);
     if upgrade.host.is_some() && upgrade.hooks.set_aside.is_built_in() {
         let restart = MasterRestart { time_max: SINGLE_RESTART_TIME_MAX, is_one_way: false };

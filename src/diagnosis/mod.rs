@@ -9,6 +9,7 @@ pub mod line;
 pub mod obstacles;
 pub mod outcome;
 pub mod problems;
+pub mod service;
 
 use segue_api::facts::FullStatus;
 use serde::Serialize;
@@ -25,6 +26,8 @@ pub struct Diagnosed {
     outcome: Option<String>,
     /// What speaks for and against a rollback, line by line.
     rollback_evidence: Vec<String>,
+    /// The longest pause of writes, and how it was measured.
+    interruption: Option<String>,
 }
 
 pub fn diagnose(status: FullStatus) -> Diagnosed {
@@ -33,6 +36,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
         causes: obstacles::obstacles(&status),
         outcome: awaited.or_else(|| outcome::end(&status)),
         rollback_evidence: assessment::evidence(&status),
+        interruption: service::interruption(&status),
         status,
     }
 }

@@ -19,7 +19,7 @@ use super::{
     causes::{self, Cause},
     line,
     outcome::{decision, rollback_command},
-    problems,
+    problems, service,
 };
 use crate::wording::{capitalized, names, since};
 
@@ -47,6 +47,7 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
         found.extend(abandoned_nodes(status, transaction));
         found.extend(problems::missing_successors(status));
     }
+    found.extend(service::obstacle(status));
     found.extend(silent_servers(status));
     found.extend(problems::reported(&status.nodes));
     if let Some((problem, remedy)) = problems::loop_of_stores(&status.nodes) {

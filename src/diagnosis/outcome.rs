@@ -12,7 +12,7 @@ use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, phase_kind::PhaseKind};
 
-use super::{assessment, line::latest_lines};
+use super::{assessment, line::latest_lines, service};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -70,7 +70,16 @@ pub fn end(status: &FullStatus) -> Option<String> {
     let took = last_change.map(|(entry, _)| since(transaction.started_at_ms, entry.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
+    let doubt = service::broken(status)
+        .map(|route| format!("when last probed, {route}"))
+        .or_else(|| service::lost_writes(status));
     Some(match (phase, other_releases(status, expected)) {
+        (PhaseKind::Done, None) if doubt.is_some() => {
+            format!("All nodes run {to}, and all links use it, but {}.", doubt?)
+        }
+        (PhaseKind::RolledBack, None) if doubt.is_some() => {
+            format!("Rolled back: all nodes run {from}, but {}.", doubt?)
+        }
         (PhaseKind::Done, None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
         (PhaseKind::Done, Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
         (PhaseKind::RolledBack, running) => rolled_back(status, transaction, running),

@@ -77,6 +77,8 @@ pub enum Task {
     Start,
     /// Completes what was put off until the server runs again, such as the restart of its Sentinels.
     Settle,
+    /// Reports the server's TLS files, so that the sidecar can accept its clients.
+    ShareKeys,
     /// Writes the role in [`Request::master`] to the config files, if the running server has that role.
     WriteRole,
     /// Makes the config files of a running master start it as a replica of [`Request::master`].
@@ -93,6 +95,8 @@ pub enum Event {
     Note(String),
     Activity(Activity),
     Read(Box<Reading>),
+    /// A certificate, its key and the CA, in PEM.
+    Keys([String; 3]),
     Done,
     Failed(String),
 }
@@ -231,6 +235,10 @@ impl Reporter {
 
     pub fn reading(&self, reading: Reading) {
         (self.send)(&Event::Read(Box::new(reading)));
+    }
+
+    pub fn keys(&self, files: [String; 3]) {
+        (self.send)(&Event::Keys(files));
     }
 
     pub fn finish(&self, result: Result<()>) {

@@ -5,6 +5,7 @@
 //! | [`hooks`] | operator-defined commands |
 //! | [`helper`] | the helper process that executes the `[upgrade.host]` steps, and its protocol |
 //! | [`process`], [`account`] | inspecting a running process through `/proc`, and acting as its user |
+//! | [`addresses`] | the host's IP addresses, and which of them may float |
 //! | [`properties`] | a process's umask, resource limits and priority |
 //! | [`supervisor`] | supervisors other than systemd |
 //! | [`service`], [`systemd`] | stopping and starting a server, with or without a systemd unit |
@@ -14,6 +15,7 @@
 //! Internal crate. It may depend on `store` and the crates below it, but not on any server family.
 
 pub mod account;
+pub mod addresses;
 pub mod command;
 pub mod directory;
 pub mod helper;

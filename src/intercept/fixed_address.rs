@@ -2,14 +2,41 @@
 //!
 //! This state is recorded in a file in the state directory, so the rules survive a firewall reload or a reboot.
 
-use std::{io, net::SocketAddr};
+use std::{fs, io, net::SocketAddr, path::PathBuf};
 
-use segue_base::{atomic_file, net::listening};
+use segue_base::{
+    atomic_file,
+    net::listening::{self, ClientPort},
+};
 use segue_config::Config;
 
 use super::{InterceptError, install, replicas, watch};
 
 const FILE: &str = "fixed-address.json";
+/// The directory for the server's ports and a copy of its TLS files. A sidecar that restarts while the server is down needs them.
+const DIRECTORY: &str = "fixed-address";
+const PORTS_FILE: &str = "ports.json";
+
+#[must_use]
+pub fn directory(config: &Config) -> PathBuf {
+    config.state.dir.join(DIRECTORY)
+}
+
+/// Returns the ports that [`record_ports`] has recorded, until [`end`].
+#[must_use]
+pub fn ports(config: &Config) -> Vec<ClientPort> {
+    atomic_file::read_json(&directory(config).join(PORTS_FILE)).ok().flatten().unwrap_or_default()
+}
+
+/// Records the server's ports whose clients can be forwarded.
+///
+/// # Errors
+/// The state directory can't be written.
+pub fn record_ports(config: &Config, ports: &[ClientPort]) -> io::Result<()> {
+    let directory = directory(config);
+    fs::create_dir_all(&directory)?;
+    atomic_file::write_json(&directory, &directory.join(PORTS_FILE), &ports)
+}
 
 /// Returns the addresses whose clients are forwarded to the master. The list is empty except between [`begin`] and [`end`].
 #[must_use]
@@ -23,7 +50,11 @@ pub fn addresses(config: &Config) -> Vec<SocketAddr> {
 /// # Errors
 /// The host's sockets can't be listed.
 pub fn of_server(config: &Config) -> io::Result<Vec<SocketAddr>> {
-    let ports = config.intercept.as_ref().map(|intercept| &*intercept.inbound_ports).unwrap_or_default();
+    let ports: Vec<_> = match &config.intercept {
+        // Segue 0.4 recorded no ports, and neither does a driver that can't list them.
+        Some(intercept) if !directory(config).exists() => intercept.inbound_ports.clone(),
+        _ => ports(config).iter().map(|port| port.number).collect(),
+    };
     let mut addresses = listening::addresses()?;
     addresses.retain(|address| ports.contains(&address.port()) && !address.ip().is_loopback());
     Ok(addresses)
@@ -42,7 +73,9 @@ pub fn begin(config: &Config, addresses: &[SocketAddr]) -> Result<bool, Intercep
 /// # Errors
 /// Same as [`begin`].
 pub fn end(config: &Config) -> Result<(), InterceptError> {
-    change(config, &[]).map(drop)
+    change(config, &[])?;
+    let _absent = fs::remove_dir_all(directory(config));
+    Ok(())
 }
 
 /// Records the `wanted` addresses and reinstalls the rules. If the reinstall fails, the previous record is restored.

@@ -24,11 +24,14 @@ pub fn plan(config: &Config) -> Option<Plan> {
 }
 
 fn plan_with(config: &Config, hosts: &[IpAddr]) -> Option<Plan> {
-    let includes_clients = !fixed_address::addresses(config).is_empty();
+    let mut served: BTreeSet<_> =
+        fixed_address::addresses(config).iter().map(|address| address.port()).collect();
     let mut config = config.clone();
     // An empty list includes everybody.
-    if let Some(intercept) = config.intercept.as_mut().filter(|_| includes_clients) {
+    if let Some(intercept) = config.intercept.as_mut().filter(|_| !served.is_empty()) {
         intercept.include.clear();
+        served.retain(|port| !intercept.inbound_ports.contains(port));
+        intercept.inbound_ports.extend(served);
     }
     if let Some(intercept) = config.intercept.as_mut().filter(|intercept| !intercept.include.is_empty()) {
         let added = hosts.iter().filter(|host| !intercept.include.iter().any(|range| range.contains(**host)));

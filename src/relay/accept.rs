@@ -22,7 +22,7 @@ use super::{
     admission::{Limit, OVERDRAFT_TIME_MAX},
     connect::ConnectError,
     context::RelayContext,
-    fixed_address,
+    fixed_address::{self, Entrance},
     link::{EndReason, Link},
     master_link::connection::{self, Outcome, Ticket},
     pump::Pump,
@@ -119,18 +119,26 @@ async fn handle_connection(
             return;
         }
     };
-    let diverted = fixed_address::divert(&context, &kind, &dialer, dialer_address.ip()).map(Arc::new);
-    let is_diverted = diverted.is_some();
-    let carries = is_diverted || context.config().carrying_links.contains(&kind.listen());
+    // Registered by the link's own thread, which the listener would otherwise wake twice: for the socket, and for the task.
+    let Ok(dialer) = TcpStream::from_std(dialer).inspect_err(|error| on_accept_error(&context, &kind, error))
+    else {
+        return;
+    };
+    let (diverted, entrance) = if context.fixed_address.is_served() {
+        Box::pin(fixed_address::divert(&context, &kind, &dialer, dialer_address.ip())).await.unzip()
+    } else {
+        (None, None)
+    };
+    let carries = diverted.is_some() || context.config().carrying_links.contains(&kind.listen());
     let kind = diverted.unwrap_or(kind);
     // Boxed, so that their variables are freed here: those that live across an await cost each idle link their size.
     let ticket = if carries { Box::pin(Ticket::get(&context)).await } else { None };
-    let established = Box::pin(establish(&context, &kind, dialer, dialer_address)).await;
+    let established = Box::pin(establish(&context, &kind, entrance, dialer, dialer_address)).await;
     let Some((mut link, mut route, mut streams)) = established else { return };
     let mut undecided = Some(undecided);
     let mut unread = BytesMut::new();
     if let Some(mut ticket) = ticket {
-        if is_diverted {
+        if route.entrance.is_some() {
             ticket.stand_in();
         }
         undecided = None;
@@ -157,14 +165,12 @@ fn open_host(context: &Arc<RelayContext>, link: &Link, route: Box<Route>) -> Box
 async fn establish(
     context: &Arc<RelayContext>,
     kind: &ListenerKind,
-    dialer: std_net::TcpStream,
+    entrance: Option<Arc<Entrance>>,
+    dialer: TcpStream,
     dialer_address: SocketAddr,
 ) -> Option<(Arc<Link>, Box<Route>, Box<[Stream; 2]>)> {
-    // Registered by the link's own thread, which the listener would otherwise wake twice: for the socket, and for the task.
-    let dialer =
-        TcpStream::from_std(dialer).inspect_err(|error| on_accept_error(context, kind, error)).ok()?;
     let mut route = match kind.route(context, &dialer).await {
-        Ok(route) => route,
+        Ok(route) => route.through(entrance),
         Err(error) => {
             context.refuse(
                 context.links.new_id(),

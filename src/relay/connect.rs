@@ -1,10 +1,10 @@
 //! Connects both ends of a link, using TLS where the route requires it.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use segue_base::{
     net,
-    tls::{Stream, TlsError, handshake},
+    tls::{Keys, Stream, TlsError, handshake},
 };
 use segue_core::Side;
 use tokio::{
@@ -54,7 +54,7 @@ impl Route {
         let handshake_timeout = context.config().limits.tls_handshake_timeout;
         let dialer = if self.dialer_tls {
             let accepted = async {
-                let keys = context.tls.keys().await.ok_or(TlsError::NoKeys)?;
+                let keys = self.keys(context, Side::Dialer).await?;
                 handshake::accept(&keys, dialer, handshake_timeout).await
             };
             accepted.await.map_err(|error| ConnectError::Tls(Side::Dialer, error))?
@@ -80,7 +80,7 @@ impl Route {
         };
         Ok(if self.listener_tls {
             let connected = async {
-                let keys = context.tls.keys().await.ok_or(TlsError::NoKeys)?;
+                let keys = self.keys(context, Side::Listener).await?;
                 handshake::connect(&keys, &self.host, listener, handshake_timeout).await
             };
             match connected.await {
@@ -90,6 +90,16 @@ impl Route {
         } else {
             Stream::Plain(listener)
         })
+    }
+
+    /// Returns the keys that are shown to one side. In place of a server, they are that server's.
+    async fn keys(&self, context: &RelayContext, side: Side) -> Result<Arc<Keys>, TlsError> {
+        let entrance =
+            self.entrance.as_ref().filter(|entrance| side == Side::Dialer || entrance.second_port.is_some());
+        match entrance.and_then(|entrance| entrance.keys.clone()) {
+            Some(keys) => Ok(keys),
+            None => context.tls.keys().await.ok_or(TlsError::NoKeys),
+        }
     }
 
     /// Dials the listener, retrying for up to `time_max` while the connection is refused.

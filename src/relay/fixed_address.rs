@@ -1,12 +1,39 @@
 //! Forwards clients of the local server's address to the master while another node has that role.
 
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::RwLock;
-use segue_base::net::{self, listening};
+use segue_base::{
+    net::{
+        self,
+        listening::{self, ClientPort},
+    },
+    tls::Keys,
+};
 use segue_config::{self as config, Direction, LinkTarget};
+use segue_core::carry::PROBE_CLIENT;
+use tokio::{net::TcpStream, time::timeout};
 
 use super::{context::RelayContext, route::ListenerKind};
+
+/// How long a connection from another node's host may take to send its first bytes, and how many of them are searched for the name
+/// of a probe. Replicas and sidecars speak at once.
+const GREETING_TIME_MAX: Duration = Duration::from_millis(200);
+const GREETING_BYTES_MAX: usize = 4 << 10;
+
+/// A port of the server at which the sidecar accepts clients in its place.
+#[derive(Debug)]
+pub struct Entrance {
+    /// The server's own certificate and demands on clients, if the port uses TLS.
+    pub keys: Option<Arc<Keys>>,
+    /// Set for a port that replication doesn't use. Its clients go to the master's port with that number.
+    pub second_port: Option<u16>,
+}
 
 /// The addresses whose clients are forwarded to the master, and the replica hosts that are exempt.
 #[derive(Default)]
@@ -18,11 +45,22 @@ struct Served {
     addresses: Vec<SocketAddr>,
     /// Hosts on which a replica was seen. A multihomed node may connect from an address that appears in no config.
     replica_hosts: Vec<IpAddr>,
+    keys: Vec<(u16, Option<Arc<Keys>>)>,
 }
 
 impl FixedAddress {
     pub fn set(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
-        *self.0.write() = Served { addresses, replica_hosts };
+        let mut served = self.0.write();
+        served.addresses = addresses;
+        served.replica_hosts = replica_hosts;
+    }
+
+    pub fn set_ports(&self, ports: Vec<ClientPort>) -> io::Result<()> {
+        let load = |port: ClientPort| {
+            Ok((port.number, port.tls.map(Keys::read).transpose().map_err(io::Error::other)?.map(Arc::new)))
+        };
+        self.0.write().keys = ports.into_iter().map(load).collect::<io::Result<_>>()?;
+        Ok(())
     }
 
     pub fn is_served(&self) -> bool {
@@ -35,23 +73,34 @@ impl FixedAddress {
 }
 
 /// If an intercepted connection comes from a client, returns the link that forwards it to the master.
-pub fn divert(
+pub async fn divert(
     context: &RelayContext,
     kind: &ListenerKind,
     dialer: &TcpStream,
     from: IpAddr,
-) -> Option<ListenerKind> {
+) -> Option<(Arc<ListenerKind>, Arc<Entrance>)> {
     let ListenerKind::Intercepted { listen, direction: Direction::Inbound } = *kind else { return None };
-    if !context.fixed_address.is_served() {
-        return None;
-    }
     // With tproxy, a socket has the address that was dialed.
-    let to = dialer.local_addr().ok().filter(|to| context.fixed_address.has(*to))?;
-    if needs_real_server(context, from.to_canonical()) {
+    let port = dialer.local_addr().ok().filter(|to| context.fixed_address.has(*to))?.port();
+    let is_second =
+        context.config().intercept.as_ref().is_some_and(|intercept| !intercept.inbound_ports.contains(&port));
+    if !is_second && needs_real_server(context, from.to_canonical()) && !is_probe(dialer).await {
         return None;
     }
-    let tls = context.directory.uses_tls(context.directory.own_name(), to.port());
-    Some(config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false }.into())
+    let recorded = context.fixed_address.0.read().keys.iter().find(|(number, _)| *number == port).cloned();
+    let (tls, keys) = match recorded {
+        Some((_, keys)) => (keys.is_some(), keys),
+        None => (context.directory.uses_tls(context.directory.own_name(), port), None),
+    };
+    let link = config::Link { listen, to: LinkTarget::Master, peer: None, tls, bus: false };
+    Some((Arc::new(link.into()), Arc::new(Entrance { keys, second_port: is_second.then_some(port) })))
+}
+
+/// Returns whether another node's sidecar is connecting in order to see what an application sees.
+async fn is_probe(dialer: &TcpStream) -> bool {
+    let mut greeting = vec![0; GREETING_BYTES_MAX];
+    let Ok(Ok(length)) = timeout(GREETING_TIME_MAX, dialer.peek(&mut greeting)).await else { return false };
+    greeting[..length].windows(PROBE_CLIENT.len()).any(|window| window == PROBE_CLIENT.as_bytes())
 }
 
 /// Returns whether `ip` may belong to a server, a sidecar or an administrator, which must reach the local server rather than the

@@ -90,12 +90,16 @@ use segue_api::{
     TranslationStatus,
 };
 use segue_base::{
+    net::listening::ClientPort,
     net::{self, Listeners, transparent},
     tls::TlsError,
 };
 use segue_config::{Config, StoreAddress};
 use segue_core::{PeerName, Protocol, Refusal, Release, StreamPosition};
-use segue_store::driver::{ConnectOptions, Probe};
+use segue_store::{
+    carried::CarriedClients,
+    driver::{ConnectOptions, Probe},
+};
 use tokio::{io::AsyncReadExt, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
@@ -259,6 +263,21 @@ impl RelayContext {
     #[doc(hidden)]
     pub fn serve_fixed_address(&self, addresses: Vec<SocketAddr>, replica_hosts: Vec<IpAddr>) {
         self.fixed_address.set(addresses, replica_hosts);
+    }
+
+    /// Sets the TLS settings with which the fixed address accepts clients.
+    ///
+    /// # Errors
+    /// The TLS files can't be used.
+    #[doc(hidden)]
+    pub fn set_client_ports(&self, ports: Vec<ClientPort>) -> std::io::Result<()> {
+        self.fixed_address.set_ports(ports)
+    }
+
+    /// Returns the number of applications' connections that this sidecar is carrying.
+    #[doc(hidden)]
+    pub fn carried_clients(&self) -> usize {
+        self.carried.count()
     }
 
     #[doc(hidden)]

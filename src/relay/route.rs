@@ -4,6 +4,7 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -14,7 +15,7 @@ use segue_core::PeerName;
 use segue_store::directory::NodeDirectory;
 use tokio::net::{TcpStream, lookup_host};
 
-use super::context::RelayContext;
+use super::{context::RelayContext, fixed_address::Entrance};
 
 /// Timeout for resolving the host name of a peer's server.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
@@ -44,6 +45,8 @@ pub struct Route {
     /// The target's host name, for verifying its certificate.
     pub host: String,
     pub stranger: Option<Stranger>,
+    /// Set for a client that has dialed the local server, and is forwarded to the master.
+    pub entrance: Option<Arc<Entrance>>,
     source: SourceAddr,
 }
 
@@ -209,6 +212,7 @@ impl ListenerKind {
                     listener_tls: tls,
                     host,
                     stranger: None,
+                    entrance: None,
                     source,
                 })
             }
@@ -257,10 +261,21 @@ impl Route {
             target,
             label,
             stranger,
+            entrance: None,
             source: SourceAddr::Own {
                 mark: context.config().intercept.as_ref().and_then(Intercept::own_mark),
             },
         })
+    }
+
+    /// Adapts a route to the master to the port that its client has dialed.
+    #[must_use]
+    pub fn through(mut self, entrance: Option<Arc<Entrance>>) -> Self {
+        if let Some(Entrance { keys, second_port: Some(port) }) = entrance.as_deref() {
+            self.target = self.target.with_port(*port);
+            self.listener_tls = keys.is_some();
+        }
+        Self { entrance, ..self }
     }
 
     /// Returns whether the local server sees the sidecar's address instead of the dialer's.

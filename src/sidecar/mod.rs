@@ -167,6 +167,9 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
     let relay = Relay::bind(config, protocol, probe, sockets.clone()).map_err(Failure::failed)?;
     close_unclaimed(&sockets, takeover.is_some())?;
     let bound = relay.context().config();
+    if let Err(error) = relay.context().set_client_ports(fixed_address::ports(&bound)) {
+        tracing::error!(%error, "the fixed address can't use the server's TLS files");
+    }
     relay
         .context()
         .serve_fixed_address(fixed_address::addresses(&bound), segue_intercept::replicas::remembered(&bound));

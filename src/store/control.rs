@@ -8,6 +8,7 @@ use segue_core::{PeerName, Protocol, Release, Verdict};
 
 use crate::{
     cause::{DriverError, StepError},
+    clients::Clients,
     driver::{
         ClusterDriver, Demoted, Manager, Moved, RoleListener, StoreStatus, Survey, Switchover,
         SwitchoverControl,
@@ -181,6 +182,11 @@ pub trait Setup: Send + Sync {
     /// Returns the interface that prepares the server for a restart and restores its settings, or `None` if that is left to the
     /// operator's hooks.
     fn upkeep(&self) -> Option<&dyn Upkeep> {
+        None
+    }
+
+    /// Returns `None` if the driver can neither see the server's clients nor act as one.
+    fn clients(&self) -> Option<&dyn Clients> {
         None
     }
 }

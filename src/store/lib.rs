@@ -4,6 +4,7 @@
 
 pub mod carried;
 pub mod cause;
+pub mod clients;
 pub mod config_file;
 pub mod control;
 pub mod dataset;

@@ -5,7 +5,11 @@
 //! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
 //! no older sidecar is still a member.
 
-use segue_api::{cause_code::CauseCode, facts::Evidence};
+use segue_api::{
+    cause_code::CauseCode,
+    facts::Evidence,
+    routes::{Probed, Route, Way},
+};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +46,10 @@ pub enum AddedEntry {
     Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
     /// Like the command, but subject to the assessment. Requires format level 11.
     RollBack { who: String, terms: Terms },
+    /// Lists the routes of a node that are to be probed. Requires format level 11.
+    Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
+    /// Replaces what is known about one of them. Requires format level 11.
+    Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
 }
 
 impl AddedEntry {
@@ -83,6 +91,10 @@ impl AddedEntry {
                 state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
             }
             Self::RollBack { who, terms } => state.roll_back(&who, &terms, at),
+            Self::Routes { transaction, node, routes } => state.set_routes(transaction, node, routes),
+            Self::Probed { transaction, node, way, probed } => {
+                state.note_probe(transaction, &node, &way, probed)
+            }
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Obstructed { id, outcome, output, code } => {

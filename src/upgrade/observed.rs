@@ -34,6 +34,9 @@ pub(super) struct Observed {
     changed_outside: BTreeMap<PeerName, NamedRelease>,
     /// When the transaction started waiting for an unreachable node to confirm its release.
     silent_since: Option<Timestamp>,
+    /// When the transaction started waiting for a broken route.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broken_since: Option<Timestamp>,
     /// The wall-clock time minus the agreed time. The two drift apart because the agreed clock stops while no sidecar is running.
     pub clock_lag_ms: i64,
     /// Present from format level 11 on.
@@ -124,6 +127,9 @@ impl Observed {
         self.stranded.remove(node);
         self.reported.remove(node);
         self.changed_outside.remove(node);
+        if let Some(facts) = &mut self.facts {
+            facts.routes.remove(node);
+        }
     }
 }
 
@@ -235,6 +241,7 @@ impl Transaction {
         }
         if let Some(facts) = self.facts_mut() {
             facts.inquiry = None;
+            facts.routes.clear();
         }
     }
 

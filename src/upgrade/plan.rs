@@ -583,6 +583,7 @@ impl Transaction {
         actions: &mut Vec<Action>,
     ) {
         let Some(nodes) = self.batches.get(batch).cloned() else { return };
+        self.watch_routes(now);
         self.advance(index, now, actions);
         self.follow_releases(index);
         // The master role may be on its way back.
@@ -612,11 +613,12 @@ impl Transaction {
     }
 
     /// Runs the work that follows the last batch: upgrades any node still on the old release, waits for unreachable nodes, and
-    /// moves master roles back to their original nodes if requested. Returns whether all of that is done.
+    /// moves master roles back to their original nodes if requested. Returns whether all of that is done, and every route works.
     fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         !self.upgrade_straggler(index, now, actions)
             && self.await_answers(now)
             && self.return_roles(index, now, actions)
+            && self.broken_routes().next().is_none()
     }
 
     fn touches_master(&self, nodes: &[PeerName]) -> bool {

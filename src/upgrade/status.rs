@@ -248,7 +248,7 @@ pub(super) fn transaction_status(
         pending: transaction.pending.iter().map(|pending| pending_status(pending, state)).collect(),
         losses: transaction.topology.losses_total(),
         rollback_only: transaction.topology.rollback_only.values().sum(),
-        longest_pause_ms: transaction.longest_pause_ms,
+        longest_pause_ms: transaction.interruption_ms(),
         snapshot: snapshots.first().cloned(),
         snapshots,
         until_ms: wait_end(&transaction.phase).map(|until| transaction.time_of_day(until).0),
@@ -306,6 +306,9 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
             "make sure that nothing changes its release again, then run segue upgrade resume, which takes {node} to {}",
             transaction.to
         ),
+        (.., PauseCause::Gate) if transaction.broken_routes().next().is_some() => {
+            "repair that route, or give it up with segue upgrade waive route-broken; then run segue upgrade resume".to_owned()
+        }
         (.., PauseCause::Gate)
             if matches!(transaction.phase, Phase::Finalizing | Phase::RollingBack { .. }) =>
         {

@@ -183,7 +183,7 @@ function details(transaction, mesh) {
     ],
     [
       "Longest pause for writes",
-      transaction.longest_pause_ms === null ? "none yet" : `${transaction.longest_pause_ms} ms`,
+      mesh.interruption ?? (transaction.longest_pause_ms === null ? "none yet" : `${transaction.longest_pause_ms} ms`),
     ],
     ["A rollback would lose", isPossible && !isAssessed ? cost : null],
     ["Omitted for old nodes", isAssessed ? losses - own : null],

@@ -56,6 +56,12 @@ checks! {
     MIN_REPLICAS = "min-replicas", EVERY_STAGE, on_server!(quorum) =>
         "As master, the server accepts writes while any batch restarts. Without `--to`, only warns.",
         waiver CauseCode::MIN_REPLICAS => "The master refuses writes while a replica that it needs is restarting. That counts as a pause.";
+    ROUTES = "routes", EVERY_STAGE, on_server!(client_routes)
+        => "No [route](applications.md) in use is stranded while another node is master. Without `--to`, only warns.",
+        waiver CauseCode::STRANDED_CLIENTS => "Those clients can't write while their server is a replica. That counts as a pause.";
+    FLOATING = "routes", EVERY_STAGE, Method::OfStage
+        => "No client uses a floating address, unless there is a `master_moved` hook. Without `--to`, only warns.",
+        waiver CauseCode::FLOATING_ADDRESS => "You vouch that the address follows the role. The upgrade pauses if it doesn't.";
     KEY_RIGHTS = "rights", THOROUGH, on_server!(key_rights) =>
         "The sidecar may read the keys that the gates compare.",
         waiver CauseCode::KEY_RIGHTS => "The gates compare no keys.";
@@ -108,7 +114,15 @@ checks! {
 }
 
 /// The conditions that are checked only after the preflight, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 3] = [
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 5] = [
+    (
+        CauseCode::ROUTE_BROKEN,
+        "The upgrade continues although a route of the applications has stopped working.",
+    ),
+    (
+        CauseCode::PROBE,
+        "No probe runs, so a broken route goes unnoticed, and pauses are measured only at the servers.",
+    ),
     (CauseCode::ROLLBACK_MEMORY, "After a rollback, the master evicts keys or refuses writes."),
     (CauseCode::of(Code::GateLosses), "More content is omitted for older nodes than `losses_max` allows."),
     (

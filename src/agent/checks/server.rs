@@ -11,7 +11,10 @@ use segue_store::{
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
 use super::{Checked, NO_ACTION, Server, Stage, Subject, Verdict};
-use crate::guard::{self, Quorum};
+use crate::{
+    guard::{self, Quorum},
+    routes,
+};
 
 pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
     if server.has_shards {
@@ -41,6 +44,19 @@ pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Che
     }
     verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
     Ok(verdicts)
+}
+
+/// A plan and the preflight survey the routes themselves, with what the other sidecars know.
+pub(super) async fn client_routes(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    if subject.stage != Stage::Live {
+        return Ok(Vec::new());
+    }
+    let softened = |verdict| match verdict {
+        // Segue can still be deployed.
+        Verdict::Failed(_, obstacle) if subject.to.is_none() => Verdict::Warning(obstacle),
+        other => other,
+    };
+    Ok(routes::check_live(subject, server).await?.into_iter().map(softened).collect())
 }
 
 pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Checked {

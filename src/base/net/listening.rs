@@ -5,6 +5,17 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use serde::{Deserialize, Serialize};
+
+use crate::tls::TlsOptions;
+
+/// A port on which a server accepts clients, with what it takes to accept them in its place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientPort {
+    pub number: u16,
+    pub tls: Option<TlsOptions>,
+}
+
 const LISTEN_STATE: &str = "0A";
 
 /// Returns the addresses of the listening TCP sockets.

@@ -157,6 +157,15 @@ impl Keys {
         named.filter_map(|(key, validity)| Some((key, validity?)))
     }
 
+    /// Returns keys whose client offers `protocol` in its hello, where it can be read before the handshake.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offering(&self, protocol: &str) -> Self {
+        let mut client = ClientConfig::clone(&self.client);
+        client.alpn_protocols = vec![protocol.into()];
+        Self { client: Arc::new(client), ..self.clone() }
+    }
+
     pub(super) const fn stamps(&self) -> &Stamps {
         &self.stamps
     }

@@ -7,7 +7,7 @@ use crate::cli::{
     upgrade::{
         Action, ActionArgs, Arguments, Caller, LongActionArgs, Request, RequestArgs, RollbackArgs, ShowArgs,
         StartArgs,
-        actions::{HELP, Manner, Overrides, Start},
+        actions::{HELP, Manner, Overrides, Start, StartTerms},
         author, execute,
     },
 };
@@ -50,9 +50,9 @@ impl From<UpgradeCommand> for Action {
     fn from(command: UpgradeCommand) -> Self {
         let manner = Manner { watch: false, yes: true };
         match command {
-            UpgradeCommand::Plan(args) => Self::Plan(args),
+            UpgradeCommand::Plan(args) => Self::Plan { args, terms: StartTerms::default() },
             UpgradeCommand::Start(args) => {
-                Self::Start(Start { args, yes: true, dry_run: false, waive: Vec::new() })
+                Self::Start(Start { args, yes: true, dry_run: false, terms: StartTerms::default() })
             }
             UpgradeCommand::Status(args) => Self::Status(args),
             UpgradeCommand::Pause(args) => Self::Pause(args),

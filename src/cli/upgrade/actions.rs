@@ -44,7 +44,12 @@ pub enum Request {
 #[derive(Clone, Debug, Subcommand)]
 pub enum Action {
     /// List all steps of an upgrade, and change nothing.
-    Plan(RequestArgs),
+    Plan {
+        #[command(flatten)]
+        args: RequestArgs,
+        #[command(flatten)]
+        terms: StartTerms,
+    },
     /// Start an upgrade.
     Start(Start),
     /// Show the nodes, the current steps and the next one.
@@ -102,6 +107,15 @@ pub struct Start {
     /// Show the plan, and change nothing.
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    pub terms: StartTerms,
+}
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct StartTerms {
+    /// Restart the master in place instead of moving its role, for clients that can reach no other server. This means downtime.
+    #[arg(long)]
+    pub restart_master: bool,
     /// Checks to skip in this upgrade and its rollback, such as min-replicas. The report records them.
     #[arg(long, value_name = "CODE,…", value_parser = checks::waiver, value_delimiter = ',')]
     pub waive: Vec<CauseCode>,
@@ -148,7 +162,7 @@ pub struct ForgetArgs {
 impl Action {
     pub const fn admin(&mut self) -> &mut AdminArgs {
         match self {
-            Self::Plan(args) => &mut args.admin,
+            Self::Plan { args, .. } => &mut args.admin,
             Self::Start(start) => &mut start.args.request.admin,
             Self::Status(args) | Self::Explain(args) => &mut args.admin,
             Self::Pause(args)
@@ -164,7 +178,7 @@ impl Action {
     pub const fn only_reads(&self) -> bool {
         matches!(
             self,
-            Self::Plan(_)
+            Self::Plan { .. }
                 | Self::Start(Start { dry_run: true, .. })
                 | Self::Status(_)
                 | Self::Explain(_)
@@ -177,7 +191,7 @@ impl Action {
         match self {
             Self::Finalize { args, manner } => args.waiting.wait = !manner.watch,
             Self::Rollback { args, manner, .. } => args.waiting.wait = !manner.watch,
-            Self::Plan(request) | Self::Start(Start { args: StartArgs { request, .. }, .. }) => {
+            Self::Plan { args: request, .. } | Self::Start(Start { args: StartArgs { request, .. }, .. }) => {
                 for node in request.first.iter_mut().flatten() {
                     *node = cluster.id_of(node).to_owned();
                 }

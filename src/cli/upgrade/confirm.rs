@@ -36,12 +36,7 @@ pub fn remarks_text(remarks: &Remarks) -> String {
     if remarks.restarts_master {
         let length = remarks
             .downtime_ms
-            .map(|ms| {
-                format!(
-                    "; that takes about {}, plus the time to install the release",
-                    seconds(ms.div_ceil(1000))
-                )
-            })
+            .map(|ms| format!("; saving and loading its data takes about {}", seconds(ms.div_ceil(1000))))
             .unwrap_or_default();
         paragraphs.push(format!(
             "expected downtime: no replica takes over, so clients are not served while the master restarts, and again in a \

@@ -46,7 +46,7 @@ pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
 use super::{Exit, Failure, print, print_prose, progress};
 use crate::diagnosis::{obstacles, problems};
 pub(super) use actions::{Action, Arguments, Request};
-use actions::{Manner, Start};
+use actions::{Manner, Start, StartTerms};
 pub use arguments::{ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, WaitArgs};
 pub(super) use render::{alarm, headline, planned_choice};
 use view::View;
@@ -58,8 +58,8 @@ pub use crate::legacy::cli_upgrade::*;
 
 pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failure> {
     match action {
-        Action::Plan(args) => show_plan(args, &[]).await,
-        Action::Start(Start { args, dry_run: true, waive, .. }) => show_plan(&args.request, waive).await,
+        Action::Plan { args, terms } => show_plan(args, terms).await,
+        Action::Start(Start { args, dry_run: true, terms, .. }) => show_plan(&args.request, terms).await,
         Action::Start(args) => start(args, &caller).await,
         Action::Status(args) if args.watch => {
             let caller = Caller { until: Until::Over, ..caller };
@@ -125,25 +125,31 @@ async fn finalize(args: &LongActionArgs, manner: Manner, caller: Caller) -> Resu
     action.run(args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }
 
-fn request_body(args: &RequestArgs, who: Option<String>, waived: &[CauseCode]) -> Value {
+fn request_body(args: &RequestArgs, who: Option<String>, terms: &StartTerms) -> Value {
     let mut body = json!(args.request(who));
-    // Older sidecars reject the field.
-    if !waived.is_empty() {
-        body["waive"] = json!(waived);
+    // Older sidecars reject these fields.
+    if !terms.waive.is_empty() {
+        body["waive"] = json!(terms.waive);
+    }
+    if terms.restart_master {
+        body["restart_master"] = json!(true);
     }
     body
 }
 
-async fn show_plan(args: &RequestArgs, waived: &[CauseCode]) -> Result<(), Failure> {
+async fn show_plan(args: &RequestArgs, terms: &StartTerms) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
     let status = settle::await_replicas(&admin).await?;
-    let response = post_action(&admin, "plan", request_body(args, None, waived)).await?;
+    let response = post_action(&admin, "plan", request_body(args, None, terms)).await?;
     if args.json {
         return print(&format!("{response:#}\n"));
     }
     let view = View { details: args.details };
     let Remarked::<PlanStatus> { main: plan, remarks } = typed(response)?;
-    let mut text = confirm::remarks_text(&remarks) + &view.plan(&plan) + &view.rehearsal(&status);
+    let mut text = confirm::remarks_text(&remarks)
+        + &plan::routes(&remarks.routes)
+        + &view.plan(&plan)
+        + &view.rehearsal(&status);
     if remarks.checks.iter().any(|check| !check.waived) {
         text += "\nFirst fix the checks at the top, or the upgrade will fail its preflight.\n";
     }
@@ -166,7 +172,7 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
         );
         let is_waived =
             |check: &CauseCode| before.facts.as_ref().is_some_and(|facts| facts.waived.contains(check));
-        let added: Vec<_> = start.waive.iter().filter(|check| !is_waived(check)).collect();
+        let added: Vec<_> = start.terms.waive.iter().filter(|check| !is_waived(check)).collect();
         if !added.is_empty() {
             post_action(&admin, "waive", json!({ "who": caller.user, "waive": added })).await?;
         }
@@ -175,7 +181,7 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
             None => watch::run(&admin, args.json, view, caller, None).await,
         };
     }
-    let body = request_body(args, caller.user.clone(), &start.waive);
+    let body = request_body(args, caller.user.clone(), &start.terms);
     if caller.asks && !start.yes && !args.json {
         confirm::start(&typed(post_action(&admin, "plan", body.clone()).await?)?)?;
     }

@@ -1,6 +1,9 @@
 //! Renders an upgrade plan as text.
 
-use segue_api::upgrade::{PlanStatus, PlannedShard, PlannedStep};
+use segue_api::{
+    routes::{Outlook, Route},
+    upgrade::{PlanStatus, PlannedShard, PlannedStep},
+};
 use segue_upgrade::steps::Step;
 
 use super::super::{
@@ -43,6 +46,33 @@ fn is_risk(plan: &PlanStatus, planned: &PlannedStep) -> bool {
     } else {
         planned.step == Step::CatchUp.label() && planned.node == plan.no_return_after
     }
+}
+
+/// Renders the routes as a table. Those that are unused and will only see a restart are listed below it.
+pub(super) fn routes(routes: &[Route]) -> String {
+    let (quiet, shown): (Vec<_>, Vec<_>) =
+        routes.iter().partition(|route| route.clients == Some(0) && route.outlook == Outlook::Downtime);
+    let row = |route: &Route| {
+        let clients = route.clients.map_or_else(|| "-".to_owned(), |clients| clients.to_string());
+        [
+            escape_control(&route.node),
+            escape_control(&route.way.to_string()),
+            clients,
+            route.outlook.describe().to_owned(),
+        ]
+    };
+    let rows: Vec<_> = shown.into_iter().map(row).collect();
+    let headers =
+        [("NODE", Align::Left), ("ROUTE", Align::Left), ("CLIENTS", Align::Right), ("EFFECT", Align::Left)];
+    let mut text = if rows.is_empty() { String::new() } else { table(headers, &rows) + "\n" };
+    if !quiet.is_empty() {
+        let listed: Vec<_> = quiet.iter().map(ToString::to_string).collect();
+        text += &format!(
+            "no clients seen, and down during the restart: {}\n\n",
+            escape_control(&listed.join(", "))
+        );
+    }
+    text
 }
 
 /// Renders the plan with a row for each step.

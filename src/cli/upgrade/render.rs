@@ -24,7 +24,7 @@ use crate::{
         causes::Cause,
         obstacles::{blocked_nodes, is_slow, mesh, obstacles, pending},
         outcome::{decision, end, rollback_command},
-        problems,
+        problems, service,
     },
     wording::{seconds, since},
 };
@@ -233,10 +233,13 @@ fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     if losses > 0 {
         lines.push(format!("losses since the start: {losses} (list them with segue losses)"));
     }
-    if let Some(pause_ms) = transaction.longest_pause_ms {
-        lines.push(format!("longest pause of writes: {pause_ms} ms"));
-    }
+    lines.extend(experience(status));
     lines
+}
+
+fn experience(status: &FullStatus) -> impl Iterator<Item = String> {
+    let pause = service::interruption(status).map(|pause| format!("longest pause of writes: {pause}"));
+    [pause, service::unmeasured(status), service::lost_writes(status)].into_iter().flatten()
 }
 
 /// Returns the lines to print when the upgrade enters a new phase. The result is empty unless the upgrade is now waiting, for a
@@ -253,7 +256,8 @@ pub(super) fn arrival(status: &FullStatus, transaction: &TransactionStatus) -> V
     if transaction.until_ms.is_some_and(|until| until > status.at_ms) {
         return next(transaction).into_iter().collect();
     }
-    end(status).into_iter().collect()
+    let is_rolled_back = PhaseKind::of(&transaction.phase) == PhaseKind::RolledBack;
+    experience(status).filter(|_| is_rolled_back).chain(end(status)).collect()
 }
 
 fn next(transaction: &TransactionStatus) -> Option<String> {

@@ -7,6 +7,7 @@ use segue_api::{
     facts::{Consent, FullStatus},
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
+    routes::{Probed, Route},
 };
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::{
@@ -21,6 +22,7 @@ use super::{
     render::{self, clock},
     watch,
 };
+use crate::diagnosis::service;
 
 pub(super) const PATH: &str = "/v1/upgrade/report";
 const CHECKS: [(Step, &str); 4] = [
@@ -59,6 +61,7 @@ impl Record {
         let sections = [
             ("Commands", self.commands()),
             ("Nodes", self.nodes(hosts, &absent_ms)),
+            ("Applications", self.routes()),
             ("Not upgraded", list(&self.remarks.notes)),
             ("Known before the rollback", self.concerns()),
             ("Master role", switchovers(&events, hosts)),
@@ -96,7 +99,7 @@ impl Record {
             Some(at) => format!("{}, after {}", clock(at), duration(at.saturating_sub(report.started_at_ms))),
             None => "not yet".to_owned(),
         };
-        let pause = report.longest_pause_ms.map_or_else(|| "none".to_owned(), |ms| format!("{ms} ms"));
+        let pause = service::interruption(&self.status).unwrap_or_else(|| "none".to_owned());
         let mut rows = vec![
             ("Result", result(&report.phase, report.reason.as_deref())),
             ("Started", clock(report.started_at_ms)),
@@ -116,6 +119,8 @@ impl Record {
         rows.extend(
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
+        rows.extend(service::lost_writes(&self.status).map(|lost| ("Lost writes", lost)));
+        rows.extend(service::broken(&self.status).map(|route| ("Broken route", route)));
         let mut dropped = Vec::new();
         for (_, line) in self.lines() {
             if let Line::Dropped { node, .. } = line {
@@ -181,6 +186,21 @@ impl Record {
             }));
         }
         table(["Topic", "Node", "Finding"], rows)
+    }
+
+    fn routes(&self) -> String {
+        let row = |route: &Route| {
+            let Probed { has_worked, longest_gap_ms, failure, .. } = &route.probed;
+            let result = match (has_worked, failure) {
+                (false, None) => "not measured".to_owned(),
+                (false, Some(why)) => format!("not measured: {why}"),
+                (true, Some(why)) => format!("failing when last probed: {why}"),
+                (true, None) if route.way.is_unit() => "running".to_owned(),
+                (true, None) => format!("longest gap {longest_gap_ms} ms"),
+            };
+            [route.node.to_string(), route.way.to_string(), route.outlook.describe().to_owned(), result]
+        };
+        table(["Node", "Route", "Planned", "Probed"], self.remarks.routes.iter().map(row))
     }
 
     fn commands(&self) -> String {

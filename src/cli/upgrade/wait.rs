@@ -14,6 +14,10 @@ use super::{
     view::View,
     watch::{REFRESH, fetch},
 };
+use crate::diagnosis::service;
+
+/// How long a route may take to recover after the last step of a rollback, which doesn't wait for that.
+const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The set of phases that count as success for a command run with `--wait`.
 #[derive(Clone, Copy, Debug)]
@@ -103,8 +107,16 @@ impl Waiting {
         json: bool,
         last: &mut Option<FullStatus>,
     ) -> Result<(), Failure> {
+        let mut ended_at = None;
+        let mut may_recover = |status: &FullStatus| {
+            let is_over = status.transaction.as_ref().is_some_and(|transaction| transaction.over);
+            is_over
+                && service::broken(status).is_some()
+                && ended_at.get_or_insert_with(Instant::now).elapsed() < RECOVERY_TIME_MAX
+        };
         loop {
             let lines = match fetch(admin).await {
+                Ok(status) if may_recover(&status) => String::new(),
                 Ok(status) => {
                     let lines = self.events.update(&status);
                     *last = Some(status);
@@ -130,7 +142,7 @@ impl Waiting {
         let TransactionStatus { phase, reason, paused, over, .. } = transaction;
         let phase = PhaseKind::of(phase);
         if goal.0.contains(&phase) {
-            return Some(Ok(()));
+            return Some(service::broken(status).map_or(Ok(()), |route| Err(failure(Exit::Missed, route))));
         }
         if *over {
             let reason = reason.as_ref().map(|reason| format!(": {}", escape_control(reason)));

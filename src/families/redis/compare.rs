@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use redis::{Cmd, RedisResult, Value, from_redis_value};
+use segue_redis::carry::COUNTERS_KEY;
 use segue_store::driver::{ConnectOptions, DriverError};
 
 use super::{
@@ -96,6 +97,7 @@ pub async fn compare_unless(
     // Both servers are sampled, so that a key that only one of them has can be found.
     let mut sampled = sample(&mut own_connection, half).await.map_err(not_yet(own))?;
     sampled.append(&mut sample(&mut master_connection, half).await.map_err(not_yet(master))?);
+    sampled.retain(|(_, name)| !name.starts_with(COUNTERS_KEY.as_bytes()));
     let mut compared = Comparison { keys: sampled.len(), ..Comparison::default() };
     let mut differing: Vec<Key> = sampled.into_iter().map(|(db, name)| Key { db, name }).collect();
     for round in 1..=ROUNDS_MAX {

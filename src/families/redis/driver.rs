@@ -14,6 +14,7 @@ use segue_config::{Credentials, StoreAddress};
 use segue_core::{PeerName, Protocol, Release};
 use segue_store::{
     cause::{Cause, StepError},
+    clients::Clients,
     control::{DataPlan, ManagerProcess, Managers, Setup, StartRole, Store, WriteQuorum},
     directory::{DriverOptions, NodeDirectory},
     driver::{
@@ -344,6 +345,10 @@ impl Setup for RedisDriver {
     }
 
     fn upkeep(&self) -> Option<&dyn Upkeep> {
+        Some(self)
+    }
+
+    fn clients(&self) -> Option<&dyn Clients> {
         Some(self)
     }
 }

@@ -1,6 +1,7 @@
 //! Entry point of the fuzz target `answers`.
 
 use super::{
+    clients::census,
     cluster::{View, unserved},
     files::{header, join, split},
     info::Info,
@@ -17,6 +18,7 @@ pub fn fuzz_answer(text: &str) {
         assert_eq!(split(&join(&words)), Some(words));
     }
     drop(header::in_head(text.as_bytes()));
+    drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));
     if let Ok(hello) = text.parse::<Hello>() {

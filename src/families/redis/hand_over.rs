@@ -5,6 +5,7 @@
 
 use std::{
     collections::HashMap,
+    net::ToSocketAddrs,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
@@ -117,6 +118,7 @@ impl HandOver<'_> {
         if self.options.to.is_none() && info.is_master() && info.replicas().is_empty() {
             return Ok(Outcome::Skipped("the master has no replica"));
         }
+        self.warn_of_floating_addresses();
         let mut reported = String::new();
         loop {
             let error = match self.attempt(info, &mut replicas).await {
@@ -133,6 +135,20 @@ impl HandOver<'_> {
             }
             reported = why;
             tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn warn_of_floating_addresses(&self) {
+        let Some(own) =
+            self.own.address.to_string().to_socket_addrs().ok().and_then(|mut found| found.next())
+        else {
+            return;
+        };
+        for ip in segue_hosts::addresses::floating(own.ip()) {
+            let warning = format!(
+                "{ip} may be a floating address: its clients can't write until it has followed the role"
+            );
+            (self.progress)(Event::Warning(warning));
         }
     }
 

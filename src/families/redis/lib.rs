@@ -5,6 +5,7 @@
 mod acl;
 pub mod assess;
 mod bounded;
+mod clients;
 mod cluster;
 mod compare;
 pub mod connection;

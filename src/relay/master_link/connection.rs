@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
 };
 
@@ -81,6 +81,7 @@ struct Connection<'a> {
     exchange: Exchange<'a>,
     seat: Seat<'a>,
     progress: Move<'a>,
+    is_probe: bool,
 }
 
 /// Serves a client until its connection closes.
@@ -96,12 +97,14 @@ pub async fn run(
     let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let seat = context.carried.roster.join(link.dialer_address(), waker);
     let exchange = Exchange::new(carrier, &context.carried.memory);
-    let mut connection = Connection { context, link, route, exchange, seat, progress: Move::after(order) };
+    let mut connection =
+        Connection { context, link, route, exchange, seat, progress: Move::after(order), is_probe: false };
     let reason = loop {
         match connection.next_event(streams).await {
             Event::Moves(standby, to) => connection.switch_to(*standby, &to, streams),
             Event::Ended(reason) => break reason,
             Event::Foreign => {
+                context.carried.probes.fetch_sub(connection.is_probe.into(), Relaxed);
                 connection.link.info().client = false;
                 return Outcome::Foreign(connection.exchange.into_unread());
             }
@@ -112,6 +115,7 @@ pub async fn run(
         }
     };
     connection.link.set_buffered(0);
+    context.carried.probes.fetch_sub(connection.is_probe.into(), Relaxed);
     drop(connection);
     match reason {
         EndReason::Io(..) => copy::reset(streams[0].split().1.tcp()),
@@ -151,6 +155,10 @@ impl Connection<'_> {
             }
             Err((side, error)) => return Some(Event::Ended(EndReason::Io(side, error))),
             Ok(()) => {}
+        }
+        if !self.is_probe && exchange.carrier().is_probe() {
+            self.is_probe = true;
+            self.context.carried.probes.fetch_add(1, Relaxed);
         }
         match exchange.carrier().standing() {
             Standing::Broken(why) if exchange.is_sent() => Some(Event::Broken(why.into())),
@@ -213,6 +221,8 @@ impl Connection<'_> {
         accept::unregister(context, &previous);
         context.carried.memory.set_master(&to.node);
         self.exchange.attach(replayed, unread, to.release.as_ref());
-        context.metrics.master_link_moves.with_label_values(&["carried"]).inc();
+        if !self.is_probe {
+            context.metrics.master_link_moves.with_label_values(&["carried"]).inc();
+        }
     }
 }

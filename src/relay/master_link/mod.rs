@@ -27,7 +27,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -55,6 +55,8 @@ const HANDSHAKES_MAX: usize = 8;
 pub struct Carried {
     roster: Roster,
     memory: Arc<SharedMemory>,
+    /// Number of connections in the roster that are the sidecars' own probes.
+    probes: AtomicUsize,
     handshakes: Semaphore,
     state_dir: PathBuf,
     /// True after a switchover until the idle connections have also moved to the new master.
@@ -69,6 +71,7 @@ impl Carried {
         Self {
             roster: Roster::default(),
             memory: Arc::default(),
+            probes: AtomicUsize::new(0),
             handshakes: Semaphore::new(HANDSHAKES_MAX),
             state_dir,
             has_stragglers: AtomicBool::new(false),
@@ -114,7 +117,7 @@ impl Carried {
 #[async_trait]
 impl CarriedClients for Carried {
     fn count(&self) -> usize {
-        self.roster.len()
+        self.roster.len().saturating_sub(self.probes.load(Relaxed))
     }
 
     async fn scripts(&self) -> Scripts {

@@ -347,7 +347,8 @@ impl<'a> Mover<'a, '_> {
     fn open_standby(&self, to: &Master, permit: Option<LinkPermit<'a>>) -> Slot<'a> {
         let Self { context, route, .. } = *self;
         let link = link_to(context, &route.configured, to.node.clone());
-        let target = Target { context, link, stranger: route.stranger, permit };
+        let target =
+            Target { context, link, stranger: route.stranger, entrance: route.entrance.clone(), permit };
         Slot::open(to.node.clone(), target, self.exchange.carrier())
     }
 }

@@ -4,6 +4,7 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -19,6 +20,7 @@ use tokio::io::AsyncWriteExt;
 use crate::{
     admission::LinkPermit,
     context::RelayContext,
+    fixed_address::Entrance,
     route::{Route, Stranger},
 };
 
@@ -43,6 +45,7 @@ pub struct Target<'a> {
     pub context: &'a RelayContext,
     pub link: config::Link,
     pub stranger: Option<Stranger>,
+    pub entrance: Option<Arc<Entrance>>,
     /// Set if the connection is opened ahead of the switchover. The permit keeps such connections from using file descriptors
     /// that active clients need.
     pub permit: Option<LinkPermit<'a>>,
@@ -68,15 +71,17 @@ pub struct Slot<'a> {
 impl<'a> Slot<'a> {
     /// Starts connecting to `node` and replaying the session's settings there.
     pub fn open(node: PeerName, target: Target<'a>, carrier: &dyn Carrier) -> Self {
-        let Target { context, link, stranger, permit } = target;
+        let Target { context, link, stranger, entrance, permit } = target;
         let replay = carrier.replay(Part::Settings);
         let is_paced = permit.is_some();
         let open = async move {
             let _turn = if is_paced { context.carried.handshakes.acquire().await.ok() } else { None };
             let unreachable =
                 |error: &dyn std::fmt::Display| format!("the new master can't be reached: {error}");
-            let route =
-                Route::of_link(context, &link, stranger).await.map_err(|error| unreachable(&error))?;
+            let route = Route::of_link(context, &link, stranger)
+                .await
+                .map_err(|error| unreachable(&error))?
+                .through(entrance);
             let stream = route.connect_listener(context).await.map_err(|error| unreachable(&error))?;
             let settings = replay.as_ref().map(|replay| replay.commands.clone()).unwrap_or_default();
             let standby = Standby { stream, route, replayed: None, unread: BytesMut::new(), settings };

@@ -73,7 +73,9 @@ fn a_replica_that_the_master_needs_is_stopped_only_with_a_waiver() -> Result<()>
 
     lab.stores[2].block("start")?;
     lab.command(1, &["waive", "min-replicas"])?;
-    lab.await_status("the refusal counts", |status| status["transaction"]["longest_pause_ms"].is_u64())?;
+    lab.await_status("the refusal counts", |status| {
+        status["transaction"]["longest_pause_ms"].as_u64() > Some(5000)
+    })?;
     require(0)?;
     lab.await_status("its end is journalled", |status| {
         status["journal"].to_string().contains("refused writes")

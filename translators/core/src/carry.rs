@@ -6,6 +6,10 @@ use bytes::Bytes;
 
 use crate::{Release, Side};
 
+/// The name by which a sidecar's probe asks to be treated like an application. It appears in the first bytes of its connection.
+#[doc(hidden)]
+pub const PROBE_CLIENT: &str = "segue-probe-client";
+
 /// Tracks one client's session state so that the session can be resumed on another server.
 ///
 /// Timestamps are relative to an arbitrary fixed point. The output depends only on the input bytes, not on how they are split
@@ -39,6 +43,12 @@ pub trait Carrier: Send {
     /// Declares that the client believes it is connected to another server. Commands that concern one server are then refused.
     #[doc(hidden)]
     fn stand_in(&mut self) {}
+
+    /// Returns whether the client has called itself [`PROBE_CLIENT`].
+    #[doc(hidden)]
+    fn is_probe(&self) -> bool {
+        false
+    }
 
     /// Gives the carrier access to the state shared by all of the sidecar's client connections.
     #[doc(hidden)]

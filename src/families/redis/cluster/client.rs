@@ -5,7 +5,8 @@ use redis::RedisError;
 use segue_config::StoreAddress;
 use segue_store::driver::{ConnectOptions, DriverError};
 
-use super::super::{
+use super::view::View;
+use crate::{
     connection::{Connection, StoreError, not_yet},
     served,
 };
@@ -24,7 +25,7 @@ pub async fn check_served(
     new_master: &ConnectOptions,
     slot: u32,
 ) -> Result<(), DriverError> {
-    let key = key_in(slot);
+    let key = key_in(served::PROBE_KEY, slot);
     // One command, because the error of a pipeline does not tell where a redirection leads.
     let address = match own.ask::<()>(&served::write(&key)).await {
         Err(error) if served::is_denied(&error) => return Ok(()),
@@ -48,11 +49,17 @@ fn led_to(redirection: &RedisError, asked: &ConnectOptions) -> Option<StoreAddre
     StoreAddress::from_parts(if host.is_empty() { asked.address.host() } else { host }, port)
 }
 
+/// Returns a key with this prefix in the lowest slot of a master.
+pub async fn own_key(master: &mut Connection, prefix: &str) -> Option<String> {
+    let nodes: String = master.ask(redis::cmd("CLUSTER").arg("NODES")).await.ok()?;
+    Some(key_in(prefix, View::parse(&nodes).myself()?.first_slot?))
+}
+
 /// Returns a probe key that hashes to `slot`, by searching for a suitable hash tag.
-fn key_in(slot: u32) -> String {
+fn key_in(prefix: &str, slot: u32) -> String {
     let tags = (0_u32..).map(|tag| tag.to_string());
     let mut in_slot = tags.filter(|tag| checksum(Crc16Xmodem, tag.as_bytes()) % SLOTS == u64::from(slot));
-    format!("{}{{{}}}", served::PROBE_KEY, in_slot.next().unwrap_or_default())
+    format!("{prefix}{{{}}}", in_slot.next().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -65,7 +72,7 @@ mod tests {
         assert_eq!(checksum(Crc16Xmodem, b"123456789") % SLOTS, 12739);
         assert_eq!(checksum(Crc16Xmodem, b"foo") % SLOTS, 12182);
         for slot in [0, 1, 12182, 16383] {
-            let key = key_in(slot);
+            let key = key_in(served::PROBE_KEY, slot);
             let tag = key.split(['{', '}']).nth(1).unwrap();
             assert_eq!(checksum(Crc16Xmodem, tag.as_bytes()) % SLOTS, u64::from(slot), "{key}");
         }

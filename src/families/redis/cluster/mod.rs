@@ -32,6 +32,7 @@ use segue_store::{
 use tokio::time::timeout;
 
 use super::connection::{Connection, connect, not_yet};
+pub use client::own_key;
 pub use failover::fail_over;
 use health::Answer;
 pub use view::{View, unserved};

@@ -52,6 +52,7 @@ use segue_hosts::{
     properties::Properties,
     systemd::Unit,
 };
+use segue_ops::init::tls;
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
 use crate::files::{
@@ -99,7 +100,7 @@ pub async fn run(
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     // An abandoned installation runs to its end, and the next task waits for it.
-    let lock = File::open(dir).ok();
+    let lock = File::open(dir).ok().filter(|_| request.task != Task::ShareKeys);
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         reporter.pause().await?;
     }
@@ -116,6 +117,7 @@ pub async fn run(
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
         Task::Start => node.start().await,
+        Task::ShareKeys => node.share_keys().await,
         Task::Settle => node.settle().await,
         Task::WriteRole => {
             node.observe().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
@@ -354,6 +356,17 @@ impl Node<'_> {
             record.before = running.effective.settings.clone();
         }
         record.new.changes = self.carry(running, current, &new, None).await?;
+        Ok(())
+    }
+
+    async fn share_keys(&self) -> Result<()> {
+        let running = self.observe().await?;
+        let files = crate::clients::tls_files(&running.effective.settings)
+            .context("the server has no tls-ca-cert-file")?;
+        let copies = running.server.service.account.run(|| Ok(tls::copies(&*tls::keys(&files)?)?))?;
+        let text =
+            |name| copies.iter().find(|copy| copy.0 == name).map(|copy| copy.1.clone()).unwrap_or_default();
+        self.reporter.keys([tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE].map(text));
         Ok(())
     }
 

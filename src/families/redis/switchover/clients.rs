@@ -7,6 +7,7 @@ use segue_store::cause::StepError;
 
 use super::{RedisSession, StorePair, links, pause::WritePause, session};
 use crate::{
+    clients::PROBE_NAME,
     connection::{Connection, StoreError, client_field},
     info::Info,
     role_notice,
@@ -78,7 +79,9 @@ pub async fn count_applications(server: &mut Connection) -> Result<usize, StoreE
 fn may_be_application(line: &str) -> bool {
     let field = |name| client_field(line, name).unwrap_or_default();
     let is_replication = field("flags").contains(['S', 'M']);
-    let is_known = field("name").starts_with("sentinel-") || field("name") == session::NAME;
+    let is_known = field("name").starts_with("sentinel-")
+        || field("name") == session::NAME
+        || field("name").starts_with(PROBE_NAME);
     let is_polling = ["info", "config", "config|get"].contains(&field("cmd"));
     !(is_replication || is_known || is_polling)
 }

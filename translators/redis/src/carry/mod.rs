@@ -64,6 +64,9 @@ pub const SWITCH_SESSION: &str = "segue-switch";
 /// The key that a switchover uses to check that clients can write.
 #[doc(hidden)]
 pub const PROBE_KEY: &str = "__segue__:served";
+/// The hash in which the probes of an upgrade count their writes.
+#[doc(hidden)]
+pub const COUNTERS_KEY: &str = "__segue__:probes";
 
 /// Returns whether a command can block its client until data arrives.
 #[must_use]
@@ -120,6 +123,7 @@ pub(crate) struct RedisCarrier {
     sent_ahead: usize,
     memory: Option<Arc<dyn Memory>>,
     screen: Option<Screen>,
+    is_probe: bool,
     is_held: bool,
     is_urgent: bool,
     is_detached: bool,
@@ -325,6 +329,10 @@ impl Carrier for RedisCarrier {
 
     fn stand_in(&mut self) {
         self.screen = Some(Screen::default());
+    }
+
+    fn is_probe(&self) -> bool {
+        self.is_probe
     }
 
     fn set_pace(&mut self, pace: Pace) {

@@ -1,7 +1,7 @@
 //! Recognizes pub/sub messages caused by a switchover, which a client's subscription would match only by accident.
 
 const OWN_PREFIX: &[u8] = b"__segue__:";
-const OWN_KEY: &[u8] = super::PROBE_KEY.as_bytes();
+const OWN_KEYS: [&[u8]; 2] = [super::PROBE_KEY.as_bytes(), super::COUNTERS_KEY.as_bytes()];
 /// Maximum length of an inspected element. A message with a longer one must belong to the application.
 const ELEMENT_BYTES_MAX: usize = 256;
 /// Maximum length of a RESP length line.
@@ -18,9 +18,10 @@ pub fn is_own(input: &[u8]) -> Option<bool> {
     };
     let channel = elements.next(ELEMENT_BYTES_MAX)?;
     if channel.starts_with(b"__keyevent@") {
-        return Some(elements.next(OWN_KEY.len())? == OWN_KEY);
+        return Some(OWN_KEYS.contains(&elements.next(OWN_KEYS[0].len().max(OWN_KEYS[1].len()))?));
     }
-    let is_about_own_key = channel.starts_with(b"__keyspace@") && channel.ends_with(OWN_KEY);
+    let is_about_own_key =
+        channel.starts_with(b"__keyspace@") && OWN_KEYS.iter().any(|key| channel.ends_with(key));
     // Whoever asks for these channels by name gets them.
     Some(is_about_own_key || channel.starts_with(OWN_PREFIX) && !pattern.starts_with(OWN_PREFIX))
 }

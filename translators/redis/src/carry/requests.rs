@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use segue_core::carry::{Cursor, Output, Standing};
+use segue_core::carry::{Cursor, Output, PROBE_CLIENT, Standing};
 
 use super::{
     Due, KEPT_BYTES_MAX, RedisCarrier, Transaction, WaitMark,
@@ -248,6 +248,7 @@ impl RedisCarrier {
             _ => {}
         }
         let (command, is_whole) = resp::words(kept.into());
+        self.is_probe |= kind == Kind::Client && command.last().is_some_and(|name| name == PROBE_CLIENT);
         let bytes = size(&command);
         let is_queued = self.transaction.is_some();
         match meaning(kind, command, is_whole, now) {

@@ -1,0 +1,224 @@
+//! Finds out how applications depend on the servers, and watches those routes during an upgrade.
+//!
+//! | module | contents |
+//! |---|---|
+//! | this file | the survey's part in a check, a plan, the preflight and a switchover |
+//! | `survey`, `forecast` | query a server for its routes, and predict their fate |
+//! | `host` | floating addresses and dependent units |
+//! | `keys` | the server's TLS files |
+//! | `probe`, `gaps` | write through each route, and measure the gaps |
+
+mod forecast;
+mod gaps;
+pub mod host;
+pub mod keys;
+pub mod probe;
+mod survey;
+
+use futures_util::future::join_all;
+use segue_api::{
+    cause_code::CauseCode,
+    remarks::{PlannedCheck, Remarks},
+    routes::{Outlook, Probed, Route, Way},
+};
+use segue_core::PeerName;
+use segue_store::{
+    cause::{Cause, DriverError, StepError},
+    clients::Clients,
+};
+use segue_upgrade::{added::AddedEntry, transaction::Transaction};
+
+use crate::{
+    Agent,
+    checks::{self, Server, Subject, Verdict},
+    fixed_address::{self, ClientRoute},
+};
+use forecast::Part;
+use host::Host;
+pub use survey::Survey;
+use survey::Surveyor;
+
+/// The rate of new connections from which a plan mentions it. The sidecars' own checks stay below it.
+const NOTABLE_CONNECTIONS_PER_S: u64 = 20;
+
+/// Surveys the local server for `segue check --live`, which has no running sidecar to ask.
+pub async fn check_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Vec<Verdict>, DriverError> {
+    let Some(clients) = server.driver.setup().clients() else { return Ok(Vec::new()) };
+    let config = subject.config;
+    let keeps_address = subject.upgrade.return_master
+        && fixed_address::can_serve(config)
+        && !fixed_address::leads_clients(config);
+    let part = match server {
+        _ if !server.status.is_master || server.master_keeps_role => Part::Stays,
+        Server { has_shards: true, .. } => Part::Redirects,
+        Server { is_watched: true, .. } => Part::Managed,
+        _ if keeps_address => Part::FixedAddress,
+        _ => Part::Leaves,
+    };
+    // Any client of the host's own address might be one that the sidecar carries.
+    let host = Host { carried: usize::MAX, ..Host::observe(config, clients).await };
+    let hosts = [(config.node.id.clone(), host)].into();
+    let surveyor = Surveyor { config, clients, hosts, is_master_restarted: server.master_keeps_role };
+    Ok(surveyor.survey(&config.node.id, part).await?.verdicts(config))
+}
+
+pub fn obstacle(transaction: &Transaction) -> Option<Cause> {
+    transaction
+        .broken_routes()
+        .next()
+        .map(|route| Cause::Coded(CauseCode::ROUTE_BROKEN, route.describe_failure()))
+}
+
+impl Agent {
+    fn clients(&self) -> Option<&dyn Clients> {
+        self.driver.as_ref()?.setup().clients()
+    }
+
+    fn part_of(&self, node: &PeerName, transaction: &Transaction) -> Part {
+        if !transaction.topology.is_master(node) || transaction.keeps_role(node) {
+            Part::Stays
+        } else if transaction.topology.has_shards() {
+            Part::Redirects
+        } else if self.driver.as_ref().is_some_and(|driver| !driver.managers().known().is_empty()) {
+            Part::Managed
+        } else if self.client_route(transaction) == ClientRoute::FixedAddress {
+            Part::FixedAddress
+        } else {
+            Part::Leaves
+        }
+    }
+
+    async fn survey(
+        &self,
+        nodes: &[&PeerName],
+        transaction: &Transaction,
+    ) -> Vec<Result<Survey, DriverError>> {
+        let Some(clients) = self.clients() else { return Vec::new() };
+        let surveyor = Surveyor {
+            config: &self.config(),
+            clients,
+            hosts: self.hosts(clients).await,
+            is_master_restarted: transaction.strategy.master_restart.is_some(),
+        };
+        let surveys: Vec<_> =
+            nodes.iter().map(|node| surveyor.survey(node, self.part_of(node, transaction))).collect();
+        join_all(surveys).await
+    }
+
+    /// Returns `None` if the driver can't see clients.
+    pub(crate) async fn survey_own(&self, transaction: &Transaction) -> Result<Option<Survey>, DriverError> {
+        self.survey(&[&self.node], transaction).await.pop().transpose()
+    }
+
+    /// Adds the routes of every server to a plan. In a large cluster, that is left to the preflight.
+    pub(crate) async fn plan_routes(&self, plan: &Transaction, waived: &[CauseCode], remarks: &mut Remarks) {
+        let nodes: Vec<_> = plan.nodes.keys().filter(|_| !plan.topology.is_large()).collect();
+        let config = self.config();
+        for (node, survey) in nodes.iter().zip(self.survey(&nodes, plan).await) {
+            let survey = match survey {
+                Ok(survey) => survey,
+                Err(error) => {
+                    remarks
+                        .notes
+                        .push(config.hide_secrets(&format!("the clients of {node} are not known: {error}")));
+                    continue;
+                }
+            };
+            for verdict in survey.verdicts(&config) {
+                if let Verdict::Failed(code, obstacle) = verdict {
+                    let problem = checks::describe(&obstacle);
+                    let waived = waived.contains(&code);
+                    remarks.checks.push(PlannedCheck {
+                        node: node.to_string(),
+                        code: Some(code),
+                        problem,
+                        unchecked: false,
+                        waived,
+                    });
+                }
+            }
+            if let Some(rate) = survey.connections_per_s.filter(|rate| *rate >= NOTABLE_CONNECTIONS_PER_S) {
+                remarks.notes.push(format!("{node} accepts about {rate} connections a second, so it may have more clients than were seen"));
+            }
+            remarks.routes.extend(survey.routes);
+        }
+    }
+
+    /// Fails the preflight if a route in use would be cut off, and otherwise records the routes to probe.
+    pub(crate) async fn check_routes(
+        &self,
+        transaction: &Transaction,
+        notes: &mut Vec<String>,
+    ) -> Result<(), StepError> {
+        let Some(survey) = self.survey_own(transaction).await? else { return Ok(()) };
+        for verdict in survey.verdicts(&self.config()) {
+            match verdict {
+                Verdict::Failed(code, obstacle) if is_binding(&code, transaction) => {
+                    return Err(StepError::fails(code, checks::describe(&obstacle)));
+                }
+                Verdict::Failed(_, obstacle) | Verdict::Warning(obstacle) => notes.push(obstacle.problem),
+                Verdict::Passed(_) | Verdict::Unknown(_) => {}
+            }
+        }
+        let routes = self.routes_to_probe(survey, transaction);
+        if routes.is_empty() || transaction.facts().is_none() {
+            return Ok(());
+        }
+        let entry = AddedEntry::Routes { transaction: transaction.id, node: self.node.clone(), routes };
+        let entry = entry.wrap(self.now()).map_err(|error| StepError::failed(error.to_string()))?;
+        self.propose(entry)
+            .await
+            .map(drop)
+            .map_err(|error| StepError::waits(CauseCode::AWAITING_MESH, error.to_string()))
+    }
+
+    fn routes_to_probe(&self, Survey { mut routes, .. }: Survey, transaction: &Transaction) -> Vec<Route> {
+        let keeps_role = transaction.keeps_role(&self.node);
+        // A cluster restarts only masters without slots in place.
+        let takes_writes =
+            transaction.topology.is_master(&self.node) && !(keeps_role && transaction.topology.has_shards());
+        routes.retain(|route| match (&route.way, route.outlook) {
+            (Way::Link(_) | Way::Unit(_), _) => true,
+            (_, Outlook::Led) => false,
+            (_, outlook) => takes_writes && (route.is_in_use || outlook == Outlook::Carried),
+        });
+        if takes_writes {
+            let outlook = if keeps_role { Outlook::Downtime } else { Outlook::Led };
+            let probed = Probed::default();
+            routes.insert(
+                0,
+                Route {
+                    node: self.node.clone(),
+                    way: Way::Master,
+                    clients: None,
+                    is_in_use: true,
+                    outlook,
+                    probed,
+                },
+            );
+        }
+        routes
+    }
+
+    /// Objects to a switchover that would cut off clients that have appeared since the preflight.
+    pub(crate) fn check_new_clients(
+        &self,
+        survey: &Survey,
+        transaction: &Transaction,
+    ) -> Result<(), StepError> {
+        for verdict in survey.verdicts(&self.config()) {
+            if let Verdict::Failed(code, obstacle) = verdict
+                && is_binding(&code, transaction)
+            {
+                let why = format!("{}: to accept that, run segue upgrade waive {code}", obstacle.problem);
+                return Err(StepError::waits(code, why));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A mesh with older sidecars has no waivers, so it only warns.
+fn is_binding(code: &CauseCode, transaction: &Transaction) -> bool {
+    transaction.facts().is_some() && !transaction.waives(code.clone())
+}

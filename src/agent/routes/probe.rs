@@ -1,0 +1,284 @@
+//! Writes through the routes while nodes are changing, and records what happens in the agreed state.
+
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+
+use futures_util::future::{join_all, select};
+use parking_lot::Mutex;
+use segue_api::{
+    cause_code::CauseCode,
+    routes::{PROBE_PERIOD_MS, Port, Probed, Route, Way},
+};
+use segue_base::{net::transparent, tls::Keys};
+use segue_config::StoreAddress;
+use segue_core::PeerName;
+use segue_hosts::systemd::running_services;
+use segue_store::clients::{Clients, Door, Writer};
+use segue_upgrade::{
+    added::AddedEntry,
+    roles::TIMERS,
+    transaction::{Phase, Transaction},
+};
+
+use super::{
+    gaps::{Gaps, is_news},
+    keys,
+    survey::store_of,
+};
+use crate::{Agent, PERIOD};
+
+const WRITE_PERIOD: Duration = Duration::from_millis(PROBE_PERIOD_MS);
+/// Interval for a unit, and for a route that has never worked or is only watched for its recovery.
+const SLOW_PERIOD: Duration = Duration::from_millis(250);
+/// A timer that is this late shows that the sidecar was frozen.
+const FROZEN_AFTER: Duration = Duration::from_secs(1);
+
+pub async fn run(agent: Arc<Agent>) {
+    let Some(clients) = agent.clients() else { return };
+    let mut states = agent.consensus.state();
+    loop {
+        let state = states.borrow_and_update().clone();
+        if let Some(transaction) =
+            state.running().filter(|running| agent.is_current() && running.phase != Phase::Preflight)
+        {
+            let routes =
+                routes(transaction).filter(|route| shares_shard(transaction, &route.node, &agent.node));
+            let probe = |route| Probe { agent: &agent, clients, transaction: transaction.id, route }.run();
+            join_all(routes.map(probe).collect::<Vec<_>>()).await;
+        }
+        if let Some(Err(_)) = agent.clock.timeout(PERIOD, states.changed()).await {
+            return;
+        }
+    }
+}
+
+impl Agent {
+    /// Waits briefly until every route of this node has been tried, since only one that has worked can be missed.
+    pub(crate) async fn await_probes(&self) {
+        let is_tried = |route: &Route| route.node != self.node || route.probed != Probed::default();
+        let mut states = self.consensus.state();
+        let tried = async {
+            states.wait_for(|state| state.running().into_iter().flat_map(routes).all(is_tried)).await.is_ok()
+        };
+        self.clock.timeout(PERIOD, tried).await;
+    }
+}
+
+fn routes(transaction: &Transaction) -> impl Iterator<Item = &Route> {
+    transaction
+        .facts()
+        .filter(|_| !transaction.waives(CauseCode::PROBE))
+        .into_iter()
+        .flat_map(|facts| facts.routes())
+}
+
+fn shares_shard(transaction: &Transaction, one: &PeerName, other: &PeerName) -> bool {
+    transaction.topology.shard_of(one) == transaction.topology.shard_of(other)
+}
+
+/// Returns the node that probes a route: another one if the route can be reached from there.
+fn prober<'a>(route: &'a Route, transaction: &'a Transaction) -> &'a PeerName {
+    let is_remote = match &route.way {
+        Way::Master | Way::Floating(_) => true,
+        Way::Address(port) => !port.address.ip().is_loopback(),
+        Way::Nearby(_) | Way::Socket(_) | Way::Link(_) | Way::Unit(_) => false,
+    };
+    let is_peer = |node: &&PeerName| **node != route.node && shares_shard(transaction, node, &route.node);
+    transaction.nodes.keys().filter(|_| is_remote).find(is_peer).unwrap_or(&route.node)
+}
+
+fn is_changing_nodes(transaction: &Transaction) -> bool {
+    let is_rolling = matches!(transaction.phase, Phase::Rolling { .. } | Phase::RollingBack { .. });
+    is_rolling && (transaction.paused.is_none() || !transaction.pending.is_empty())
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Duty {
+    Measure,
+    /// No node is changing, but the route is broken.
+    AwaitRecovery,
+    Rest,
+    Over,
+}
+
+struct Probe<'a> {
+    agent: &'a Agent,
+    clients: &'a dyn Clients,
+    transaction: u64,
+    route: &'a Route,
+}
+
+impl Probe<'_> {
+    async fn run(self) {
+        let mut states = self.agent.consensus.state();
+        loop {
+            let recorded = self.recorded().unwrap_or_default();
+            match self.duty(&recorded) {
+                Duty::Over => return,
+                Duty::Rest => {
+                    self.agent.clock.timeout(PERIOD, states.changed()).await;
+                }
+                Duty::Measure | Duty::AwaitRecovery => self.watch(recorded).await,
+            }
+            // Once the transaction is over, a broken route is watched only for a limited time.
+            if self.agent.state().running().is_none() {
+                return;
+            }
+            self.agent.clock.sleep(WRITE_PERIOD).await;
+        }
+    }
+
+    fn recorded(&self) -> Option<Probed> {
+        let state = self.agent.state();
+        let transaction = state.transaction.as_ref().filter(|latest| latest.id == self.transaction)?;
+        let routes = transaction.facts()?.routes.get(&self.route.node)?;
+        Some(routes.iter().find(|route| route.way == self.route.way)?.probed.clone())
+    }
+
+    fn duty(&self, probed: &Probed) -> Duty {
+        let state = self.agent.state();
+        let is_wanted =
+            |transaction: &&Transaction| !transaction.waives(CauseCode::PROBE) && self.recorded().is_some();
+        match state.transaction.as_ref().filter(is_wanted) {
+            None => Duty::Over,
+            Some(transaction) if *prober(self.route, transaction) != self.agent.node => Duty::Rest,
+            Some(transaction) if is_changing_nodes(transaction) => Duty::Measure,
+            Some(_) if (Route { probed: probed.clone(), ..self.route.clone() }).is_broken() => {
+                Duty::AwaitRecovery
+            }
+            Some(_) => Duty::Rest,
+        }
+    }
+
+    /// Probes the route until there is nothing left to watch.
+    async fn watch(&self, mut probed: Probed) {
+        // An operator may have stopped a unit since nodes were last changing.
+        probed.has_worked &= !self.route.way.is_unit() || probed.failure.is_some();
+        let keys = self.keys().await;
+        let gaps = Mutex::new(Gaps::new(probed, self.agent.clock.now()));
+        let beside = async { tokio::join!(self.discount_freezes(&gaps), self.keep_recording(&gaps)) };
+        select(pin!(beside), pin!(self.keep_writing(&gaps, keys))).await;
+        let last = gaps.into_inner().probed;
+        if self
+            .recorded()
+            .is_some_and(|recorded| is_news(&last, &recorded) || last.failure.is_some() && last != recorded)
+        {
+            self.propose(last).await;
+        }
+    }
+
+    async fn keep_writing(&self, gaps: &Mutex<Gaps>, mut keys: Option<Arc<Keys>>) {
+        let clock = &self.agent.clock;
+        let mut writer = self.clients.writer(format!("{} {}", self.route.node, self.route.way));
+        let mut running_at = clock.now();
+        while clock.since(running_at) < TIMERS.aftercare {
+            let began_at = clock.now();
+            let result = self.try_once(&mut *writer, &mut keys).await;
+            let is_ok = result.is_ok();
+            let probed = {
+                let mut gaps = gaps.lock();
+                gaps.record(result.map_err(|why| self.agent.config().hide_secrets(&why)), clock.now());
+                gaps.probed.lost_writes += writer.take_lost();
+                gaps.probed.clone()
+            };
+            let period = match self.duty(&probed) {
+                Duty::Measure if probed.has_worked && !self.route.way.is_unit() => WRITE_PERIOD,
+                Duty::Measure | Duty::AwaitRecovery => SLOW_PERIOD,
+                // The last step may have broken it just now.
+                Duty::Rest if !is_ok && probed.failure.is_none() => WRITE_PERIOD,
+                Duty::Rest | Duty::Over => break,
+            };
+            if self.agent.state().running().is_some() {
+                running_at = clock.now();
+            }
+            clock.sleep(period.saturating_sub(clock.since(began_at))).await;
+        }
+        writer.clean_up().await;
+    }
+
+    async fn try_once(
+        &self,
+        writer: &mut (dyn Writer + '_),
+        keys: &mut Option<Arc<Keys>>,
+    ) -> Result<(), String> {
+        let door = match &self.route.way {
+            Way::Unit(name) if running_services().contains(name) => return Ok(()),
+            Way::Unit(_) => return Err("it is not running".to_owned()),
+            Way::Master => Door::Master(self.candidates()),
+            Way::Socket(path) => Door::Socket(path.into()),
+            Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) => {
+                if port.tls && keys.is_none() {
+                    self.agent.clock.sleep(TIMERS.grace).await;
+                    *keys = Some(self.keys().await.ok_or("the sidecar has no TLS files")?);
+                }
+                let server = store_of(&self.agent.config(), &self.route.node)
+                    .cloned()
+                    .ok_or("the node is not in the config")?;
+                Door::Port { server, address: dialable(port).into(), keys: keys.clone() }
+            }
+        };
+        writer.write(&door).await.map_err(|error| error.to_string())
+    }
+
+    async fn keys(&self) -> Option<Arc<Keys>> {
+        match &self.route.way {
+            Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) if port.tls => {
+                keys::of_client(&self.agent.config(), self.clients).await
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the servers to which a client would be led. Outside a cluster, any other master may be a stale one.
+    fn candidates(&self) -> Vec<StoreAddress> {
+        let state = self.agent.state();
+        let config = self.agent.config();
+        let Some(transaction) = &state.transaction else { return Vec::new() };
+        let node = &self.route.node;
+        let mut nodes = Vec::from_iter(transaction.topology.master_of(node));
+        nodes.extend(transaction.unfinished().filter_map(|action| action.new_master.as_ref()));
+        nodes.extend(transaction.nodes.keys().filter(|_| transaction.topology.has_shards()));
+        nodes.retain(|other| shares_shard(transaction, other, node));
+        nodes.into_iter().filter_map(|node| store_of(&config, node).cloned()).collect()
+    }
+
+    async fn discount_freezes(&self, gaps: &Mutex<Gaps>) {
+        let clock = &self.agent.clock;
+        loop {
+            let slept_at = clock.now();
+            clock.sleep(WRITE_PERIOD).await;
+            if clock.since(slept_at) >= FROZEN_AFTER {
+                gaps.lock().restart(clock.now());
+            }
+        }
+    }
+
+    /// Runs beside the writes, because a proposal waits for as long as the mesh has no leader.
+    async fn keep_recording(&self, gaps: &Mutex<Gaps>) {
+        loop {
+            self.agent.clock.sleep(WRITE_PERIOD).await;
+            let probed = gaps.lock().probed.clone();
+            if self.recorded().is_some_and(|recorded| is_news(&probed, &recorded)) {
+                self.propose(probed).await;
+            }
+        }
+    }
+
+    async fn propose(&self, probed: Probed) {
+        let Route { node, way, .. } = self.route.clone();
+        let entry = AddedEntry::Probed { transaction: self.transaction, node, way, probed };
+        if let Ok(entry) = entry.wrap(self.agent.now())
+            && self.agent.propose(entry).await.is_err()
+        {
+            self.agent.clock.sleep(SLOW_PERIOD).await;
+        }
+    }
+}
+
+/// A link may listen on a wildcard address.
+fn dialable(&Port { address, .. }: &Port) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        SocketAddr::new(transparent::loopback(address.is_ipv6()), address.port())
+    } else {
+        address
+    }
+}

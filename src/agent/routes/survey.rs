@@ -1,0 +1,217 @@
+//! Queries a server for its routes, tries those that Segue would promise to keep, and judges the result.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+use futures_util::future::join_all;
+use segue_api::{
+    cause_code::CauseCode,
+    routes::{Outlook, Route, Way},
+};
+use segue_base::tls::Keys;
+use segue_config::{Cidr, Config, StoreAddress};
+use segue_core::PeerName;
+use segue_store::{
+    cause::DriverError,
+    clients::{Census, Clients, Door, Listeners},
+    upkeep::Obstacle,
+};
+
+use super::{
+    forecast::{Part, Site},
+    host::Host,
+    keys,
+};
+use crate::checks::Verdict;
+
+/// Number of looks at the connections of a master that is to lose its role, so that short-lived clients have a chance to show.
+const SAMPLES: u32 = 9;
+
+pub struct Surveyor<'a> {
+    pub config: &'a Config,
+    pub clients: &'a dyn Clients,
+    pub hosts: BTreeMap<PeerName, Host>,
+    pub is_master_restarted: bool,
+}
+
+pub struct Survey {
+    pub routes: Vec<Route>,
+    pub listeners: Listeners,
+    pub served_ports: BTreeSet<u16>,
+    /// The addresses from which the other nodes may connect.
+    pub peer_hosts: BTreeSet<IpAddr>,
+    pub connections_per_s: Option<u64>,
+}
+
+impl Surveyor<'_> {
+    pub async fn survey(&self, node: &PeerName, part: Part) -> Result<Survey, DriverError> {
+        let server = store_of(self.config, node)
+            .ok_or_else(|| DriverError::Failed(format!("{node} is not in the config")))?;
+        let main = resolve(server).await?;
+        let listeners = self.clients.listeners(server).await?;
+        let is_leaving = !matches!(part, Part::Stays | Part::Redirects);
+        let census = self.clients.census(server, if is_leaving { SAMPLES } else { 1 }).await.ok();
+        let needs_keys = part == Part::FixedAddress && listeners.tls_port.is_some();
+        let keys = if needs_keys { keys::of_client(self.config, self.clients).await } else { None };
+        let served_ports = match part {
+            Part::FixedAddress => self.served_ports(server, &listeners, keys.as_ref()).await,
+            _ => BTreeSet::new(),
+        };
+        let peer_hosts = self.peer_hosts(node, census.as_ref());
+        let mut routes = Site {
+            node,
+            main,
+            listeners: &listeners,
+            census: census.as_ref(),
+            host: self.hosts.get(node).unwrap_or(&Host::default()),
+            part,
+            served_ports: &served_ports,
+            bypasses: &|ip, port| {
+                self.is_never_intercepted(ip)
+                    || port == main.port() && (peer_hosts.contains(&ip) || self.is_included(ip))
+            },
+            is_master_restarted: self.is_master_restarted,
+            starts_dependents: self.config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some()),
+        }
+        .routes();
+        join_all(routes.iter_mut().map(|route| self.try_route(route, server, keys.as_ref()))).await;
+        let connections_per_s = census.filter(|_| is_leaving).map(|census| census.connections_per_s);
+        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s })
+    }
+
+    /// Returns the ports whose clients the fixed address could take to any other server.
+    async fn served_ports(
+        &self,
+        server: &StoreAddress,
+        listeners: &Listeners,
+        keys: Option<&Arc<Keys>>,
+    ) -> BTreeSet<u16> {
+        let mut served = BTreeSet::new();
+        for port in listeners.ports() {
+            let uses_tls = listeners.tls_port == Some(port);
+            if uses_tls && (keys.is_none() || listeners.logs_in_by_certificate) {
+                continue;
+            }
+            let keys = keys.filter(|_| uses_tls);
+            let servers = self.config.peers.iter().map(|peer| &peer.store).chain(&self.config.node.store);
+            let tries: Vec<_> = servers.map(|other| self.has_port(other, port, keys)).collect();
+            if port == server.port() || join_all(tries).await.into_iter().all(|has_port| has_port) {
+                served.insert(port);
+            }
+        }
+        served
+    }
+
+    /// Returns whether a server accepts the sidecar on this port. One that is down has no say.
+    async fn has_port(&self, server: &StoreAddress, port: u16, keys: Option<&Arc<Keys>>) -> bool {
+        let Ok(listeners) = self.clients.listeners(server).await else { return true };
+        let door =
+            Door::Port { server: server.clone(), address: server.with_port(port), keys: keys.cloned() };
+        // Another server of that host might answer.
+        listeners.ports().any(|own| own == port) && self.clients.knock(&door).await.is_ok()
+    }
+
+    async fn try_route(&self, route: &mut Route, server: &StoreAddress, keys: Option<&Arc<Keys>>) {
+        let (Way::Address(port), Outlook::Carried) = (&route.way, route.outlook) else { return };
+        let door = Door::Port {
+            server: server.clone(),
+            address: port.address.into(),
+            keys: keys.filter(|_| port.tls).cloned(),
+        };
+        if self.clients.knock(&door).await.is_err() {
+            route.outlook = Outlook::Untried;
+        }
+    }
+
+    fn peer_hosts(&self, node: &PeerName, census: Option<&Census>) -> BTreeSet<IpAddr> {
+        let reported =
+            self.hosts.iter().filter(|(other, _)| *other != node).flat_map(|(_, host)| &host.addresses);
+        let mut hosts: BTreeSet<_> =
+            reported.chain(census.iter().flat_map(|census| &census.replica_hosts)).copied().collect();
+        // Every host may have the same address on a bridge for containers.
+        hosts.retain(|ip| {
+            !ip.is_loopback() && self.hosts.get(node).is_none_or(|own| !own.addresses.contains(ip))
+        });
+        hosts
+    }
+
+    fn is_included(&self, ip: IpAddr) -> bool {
+        self.config.intercept.as_ref().is_some_and(|intercept| is_among(&intercept.include, ip))
+    }
+
+    fn is_never_intercepted(&self, ip: IpAddr) -> bool {
+        self.config.intercept.as_ref().is_none_or(|intercept| {
+            is_among(&intercept.exclude, ip) || !(if ip.is_ipv4() { intercept.ipv4 } else { intercept.ipv6 })
+        })
+    }
+}
+
+impl Survey {
+    /// Fails for the routes in use that would be cut off, and warns of those that seem unused.
+    pub fn verdicts(&self, config: &Config) -> Vec<Verdict> {
+        let listed = |is_wanted: &dyn Fn(&Route) -> bool| {
+            let ways: Vec<_> = self
+                .routes
+                .iter()
+                .filter(|route| is_wanted(route))
+                .map(|route| route.way.to_string())
+                .collect();
+            (!ways.is_empty()).then(|| ways.join(", "))
+        };
+        let used = |outlook| listed(&|route| route.is_in_use && route.outlook == outlook);
+        let has_hook = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some());
+        let is_at_risk = |route: &Route| {
+            route.outlook == Outlook::Stranded || route.outlook == Outlook::Floats && !has_hook
+        };
+        let in_place = "restart the master in place with segue upgrade start --restart-master";
+        let mut verdicts = Vec::new();
+        if let Some(ways) = used(Outlook::Stranded) {
+            let code = CauseCode::STRANDED_CLIENTS;
+            let problem = format!("the clients of {ways} couldn't write while another node is master");
+            let remedy = format!("{in_place}, or accept that with --waive {code}");
+            verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
+        }
+        if let Some(ways) = used(Outlook::Floats).filter(|_| !has_hook) {
+            let code = CauseCode::FLOATING_ADDRESS;
+            let problem =
+                format!("the clients of {ways} can write only if that address follows the master role");
+            let remedy =
+                format!("if it does (see docs/applications.md), add --waive {code}; otherwise {in_place}");
+            verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
+        }
+        if let Some(ways) = listed(&|route| !route.is_in_use && is_at_risk(route)) {
+            let problem = format!(
+                "no application was seen writing to {ways}, where none could write while another node is master"
+            );
+            verdicts.push(Verdict::Warning(Obstacle {
+                problem,
+                remedy: format!("if one connects only briefly, {in_place}"),
+            }));
+        }
+        if let Some(units) = used(Outlook::LeftToHooks) {
+            let problem = format!("stopping the server's unit also stops {units}");
+            verdicts.push(Verdict::Warning(Obstacle {
+                problem,
+                remedy: "have the start hook start that again".to_owned(),
+            }));
+        }
+        verdicts
+    }
+}
+
+fn is_among(ranges: &[Cidr], ip: IpAddr) -> bool {
+    ranges.iter().any(|range| range.contains(ip))
+}
+
+pub fn store_of<'a>(config: &'a Config, node: &PeerName) -> Option<&'a StoreAddress> {
+    if *node == config.node.id { config.node.store.as_ref() } else { Some(&config.peer(node)?.store) }
+}
+
+/// Prefers IPv4, as the servers do.
+pub async fn resolve(server: &StoreAddress) -> Result<SocketAddr, DriverError> {
+    let found = tokio::net::lookup_host(server.to_string()).await.ok();
+    found.and_then(Iterator::min).ok_or_else(|| DriverError::NotYet(format!("{server} can't be resolved")))
+}

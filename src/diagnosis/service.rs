@@ -1,0 +1,55 @@
+//! States what the applications have experienced, according to the probes.
+
+use segue_api::{
+    cause_code::CauseCode,
+    facts::{Facts, FullStatus},
+    routes::{PROBE_PERIOD_MS, Route},
+};
+use segue_ops::escape_control;
+
+use super::causes::Cause;
+
+/// Describes the longest time without writes, and how it was measured.
+pub fn interruption(status: &FullStatus) -> Option<String> {
+    let ms = status.transaction.as_ref()?.longest_pause_ms?;
+    let Some(facts) = &status.facts else { return Some(format!("{ms} ms")) };
+    Some(match facts.slowest_route().filter(|route| route.probed.longest_gap_ms == ms) {
+        Some(route) => {
+            let bound = if route.probed.failure.is_some() { " and counting" } else { "" };
+            escape_control(&format!("{ms} ms{bound}, through {route}, probed every {PROBE_PERIOD_MS} ms"))
+        }
+        None => format!("{ms} ms, at the servers; no probe has measured it"),
+    })
+}
+
+pub fn lost_writes(status: &FullStatus) -> Option<String> {
+    let lost = status.facts.as_ref()?.lost_probe_writes();
+    (lost > 0).then(|| {
+        format!("{lost} acknowledged writes of the probe have disappeared, and so may those of applications")
+    })
+}
+
+/// Lists the routes that applications use, but that no probe could.
+pub fn unmeasured(status: &FullStatus) -> Option<String> {
+    let is_unmeasured = |route: &&Route| {
+        route.is_in_use && !route.probed.has_worked && route.probed.failure.is_some() && !route.way.is_unit()
+    };
+    let routes: Vec<_> =
+        status.facts.as_ref()?.routes().filter(is_unmeasured).map(ToString::to_string).collect();
+    (!routes.is_empty())
+        .then(|| format!("[{}] not measured: {}", CauseCode::PROBE, crate::wording::names(&routes)))
+}
+
+/// Describes a route that is broken although no step is running.
+pub fn broken(status: &FullStatus) -> Option<String> {
+    status.transaction.as_ref().filter(|transaction| transaction.pending.is_empty())?;
+    let route = status.facts.iter().flat_map(Facts::broken_routes).next()?;
+    Some(escape_control(&route.describe_failure()))
+}
+
+/// Returns the broken route for which a running upgrade is waiting, unless it has paused for that.
+pub fn obstacle(status: &FullStatus) -> Option<Cause> {
+    status.transaction.as_ref().filter(|transaction| !transaction.over && transaction.paused.is_none())?;
+    let code = CauseCode::ROUTE_BROKEN;
+    Some(Cause::new(code.label(), broken(status)?, code.remedy().replace('`', "")))
+}

@@ -1,0 +1,90 @@
+//! Sees a server from its applications' side. `census` counts them, and `writer` acts as one.
+
+pub mod census;
+mod writer;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use async_trait::async_trait;
+use segue_base::tls::{AuthClients, Files};
+use segue_config::StoreAddress;
+use segue_store::{
+    cause::DriverError,
+    clients::{Census, Clients, Door, Listeners, Writer},
+    upkeep::Settings,
+};
+
+use crate::{
+    RedisDriver,
+    connection::{connect, not_yet},
+    effective::{config_command, read_settings},
+    files::path_of,
+    pool,
+};
+pub use writer::PROBE_NAME;
+
+#[async_trait]
+impl Clients for RedisDriver {
+    async fn listeners(&self, server: &StoreAddress) -> Result<Listeners, DriverError> {
+        let options = self.directory.connect_options(server).await;
+        let mut connection = connect(&options).await?;
+        let config = config_command(&mut connection).await.map_err(not_yet(&options))?;
+        let mut found =
+            listeners(&read_settings(&mut connection, &config).await.map_err(not_yet(&options))?.0);
+        let known = if options.keys.is_some() { &mut found.tls_port } else { &mut found.plain_port };
+        known.get_or_insert(server.port());
+        Ok(found)
+    }
+
+    async fn census(&self, server: &StoreAddress, samples: u32) -> Result<Census, DriverError> {
+        let options = self.directory.connect_options(server).await;
+        census::take(&mut connect(&options).await?, samples).await.map_err(not_yet(&options))
+    }
+
+    async fn own_process_id(&self) -> Option<u64> {
+        Some(pool::info(&self.directory.own_options().await.ok()?, "server").await.ok()?.number("process_id"))
+    }
+
+    async fn knock(&self, door: &Door) -> Result<(), DriverError> {
+        writer::enter(&self.directory, door).await.map(drop)
+    }
+
+    fn writer(&self, counter: String) -> Box<dyn Writer + '_> {
+        Box::new(writer::Counter::new(&self.directory, counter))
+    }
+}
+
+fn listeners(settings: &Settings) -> Listeners {
+    let text = |name: &str| {
+        settings.get(name).and_then(|value| str::from_utf8(value).ok()).filter(|value| !value.is_empty())
+    };
+    let port = |name| text(name)?.parse().ok().filter(|port| *port != 0);
+    let address = |word: &str| match word.trim_start_matches('-') {
+        "*" => Some(IpAddr::from(Ipv4Addr::UNSPECIFIED)),
+        "::*" => Some(Ipv6Addr::UNSPECIFIED.into()),
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        other => other.parse().ok(),
+    };
+    Listeners {
+        addresses: text("bind").unwrap_or("* ::*").split_whitespace().filter_map(address).collect(),
+        plain_port: port("port"),
+        tls_port: port("tls-port"),
+        tls_files: tls_files(settings),
+        auth_clients: text("tls-auth-clients").and_then(AuthClients::named),
+        logs_in_by_certificate: text("tls-auth-clients-user").is_some_and(|field| field != "off"),
+        socket: path(settings, "unixsocket"),
+    }
+}
+
+pub fn tls_files(settings: &Settings) -> Option<Files> {
+    Some(Files {
+        certificate: path(settings, "tls-cert-file")?,
+        key: path(settings, "tls-key-file")?,
+        ca: path(settings, "tls-ca-cert-file")?,
+    })
+}
+
+fn path(settings: &Settings, name: &str) -> Option<std::path::PathBuf> {
+    let file = settings.get(name).filter(|file| !file.is_empty())?;
+    Some(path_of(settings.get("dir")?).join(path_of(file)))
+}

@@ -1,0 +1,107 @@
+//! Sees a server from its applications' side: where they connect, and whether they can write.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use segue_base::tls::{AuthClients, Files, Keys};
+use segue_config::StoreAddress;
+
+use crate::cause::DriverError;
+
+#[async_trait]
+pub trait Clients: Send + Sync {
+    async fn listeners(&self, server: &StoreAddress) -> Result<Listeners, DriverError>;
+
+    /// Looks at a server's connections this many times, at short intervals.
+    async fn census(&self, server: &StoreAddress, samples: u32) -> Result<Census, DriverError>;
+
+    async fn own_process_id(&self) -> Option<u64>;
+
+    /// Checks that a client can log in, and writes nothing.
+    async fn knock(&self, door: &Door) -> Result<(), DriverError>;
+
+    /// Returns a writer whose counter has a name that no other writer uses.
+    fn writer(&self, counter: String) -> Box<dyn Writer + '_>;
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Listeners {
+    /// The addresses that the server is bound to, which may be wildcards.
+    pub addresses: Vec<IpAddr>,
+    pub plain_port: Option<u16>,
+    pub tls_port: Option<u16>,
+    pub tls_files: Option<Files>,
+    /// `None` if the server doesn't report its settings.
+    pub auth_clients: Option<AuthClients>,
+    /// Whether a client's certificate selects its user, which no proxy can pass on.
+    pub logs_in_by_certificate: bool,
+    pub socket: Option<PathBuf>,
+}
+
+/// The connections of applications. Those of replicas, managers, sidecars and monitoring don't count.
+#[derive(Clone, Debug, Default)]
+pub struct Census {
+    pub groups: BTreeMap<Ends, Group>,
+    /// The addresses from which replicas really connect, whatever they announce.
+    pub replica_hosts: BTreeSet<IpAddr>,
+    pub connections_per_s: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Ends {
+    /// Old servers don't report the address that a client has dialed.
+    Tcp {
+        from: IpAddr,
+        to: Option<SocketAddr>,
+    },
+    Socket,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    /// The largest number of connections in one sample.
+    pub peak: usize,
+    /// The number that at least half of the samples had, which omits a sidecar's brief queries.
+    pub steady: usize,
+    pub has_writer: bool,
+}
+
+/// Where a probe connects.
+pub enum Door {
+    /// The first of these servers that is a master.
+    Master(Vec<StoreAddress>),
+    /// Any address that leads to `server`, whose login applies.
+    Port { server: StoreAddress, address: StoreAddress, keys: Option<Arc<Keys>> },
+    /// A Unix socket of the local server.
+    Socket(PathBuf),
+}
+
+/// Increments a counter that expires by itself.
+#[async_trait]
+pub trait Writer: Send {
+    /// Writes once, through `door` if it has to connect.
+    async fn write(&mut self, door: &Door) -> Result<(), DriverError>;
+
+    /// Returns how many acknowledged writes have disappeared since the last call.
+    fn take_lost(&mut self) -> u64;
+
+    async fn clean_up(&mut self);
+}
+
+impl Listeners {
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
+        self.plain_port.into_iter().chain(self.tls_port)
+    }
+
+    #[must_use]
+    pub fn accepts(&self, ip: IpAddr) -> bool {
+        self.addresses
+            .iter()
+            .any(|bound| *bound == ip || bound.is_unspecified() && bound.is_ipv4() == ip.is_ipv4())
+    }
+}

@@ -1,0 +1,101 @@
+//! Keeps what the probes have seen, and pauses an upgrade that has broken a route.
+
+use std::time::Duration;
+
+use segue_api::{
+    cause_code::CauseCode,
+    facts::Facts,
+    routes::{Probed, Route, Way},
+};
+use segue_core::PeerName;
+
+use super::{
+    state::{EntryResponse, State},
+    steps::{Step, Timestamp},
+    transaction::{PauseCause, Transaction},
+};
+
+/// How long a route may fail while the master works, as while a floating address moves.
+const BROKEN_TIME_MAX: Duration = Duration::from_secs(30);
+/// The accuracy of an outage that the sidecars have estimated from their polls.
+const POLLED_ERROR_MS: u64 = 2000;
+
+impl Transaction {
+    /// Returns the longest time in which clients couldn't write. The servers' own figure counts only where no probe was watching.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn interruption_ms(&self) -> Option<u64> {
+        let probed = self.facts().and_then(Facts::slowest_route).map(|route| route.probed.longest_gap_ms);
+        let is_complete =
+            |probed: &u64| self.longest_pause_ms <= Some(probed.saturating_add(POLLED_ERROR_MS));
+        probed.filter(is_complete).or(self.longest_pause_ms)
+    }
+
+    /// Returns the routes that have stopped working, except those that a restart is interrupting as planned.
+    #[doc(hidden)]
+    pub fn broken_routes(&self) -> impl Iterator<Item = &Route> {
+        self.facts().into_iter().flat_map(Facts::broken_routes).filter(|route| !self.interrupts(route))
+    }
+
+    fn interrupts(&self, route: &Route) -> bool {
+        let needed = match route.way {
+            Way::Unit(_) => Some(&route.node),
+            _ => self.topology.master_of(&route.node).filter(|master| self.keeps_role(master)),
+        };
+        let next = needed.and_then(|node| self.nodes.get(node)?.progress?.next());
+        next.is_some_and(|step| !matches!(step, Step::GateBefore | Step::GateAfter))
+    }
+
+    /// Pauses the upgrade once a route has been broken for a while.
+    pub(super) fn watch_routes(&mut self, now: Timestamp) {
+        let broken = self.broken_routes().next().filter(|_| self.paused.is_none()).cloned();
+        let mut patience = self.strategy.gate_time_max;
+        let Some(observed) = &mut self.observed else { return };
+        let Some(route) = broken else {
+            observed.broken_since = None;
+            return;
+        };
+        let since = *observed.broken_since.get_or_insert(now);
+        // A failover may take longer.
+        if !self.facts().is_some_and(Facts::is_master_failing) {
+            patience = patience.min(BROKEN_TIME_MAX);
+        }
+        if since.after(patience) <= now {
+            self.note_code(&route.node, Some(CauseCode::ROUTE_BROKEN));
+            self.pause(Some(route.node.clone()), PauseCause::Gate, route.describe_failure());
+        }
+    }
+}
+
+impl State {
+    pub(super) fn set_routes(
+        &mut self,
+        transaction: u64,
+        node: PeerName,
+        routes: Vec<Route>,
+    ) -> EntryResponse {
+        let Some(facts) = self.facts_of(transaction) else { return EntryResponse::Stale };
+        facts.routes.entry(node).or_insert(routes);
+        EntryResponse::Done
+    }
+
+    /// This also applies once the transaction is over, because a route may recover after the last step.
+    pub(super) fn note_probe(
+        &mut self,
+        transaction: u64,
+        node: &PeerName,
+        way: &Way,
+        probed: Probed,
+    ) -> EntryResponse {
+        let routes = self.facts_of(transaction).and_then(|facts| facts.routes.get_mut(node));
+        let Some(route) = routes.into_iter().flatten().find(|route| route.way == *way) else {
+            return EntryResponse::Stale;
+        };
+        route.probed = probed;
+        EntryResponse::Done
+    }
+
+    fn facts_of(&mut self, transaction: u64) -> Option<&mut Facts> {
+        self.transaction.as_mut().filter(|latest| latest.id == transaction)?.facts_mut()
+    }
+}
