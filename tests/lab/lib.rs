@@ -40,6 +40,7 @@ pub mod inited;
 pub mod kaitai;
 pub mod kubernetes;
 pub mod load;
+pub mod machine;
 pub mod netns;
 pub mod package;
 pub mod port;

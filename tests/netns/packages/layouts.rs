@@ -113,7 +113,10 @@ fn one_of_two_groups_is_upgraded_while_the_other_restarts() -> Result<()> {
     let (master, release) = (&site.machines[0], "redis-8.0");
     for machine in &site.machines {
         let replicaof = format!("replicaof {} {OTHER_PORT}", master.host.ipv4());
-        machine.start_instance(OTHER_PORT, if machine.init == master.init { "" } else { &replicaof })?;
+        machine.start_instance(
+            OTHER_PORT,
+            if machine.host.ipv4() == master.host.ipv4() { "" } else { &replicaof },
+        )?;
         machine.run(&format!(
             "redis-cli -p {SENTINEL_PORT} sentinel monitor other {} {OTHER_PORT} 2",
             master.host.ipv4()

@@ -14,26 +14,21 @@ use std::{
     collections::BTreeMap,
     fs,
     net::SocketAddr,
+    ops::{Deref, DerefMut},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    acked_writes::Writers,
-    cgroup::Cgroup,
-    child::{ChildProcess, wait_for},
-    debian_root,
-    netns::Host,
-    package, workspace,
+    acked_writes::Writers, child::wait_for, debian_root, machine, netns::Host, package, workspace,
 };
 use serde_json::Value;
 
 use crate::lab::{STORE_PORT, network};
 
 const HOSTS: u8 = 3;
-const BOOT_TIME_MAX: Duration = Duration::from_secs(60);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// Time limit for the whole run, from installing the package to removing it.
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
@@ -41,67 +36,26 @@ const SENTINEL_PORT: u16 = 26379;
 const WRITES_PER_S: u32 = 80;
 const CONFIG: &str = "/etc/segue/segue.toml";
 
-/// A host that runs systemd. It is shut down on drop.
-struct Machine {
-    host: Host,
-    /// Process that waits for the machine's init.
-    unshare: ChildProcess,
-    /// PID of the machine's init process, as seen from outside the machine.
-    init: u32,
-    /// In a shared cgroup, one machine would delete the cgroup of a unit that another is starting.
-    _cgroup: Cgroup,
+/// A machine with a server and a sidecar.
+struct Machine(machine::Machine);
+
+impl Deref for Machine {
+    type Target = machine::Machine;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl DerefMut for Machine {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.0
+    }
 }
 
 impl Machine {
     fn boot(host: &Host, root: &Path, folder: PathBuf) -> Result<Self> {
-        let script = workspace().join("tests/netns/packages/boot.sh");
-        let cgroup = Cgroup::create()?;
-        let mut command = Command::new("sh");
-        command.args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec unshare "$@""#]).arg(cgroup.path());
-        command.args(["--mount", "--pid", "--fork", "--uts", "--ipc", "--cgroup", "--kill-child"]);
-        command.arg("bash").arg(script).arg(root).arg(folder).stdin(Stdio::null());
-        let unshare = host.enter(|| ChildProcess::spawn(&mut command))?;
-        let children = format!("/proc/{0}/task/{0}/children", unshare.pid());
-        let init = wait_for(BOOT_TIME_MAX, || {
-            Ok(fs::read_to_string(&children)?.split_whitespace().next().map(str::parse).transpose()?)
-        })?;
-        let machine =
-            Self { host: host.clone(), unshare, init: init.context("there is no init")?, _cgroup: cgroup };
-        let has_booted = || {
-            // Some units of a real machine fail here.
-            let state = machine.run("systemctl is-system-running || :").unwrap_or_default();
-            Ok(["running", "degraded"].contains(&state.trim()).then_some(()))
-        };
-        wait_for(BOOT_TIME_MAX, has_booted)?.context("systemd does not come up")?;
-        Ok(machine)
-    }
-
-    fn reboot(&mut self, root: &Path, folder: PathBuf) -> Result<()> {
-        // logind refuses a shutdown while apt installs, so this goes to systemd itself.
-        let _cut_off = self.run("systemctl start --no-block --job-mode=replace-irreversibly poweroff.target");
-        wait_for(BOOT_TIME_MAX, || self.unshare.exited())?.context("the machine does not shut down")?;
-        *self = Self::boot(&self.host, root, folder)?;
-        Ok(())
-    }
-
-    /// Simulates a power cut by killing all processes. The network namespace survives, so its rules are cleared separately.
-    fn cut_power(&mut self) -> Result<()> {
-        self.unshare.kill()?;
-        let is_off = || Ok((!Path::new(&format!("/proc/{}/root/etc", self.init)).exists()).then_some(()));
-        wait_for(BOOT_TIME_MAX, is_off)?.context("the machine stays on")?;
-        let status = self.host.enter(|| Ok(Command::new("nft").args(["flush", "ruleset"]).status()?))?;
-        ensure!(status.success(), "the rules stay");
-        Ok(())
-    }
-
-    /// Creates the user `admin`, with SSH key login and sudo access. Returns the host's line for `known_hosts`.
-    fn admit(&self, key: &str) -> Result<String> {
-        let host_key = self.run(&format!(
-            "useradd -m admin && mkdir ~admin/.ssh && echo '{key}' >~admin/.ssh/authorized_keys && usermod -p '*' admin && \
-             echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin && echo \"127.0.1.1 $(hostname)\" >>/etc/hosts && \
-             systemctl --quiet enable --now ssh && cat /etc/ssh/ssh_host_ed25519_key.pub"
-        ))?;
-        Ok(format!("{} {host_key}", self.host.ipv4()))
+        machine::Machine::boot(host, root, folder).map(Self)
     }
 
     /// Installs the newest Redis as an administrator would. The packages restart their units.
@@ -112,34 +66,8 @@ impl Machine {
         )
     }
 
-    /// Runs a shell command on the machine, and returns what it prints.
-    fn run(&self, command: &str) -> Result<String> {
-        let mut enter = Command::new("nsenter");
-        enter.args([
-            "--target",
-            &self.init.to_string(),
-            "--mount",
-            "--pid",
-            "--uts",
-            "--ipc",
-            "--cgroup",
-            "--net",
-        ]);
-        enter.args(["env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "sh", "-c", command]);
-        let output = enter.stdin(Stdio::null()).output()?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure!(output.status.success(), "{}: {command}: {printed}{errors}", self.host.ipv4());
-        Ok(printed)
-    }
-
     fn segue(&self, words: &str) -> Result<String> {
         self.run(&format!("segue {words} --config {CONFIG}"))
-    }
-
-    /// Returns the path at which one of the machine's files is visible from outside.
-    fn path(&self, file: &str) -> PathBuf {
-        PathBuf::from(format!("/proc/{}/root{file}", self.init))
     }
 
     /// Sets this host up as one of the kinds defined in `hosts.sh`, and returns the name of its server's unit.
@@ -439,7 +367,8 @@ fn journey(kind: &str, release: &str) -> Result<()> {
     let history = writers.stop()?;
 
     for (machine, before) in machines.iter_mut().zip(&before) {
-        machine.reboot(&root, folder.path().join(machine.host.ipv4()))?;
+        let disk = folder.path().join(machine.host.ipv4());
+        machine.reboot(&root, disk)?;
         machine.assert_unchanged(release, before)?;
     }
     let masters: Vec<_> = machines.iter().filter(|machine| machine.is_master()).collect();
