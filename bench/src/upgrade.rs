@@ -1,6 +1,7 @@
 //! Upgrades and rolls back three nodes with millions of keys under write load, and compares each node's downtime with a plain
 //! restart.
 
+mod packages;
 mod single;
 
 use std::{
@@ -18,6 +19,7 @@ use clap::Parser;
 use segue_lab::{
     acked_writes::Writers,
     build,
+    client::Info,
     inited::{Node, Site},
 };
 
@@ -42,6 +44,10 @@ struct Arguments {
     /// Measure the downtime of one server without replicas, which has these lines in its config.
     #[arg(long, value_name = "LINES")]
     single: Option<String>,
+    /// Measure Debian's packages on systemd hosts against `apt-get install`, with this many servers. This requires root.
+    #[arg(long, value_name = "SERVERS", value_parser = clap::value_parser!(u8).range(1..=2))]
+    #[arg(conflicts_with_all = ["single", "from", "to"])]
+    packages: Option<u8>,
     /// The binary to measure, instead of the one built from this tree.
     #[arg(long)]
     segue: Option<PathBuf>,
@@ -78,12 +84,15 @@ struct Observed {
 }
 
 fn main() -> Result<()> {
-    let Arguments { keys, from, to, writes, single, segue } = Arguments::parse();
+    let Arguments { keys, from, to, writes, single, packages, segue } = Arguments::parse();
     let segue = std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?;
+    if let Some(servers) = packages {
+        return packages::measure(&segue, servers, keys, writes);
+    }
     let mut site = Site::new(&segue, &[&from, &to], if single.is_some() { 1 } else { 3 })?;
     site.nodes[0].configure(&format!("{}\n", single.as_deref().unwrap_or_default()))?;
     site.nodes[0].start(&from, &[])?;
-    fill(&site.nodes[0], keys)?;
+    fill(&mut site.nodes[0].connect()?, keys)?;
     if single.is_some() {
         site.init(&[], "")?;
         return single::measure(&site, &from, &to);
@@ -119,12 +128,12 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-fn fill(node: &Node, keys: u64) -> Result<()> {
+fn fill(server: &mut redis::Connection, keys: u64) -> Result<()> {
     let script = "for i = ARGV[1], ARGV[2] do if i % 5 > 0 then redis.call('set', 'key:' .. i, redis.sha1hex(i)) \
                   else redis.call('hset', 'key:' .. i, 'id', i, 'name', 'someone', 'token', redis.sha1hex(i)) end end";
     for first in (0..keys).step_by(BATCH_KEYS.try_into()?) {
         let last = keys.min(first + BATCH_KEYS) - 1;
-        redis::cmd("EVAL").arg(script).arg(0).arg(first).arg(last).exec(&mut node.connect()?)?;
+        redis::cmd("EVAL").arg(script).arg(0).arg(first).arg(last).exec(server)?;
     }
     Ok(())
 }
@@ -262,10 +271,20 @@ fn during<B: Send, T>(
 
 /// Runs `work`, and returns each node's longest downtime during it.
 fn watch<T>(site: &Site, work: impl FnOnce() -> Result<T>) -> Result<(Vec<Absence>, T)> {
+    watch_each(&site.nodes, Node::info, work)
+}
+
+fn watch_each<N: Sync, T>(
+    nodes: &[N],
+    query: fn(&N) -> Result<Info>,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<(Vec<Absence>, T)> {
     let probe_all = |is_over: &AtomicBool| {
         thread::scope(|scope| {
-            let probes: Vec<_> =
-                site.nodes.iter().map(|node| scope.spawn(move || longest_absence(node, is_over))).collect();
+            let probes: Vec<_> = nodes
+                .iter()
+                .map(|node| scope.spawn(move || longest_absence(|| query(node), is_over)))
+                .collect();
             probes
                 .into_iter()
                 .map(|probe| probe.join().unwrap_or_else(|panic| resume_unwind(panic)))
@@ -275,10 +294,10 @@ fn watch<T>(site: &Site, work: impl FnOnce() -> Result<T>) -> Result<(Vec<Absenc
     during(probe_all, work)
 }
 
-fn longest_absence(node: &Node, is_over: &AtomicBool) -> Absence {
+fn longest_absence(query: impl Fn() -> Result<Info>, is_over: &AtomicBool) -> Absence {
     let (mut longest, mut current, mut seen_at) = (Absence::default(), Absence::default(), Instant::now());
     while !is_over.load(Relaxed) {
-        let (part, is_back) = match node.info() {
+        let (part, is_back) = match query() {
             Err(_) => (&mut current.down, false),
             Ok(info) if info.get("loading") != Some("0") => (&mut current.loading, false),
             Ok(info) => (&mut current.unlinked, info.get("role") == Some("master") || info.is_link_up()),
