@@ -41,6 +41,7 @@ pub const SAMPLES: &[Sample] = samples![
     "hooks" / "install-package.sh",
     "systemd" / "intercept.conf",
     "examples" / "intercept.toml",
+    "examples" / "keepalived.conf",
     "kubernetes" / "kubernetes.yaml",
     "hooks" / "lead-clients.sh",
     "examples" / "mesh.toml",

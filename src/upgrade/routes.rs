@@ -99,3 +99,60 @@ impl State {
         self.transaction.as_mut().filter(|latest| latest.id == transaction)?.facts_mut()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use segue_api::routes::Outlook;
+
+    use super::*;
+    use crate::{
+        plan::Event, steps::Outcome, strategy::UpgradeStrategy, topology::Topology, transaction::Phase,
+    };
+
+    const START: Timestamp = Timestamp(0);
+
+    /// Runs every step of an upgrade in which a route with this outlook has stopped working.
+    fn with_failing(outlook: Outlook) -> Transaction {
+        let releases = ("redis-7.0".parse().unwrap(), "redis-8.0".parse().unwrap());
+        let strategy = UpgradeStrategy { soak: Duration::ZERO, canary: 0, ..UpgradeStrategy::default() };
+        let later = (None, Some(Box::default()));
+        let mut upgrade =
+            Transaction::begin_with(1, releases, strategy, Topology::of_nodes(3), later, START).unwrap().0;
+        upgrade.begin_facts();
+        let probed = Probed {
+            has_worked: true,
+            longest_gap_ms: 700,
+            failure: Some("refused".to_owned()),
+            lost_writes: 0,
+        };
+        let route = Route {
+            node: "n1".into(),
+            way: Way::Socket("/socket".to_owned()),
+            clients: None,
+            is_in_use: true,
+            outlook,
+            probed,
+        };
+        upgrade.facts_mut().unwrap().routes.insert("n1".into(), vec![route]);
+        while let Some(id) = upgrade.pending.first().map(|pending| pending.action.id) {
+            upgrade.handle(Event::Ended(id, Outcome::Done), START);
+        }
+        upgrade
+    }
+
+    #[test]
+    fn a_broken_route_prevents_success_and_then_pauses() {
+        let mut upgrade = with_failing(Outlook::Carried);
+        upgrade.watch_routes(START.after(BROKEN_TIME_MAX - Duration::from_millis(1)));
+        assert!(matches!(upgrade.phase, Phase::Rolling { .. }) && upgrade.paused.is_none());
+        upgrade.watch_routes(START.after(BROKEN_TIME_MAX));
+        assert!(upgrade.paused.unwrap().why.contains("/socket on n1"));
+    }
+
+    #[test]
+    fn a_route_that_was_to_be_stranded_only_counts_as_an_interruption() {
+        let upgrade = with_failing(Outlook::Stranded);
+        assert!(!matches!(upgrade.phase, Phase::Rolling { .. }));
+        assert_eq!(upgrade.interruption_ms(), Some(700));
+    }
+}

@@ -3,6 +3,7 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
+    process::Command,
     time::Duration,
 };
 
@@ -82,5 +83,30 @@ fn a_hung_sidecar_is_bypassed_until_it_responds_and_an_update_cuts_nobody() -> R
         let _successor = sidecar.replace_by_signal()?;
         assert_eq!([increment(&intercepted)?, increment(&connect(n2, n1)?)?], [5, 6], "{mode}");
     }
+    Ok(())
+}
+
+#[test]
+fn bypassing_clients_are_tracked_only_for_a_stateful_firewall() -> Result<()> {
+    let network = lab::network(3)?;
+    let [n1, n2, application] = &network.hosts[..] else { unreachable!("three hosts were asked for") };
+    let _server = lab::store(n1, "redis-8.0")?;
+    let include = format!("include = [\"{}\"]", n2.ipv4());
+    let _sidecar =
+        lab::sidecar(n1, &lab::config("tproxy", "open", &n2.address(lab::STORE_PORT).to_string(), &include))?;
+    lab::await_standby(n1, None)?;
+    let tracked = || -> Result<usize> {
+        Ok(n1
+            .output(Command::new("cat").arg("/proc/sys/net/netfilter/nf_conntrack_count"))?
+            .trim()
+            .parse()?)
+    };
+    let before = tracked()?;
+    let clients = (0..200).map(|_| connect(application, n1)).collect::<Result<Vec<_>>>()?;
+    ensure!(tracked()? < before + clients.len() / 2, "{} connections are tracked", tracked()?);
+
+    let firewall = "table inet firewall { chain in { type filter hook input priority 0; policy drop; ct state new,established accept; }; }";
+    n1.output(Command::new("nft").arg(firewall))?;
+    assert_eq!([increment(&clients[0])?, increment(&connect(application, n1)?)?], [1, 2]);
     Ok(())
 }

@@ -3,6 +3,7 @@
 
 mod assessment;
 mod outside;
+mod probe;
 mod reader;
 
 use std::{fs, net::SocketAddr, path::Path};

@@ -109,7 +109,7 @@ impl Round {
         match self.event {
             Event::PowerCut => machine.cut_power().and_then(|()| site.boot(victim, disk))?,
             Event::Reboot => machine.reboot(&debian_root::prepare()?, disk)?,
-            // Both may fail, as on a masked unit.
+            // Both may fail, as on a unit that the server has left.
             Event::PackageByHand => drop(machine.install_by_hand()),
             Event::ConfigurationManagement => drop(machine.run(
                 "systemctl enable redis-server redis-sentinel; systemctl restart redis-server; systemctl start redis-sentinel",

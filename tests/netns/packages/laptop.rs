@@ -162,7 +162,7 @@ impl Site {
 
 impl Machine {
     /// Replaces the rules for outgoing packets.
-    fn filter(&self, rules: &str) -> Result<()> {
+    pub fn filter(&self, rules: &str) -> Result<()> {
         let table =
             format!("table ip test {{ chain out {{ type filter hook output priority -300; {rules}; }}; }}");
         self.run(&format!(

@@ -102,7 +102,12 @@ fn cluster_journey(release: &str) -> Result<()> {
     })?;
     let pause = site.clients.enter(|| writers.assert_nothing_lost())?;
     println!("longest pause {pause:?}");
-    site.machines.iter().try_for_each(Machine::assert_clean)?;
+    for machine in &site.machines {
+        machine.run("! ls -l /proc/[0-9]*/exe | grep -E '(redis|valkey).*deleted'")?;
+        // A copy stays while a server runs from it, but no unit needs it for a restart.
+        machine.run("rm -rf /opt/segue-packages")?;
+        machine.assert_clean()?;
+    }
     nodes().try_for_each(|(machine, port)| machine.restart(&format!("redis-server@{port}"), port, release))
 }
 

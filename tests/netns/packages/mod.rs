@@ -8,6 +8,7 @@ mod laptop;
 mod layouts;
 mod members;
 mod previous;
+mod routes;
 mod supervisors;
 
 use std::{

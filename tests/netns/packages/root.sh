@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0, Valkey and two supervisors, SSH, and the tools
-# to build and install RPMs.
+# Makes a Debian root with systemd and Redis 7.0, with the packages of Redis 8.0, Valkey, two supervisors and keepalived, SSH,
+# and the tools to build and install RPMs.
 #
 #   root.sh FOLDER
 set -eu
@@ -29,7 +29,8 @@ download_missing() {
         $(apt-get -s install --no-install-recommends "$@" | awk '$1 == "Inst" { print $2 }')
 }
 download_missing valkey-server valkey-sentinel
-mkdir supervisors
+mkdir supervisors keepalived
+(cd keepalived && download_missing keepalived)
 (cd supervisors && download_missing supervisor runit)
 apt-ftparchive packages . >Packages
 # The hosts of the test reach no mirror.
