@@ -99,6 +99,14 @@ impl Crossing {
         self.destination.put(PERSISTENT, OLD_NAMES, Some(&old_names))?;
         vacant.remove_placeholder()?;
         vacant.change_links(&["unmask"])?;
+        reload()?;
+        if !self.starts_at_boot {
+            return Ok(());
+        }
+        // This can't wait until the server runs there. When a name that systemd has loaded becomes an alias, its state may replace
+        // that of the unit, which then loses track of its process.
+        vacant.remove_placeholders_of_aliases()?;
+        vacant.change_links(&["enable", "--force"])?;
         reload()
     }
 
@@ -110,10 +118,6 @@ impl Crossing {
         let vacant = self.other(occupied);
         vacant.change_links(&["disable"])?;
         vacant.become_placeholder(occupied)?;
-        if self.starts_at_boot {
-            occupied.remove_placeholders_of_aliases()?;
-            occupied.change_links(&["enable", "--force"])?;
-        }
         let aliases = self.names.iter().filter(|name| !self.has(name));
         for alias in aliases.filter(|alias| alias.is_placeholder() || !alias.fragment().exists()) {
             alias.become_placeholder(occupied)?;

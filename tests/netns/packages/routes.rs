@@ -44,7 +44,7 @@ const APPLICATIONS: [Application; 7] = [
     application("floating", "floating 10.77.0.100:6379", None, "-h 10.77.0.100", [Floats, Downtime]),
     application("loopback", "127.0.0.1:6379", Some(""), "", [Stranded, Downtime]),
     application("socket", "/run/redis/redis.sock", Some(""), "-s /run/redis/redis.sock", [Stranded, Downtime]),
-    application("shop", "shop.service", Some("Requires=redis-server.service"), "", [Restarted, Restarted]),
+    application("shop", "shop.service", Some("Requires=redis-server.service\nBindsTo=redis.service\nAfter=redis.service"), "", [Restarted, Restarted]),
 ];
 
 impl Application {
@@ -212,6 +212,7 @@ fn each_route_survives_a_restart_into_valkey_and_the_purge_of_redis() -> Result<
     let before = processes()?;
     master.run("systemctl start redis-server && apt-get -qq purge -y redis-server")?;
     assert_eq!(processes()?, before);
+    master.run("! journalctl -q | grep 'server.service: Found left-over'")?;
     master.run("systemctl stop valkey-server && systemctl start shop")?;
     master.assert_serves(STORE_PORT, "valkey-8.1")?;
     APPLICATIONS.iter().try_for_each(|application| application.take_log(&site).map(drop))
