@@ -390,7 +390,13 @@ fn validate(
 ) -> Result<ValidatedRequest, ApiError> {
     let topology = control.topology().map_err(|reason| ApiError(StatusCode::SERVICE_UNAVAILABLE, reason))?;
     let mut strategy = control.strategy();
-    if terms.restart_master {
+    if terms.restart_master && strategy.master_restart.is_none() {
+        if let Some(manager) = control.managers().first() {
+            let refusal = format!(
+                "--restart-master is unsafe here, because {manager} could promote a replica meanwhile: point local applications at a link to the master instead"
+            );
+            return Err(ApiError(StatusCode::CONFLICT, refusal));
+        }
         let refusal = "--restart-master needs a node whose [upgrade.host] adapts the data files, and no Redis Cluster; if your \
             hooks keep the master's data in both directions, set restart_master_within in [upgrade] instead";
         let restart = control.master_restart().filter(|_| !topology.has_shards());

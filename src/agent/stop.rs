@@ -147,7 +147,11 @@ impl Agent {
         let master = self.observe_master(context).await;
         // Where a gate precedes the stop, that gate waits for the link.
         let is_interrupted = !own.link_up && !transaction.may_repeat_gate(run.action);
-        let outdated_manager = driver.managers().known().into_iter().find(|manager| manager.names_own_store);
+        let outdated_manager = driver
+            .managers()
+            .known()
+            .into_iter()
+            .find(|manager| manager.names_own_store && !self.keeps_role(context));
         let stop = Stop {
             is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
             is_unexpected_master: own.is_master && !self.keeps_role(context),

@@ -44,6 +44,7 @@ pub struct Survey {
     /// The addresses from which the other nodes may connect.
     pub peer_hosts: BTreeSet<IpAddr>,
     pub connections_per_s: Option<u64>,
+    part: Part,
 }
 
 impl Surveyor<'_> {
@@ -79,7 +80,7 @@ impl Surveyor<'_> {
         .routes();
         join_all(routes.iter_mut().map(|route| self.try_route(route, server, keys.as_ref()))).await;
         let connections_per_s = census.filter(|_| is_leaving).map(|census| census.connections_per_s);
-        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s })
+        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s, part })
     }
 
     /// Returns the ports whose clients the fixed address could take to any other server.
@@ -166,12 +167,17 @@ impl Survey {
         let is_at_risk = |route: &Route| {
             route.outlook == Outlook::Stranded || route.outlook == Outlook::Floats && !has_hook
         };
-        let in_place = "restart the master in place with segue upgrade start --restart-master";
+        let has_host = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some());
+        let alternative = if has_host && self.part != Part::Managed {
+            "restart the master in place with segue upgrade start --restart-master"
+        } else {
+            "point the application at a link to the master"
+        };
         let mut verdicts = Vec::new();
         if let Some(ways) = used(Outlook::Stranded) {
             let code = CauseCode::STRANDED_CLIENTS;
             let problem = format!("the clients of {ways} couldn't write while another node is master");
-            let remedy = format!("{in_place}, or accept that with --waive {code}");
+            let remedy = format!("{alternative}, or accept that with --waive {code}");
             verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
         }
         if let Some(ways) = used(Outlook::Floats).filter(|_| !has_hook) {
@@ -179,7 +185,7 @@ impl Survey {
             let problem =
                 format!("the clients of {ways} can write only if that address follows the master role");
             let remedy =
-                format!("if it does (see docs/applications.md), add --waive {code}; otherwise {in_place}");
+                format!("if it does (see docs/applications.md), add --waive {code}; otherwise {alternative}");
             verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
         }
         if let Some(ways) = listed(&|route| !route.is_in_use && is_at_risk(route)) {
@@ -188,7 +194,7 @@ impl Survey {
             );
             verdicts.push(Verdict::Warning(Obstacle {
                 problem,
-                remedy: format!("if one connects only briefly, {in_place}"),
+                remedy: format!("if one connects only briefly, {alternative}"),
             }));
         }
         if let Some(units) = used(Outlook::LeftToHooks) {
