@@ -119,10 +119,12 @@ impl Agent {
         if is_temporary {
             return Ok(None);
         }
-        self.await_probes().await;
         let is_surveyed = self.environment.serves_fixed_address() || transaction.topology.has_shards();
         let survey = if is_surveyed { None } else { self.survey_own(transaction).await? };
-        survey.iter().try_for_each(|survey| self.check_new_clients(survey, transaction))?;
+        if let Some(survey) = &survey {
+            self.check_new_clients(survey, transaction).await?;
+        }
+        self.await_probes().await;
         if route != ClientRoute::FixedAddress {
             return Ok((transaction.topology.master_moves == 0).then_some(route));
         }

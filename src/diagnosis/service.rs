@@ -6,6 +6,7 @@ use segue_api::{
     routes::{PROBE_PERIOD_MS, Route},
 };
 use segue_ops::escape_control;
+use segue_upgrade::routes::describe_failures;
 
 use super::causes::Cause;
 
@@ -40,11 +41,10 @@ pub fn unmeasured(status: &FullStatus) -> Option<String> {
         .then(|| format!("[{}] not measured: {}", CauseCode::PROBE, crate::wording::names(&routes)))
 }
 
-/// Describes a route that is broken although no step is running.
+/// Describes the routes that are broken although no step is running.
 pub fn broken(status: &FullStatus) -> Option<String> {
     status.transaction.as_ref().filter(|transaction| transaction.pending.is_empty())?;
-    let route = status.facts.iter().flat_map(Facts::broken_routes).next()?;
-    Some(escape_control(&route.describe_failure()))
+    describe_failures(status.facts.iter().flat_map(Facts::broken_routes)).map(|why| escape_control(&why))
 }
 
 /// Returns the broken route for which a running upgrade is waiting, unless it has paused for that.

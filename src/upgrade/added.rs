@@ -46,7 +46,7 @@ pub enum AddedEntry {
     Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
     /// Like the command, but subject to the assessment. Requires format level 11.
     RollBack { who: String, terms: Terms },
-    /// Lists the routes of a node that are to be probed. Requires format level 11.
+    /// Adds routes of a node that are to be probed. Requires format level 11.
     Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
     /// Replaces what is known about one of them. Requires format level 11.
     Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
@@ -91,7 +91,7 @@ impl AddedEntry {
                 state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
             }
             Self::RollBack { who, terms } => state.roll_back(&who, &terms, at),
-            Self::Routes { transaction, node, routes } => state.set_routes(transaction, node, routes),
+            Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),
             Self::Probed { transaction, node, way, probed } => {
                 state.note_probe(transaction, &node, &way, probed)
             }

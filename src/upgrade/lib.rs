@@ -16,7 +16,7 @@
 //! | [`members`] | nodes that join or leave a running transaction |
 //! | `rollback` | returns all nodes to their original release |
 //! | `inquiry` | collects the nodes' evidence on a rollback |
-//! | `routes` | what the probes have seen of the applications' routes |
+//! | [`routes`] | what the probes have seen of the applications' routes |
 //! | `assessment` | judges that evidence |
 //! | `consent` | begins, refuses or withdraws an assessed rollback |
 //! | `finalize` | switches all links to the new release |
@@ -66,7 +66,7 @@ pub mod report;
 pub mod request;
 pub mod roles;
 mod rollback;
-mod routes;
+pub mod routes;
 mod schedule;
 mod shards;
 pub mod state;

@@ -19,6 +19,15 @@ use super::{
 const BROKEN_TIME_MAX: Duration = Duration::from_secs(30);
 /// The accuracy of an outage that the sidecars have estimated from their polls.
 const POLLED_ERROR_MS: u64 = 2000;
+/// Number of further broken routes that a message names.
+const NAMED_MAX: usize = 8;
+
+/// Explains the first of these broken routes, and names the others.
+pub fn describe_failures<'a>(mut broken: impl Iterator<Item = &'a Route>) -> Option<String> {
+    let first = broken.next()?.describe_failure();
+    let others: Vec<_> = broken.take(NAMED_MAX).map(ToString::to_string).collect();
+    Some(if others.is_empty() { first } else { format!("{first} (also failing: {})", others.join(", ")) })
+}
 
 impl Transaction {
     /// Returns the longest time in which clients couldn't write. The servers' own figure counts only where no probe was watching.
@@ -62,20 +71,26 @@ impl Transaction {
         }
         if since.after(patience) <= now {
             self.note_code(&route.node, Some(CauseCode::ROUTE_BROKEN));
-            self.pause(Some(route.node.clone()), PauseCause::Gate, route.describe_failure());
+            let reason = describe_failures(self.broken_routes()).unwrap_or_default();
+            self.pause(Some(route.node), PauseCause::Gate, reason);
         }
     }
 }
 
 impl State {
-    pub(super) fn set_routes(
+    pub(super) fn add_routes(
         &mut self,
         transaction: u64,
         node: PeerName,
         routes: Vec<Route>,
     ) -> EntryResponse {
         let Some(facts) = self.facts_of(transaction) else { return EntryResponse::Stale };
-        facts.routes.entry(node).or_insert(routes);
+        let known = facts.routes.entry(node).or_default();
+        for route in routes {
+            if known.iter().all(|other| other.way != route.way) {
+                known.push(route);
+            }
+        }
         EntryResponse::Done
     }
 

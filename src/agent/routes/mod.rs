@@ -15,6 +15,8 @@ pub mod keys;
 pub mod probe;
 mod survey;
 
+use std::sync::Arc;
+
 use futures_util::future::join_all;
 use segue_api::{
     cause_code::CauseCode,
@@ -26,10 +28,15 @@ use segue_store::{
     cause::{Cause, DriverError, StepError},
     clients::Clients,
 };
-use segue_upgrade::{added::AddedEntry, transaction::Transaction};
+use segue_upgrade::{
+    added::AddedEntry,
+    routes::describe_failures,
+    state::State,
+    transaction::{Phase, Transaction},
+};
 
 use crate::{
-    Agent,
+    Agent, PERIOD,
     checks::{self, Server, Subject, Verdict},
     fixed_address::{self, ClientRoute},
 };
@@ -63,10 +70,7 @@ pub async fn check_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Ve
 }
 
 pub fn obstacle(transaction: &Transaction) -> Option<Cause> {
-    transaction
-        .broken_routes()
-        .next()
-        .map(|route| Cause::Coded(CauseCode::ROUTE_BROKEN, route.describe_failure()))
+    describe_failures(transaction.broken_routes()).map(|why| Cause::Coded(CauseCode::ROUTE_BROKEN, why))
 }
 
 impl Agent {
@@ -160,19 +164,36 @@ impl Agent {
                 Verdict::Passed(_) | Verdict::Unknown(_) => {}
             }
         }
-        let routes = self.routes_to_probe(survey, transaction);
+        self.have_probed(&survey, transaction).await
+    }
+
+    /// Adds the routes that need a probe to the agreed state, unless it has them.
+    async fn have_probed(&self, survey: &Survey, transaction: &Transaction) -> Result<(), StepError> {
+        let is_known = |transaction: &Transaction, way: &Way| {
+            let known = transaction.facts().and_then(|facts| facts.routes.get(&self.node));
+            known.into_iter().flatten().any(|route| route.way == *way)
+        };
+        let mut routes = self.routes_to_probe(survey.routes.clone(), transaction);
+        routes.retain(|route| !is_known(transaction, &route.way));
         if routes.is_empty() || transaction.facts().is_none() {
             return Ok(());
         }
+        let ways: Vec<_> = routes.iter().map(|route| route.way.clone()).collect();
         let entry = AddedEntry::Routes { transaction: transaction.id, node: self.node.clone(), routes };
         let entry = entry.wrap(self.now()).map_err(|error| StepError::failed(error.to_string()))?;
         self.propose(entry)
             .await
-            .map(drop)
-            .map_err(|error| StepError::waits(CauseCode::AWAITING_MESH, error.to_string()))
+            .map_err(|error| StepError::waits(CauseCode::AWAITING_MESH, error.to_string()))?;
+        // This sidecar may apply the entry later than the majority.
+        let is_applied = |state: &Arc<State>| {
+            state.running().is_none_or(|running| ways.iter().all(|way| is_known(running, way)))
+        };
+        let mut states = self.consensus.state();
+        self.clock.timeout(PERIOD, async { states.wait_for(is_applied).await.is_ok() }).await;
+        Ok(())
     }
 
-    fn routes_to_probe(&self, Survey { mut routes, .. }: Survey, transaction: &Transaction) -> Vec<Route> {
+    fn routes_to_probe(&self, mut routes: Vec<Route>, transaction: &Transaction) -> Vec<Route> {
         let keeps_role = transaction.keeps_role(&self.node);
         // A cluster restarts only masters without slots in place.
         let takes_writes =
@@ -182,7 +203,8 @@ impl Agent {
             (_, Outlook::Led) => false,
             (_, outlook) => takes_writes && (route.is_in_use || outlook == Outlook::Carried),
         });
-        if takes_writes {
+        // This one follows the role, so a later master needs none of its own.
+        if takes_writes && transaction.phase == Phase::Preflight {
             let outlook = if keeps_role { Outlook::Downtime } else { Outlook::Led };
             let probed = Probed::default();
             routes.insert(
@@ -200,8 +222,8 @@ impl Agent {
         routes
     }
 
-    /// Objects to a switchover that would cut off clients that have appeared since the preflight.
-    pub(crate) fn check_new_clients(
+    /// Objects to a switchover that would cut off clients that have appeared since the preflight, and otherwise has their routes probed.
+    pub(crate) async fn check_new_clients(
         &self,
         survey: &Survey,
         transaction: &Transaction,
@@ -210,11 +232,14 @@ impl Agent {
             if let Verdict::Failed(code, obstacle) = verdict
                 && is_binding(&code, transaction)
             {
-                let why = format!("{}: to accept that, run segue upgrade waive {code}", obstacle.problem);
+                let why = format!(
+                    "{}: stop them, or accept that with segue upgrade waive {code}",
+                    obstacle.problem
+                );
                 return Err(StepError::waits(code, why));
             }
         }
-        Ok(())
+        self.have_probed(survey, transaction).await
     }
 }
 

@@ -1,8 +1,8 @@
 //! Writes through the routes while nodes are changing, and records what happens in the agreed state.
 
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::future::{join_all, select};
+use futures_util::{FutureExt, StreamExt, future::select, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use segue_api::{
     cause_code::CauseCode,
@@ -35,18 +35,33 @@ const FROZEN_AFTER: Duration = Duration::from_secs(1);
 pub async fn run(agent: Arc<Agent>) {
     let Some(clients) = agent.clients() else { return };
     let mut states = agent.consensus.state();
+    let mut probes = FuturesUnordered::new();
+    let mut watched = BTreeSet::new();
     loop {
         let state = states.borrow_and_update().clone();
         if let Some(transaction) =
             state.running().filter(|running| agent.is_current() && running.phase != Phase::Preflight)
         {
-            let routes =
-                routes(transaction).filter(|route| shares_shard(transaction, &route.node, &agent.node));
-            let probe = |route| Probe { agent: &agent, clients, transaction: transaction.id, route }.run();
-            join_all(routes.map(probe).collect::<Vec<_>>()).await;
+            for route in
+                routes(transaction).filter(|route| shares_shard(transaction, &route.node, &agent.node))
+            {
+                let key = (transaction.id, route.node.clone(), route.way.clone());
+                if watched.insert(key.clone()) {
+                    let probe =
+                        Probe { agent: &agent, clients, transaction: transaction.id, route: route.clone() };
+                    probes.push(probe.run().map(move |()| key));
+                }
+            }
         }
-        if let Some(Err(_)) = agent.clock.timeout(PERIOD, states.changed()).await {
-            return;
+        tokio::select! {
+            Some(key) = probes.next() => {
+                watched.remove(&key);
+            }
+            changed = agent.clock.timeout(PERIOD, states.changed()) => {
+                if let Some(Err(_)) = changed {
+                    return;
+                }
+            }
         }
     }
 }
@@ -104,7 +119,7 @@ struct Probe<'a> {
     agent: &'a Agent,
     clients: &'a dyn Clients,
     transaction: u64,
-    route: &'a Route,
+    route: Route,
 }
 
 impl Probe<'_> {
@@ -140,7 +155,7 @@ impl Probe<'_> {
             |transaction: &&Transaction| !transaction.waives(CauseCode::PROBE) && self.recorded().is_some();
         match state.transaction.as_ref().filter(is_wanted) {
             None => Duty::Over,
-            Some(transaction) if *prober(self.route, transaction) != self.agent.node => Duty::Rest,
+            Some(transaction) if *prober(&self.route, transaction) != self.agent.node => Duty::Rest,
             Some(transaction) if is_changing_nodes(transaction) => Duty::Measure,
             Some(_) if (Route { probed: probed.clone(), ..self.route.clone() }).is_broken() => {
                 Duty::AwaitRecovery

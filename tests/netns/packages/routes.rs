@@ -182,8 +182,12 @@ fn each_route_fares_as_planned_and_a_broken_one_pauses_the_upgrade() -> Result<(
     )?;
     round_trip(&site, &format!("--to redis-8.0 {WAIVERS}"), |application| application.with_switchover)?;
 
+    // The preflight sees no client on loopback this time.
+    master.run("systemctl stop loopback shop")?;
+
     site.laptop
         .run(&format!("segue upgrade start --to redis-8.0 {WAIVERS} --hold-before-master {WAIT} || :"))?;
+    master.run("systemctl start loopback")?;
     master.run("nft 'table inet test { chain in { type filter hook prerouting priority -400; iif eth0 tcp dport 6380 drop; }; }'")?;
     site.expect(
         &format!("! segue upgrade resume {WAIT}"),
@@ -192,7 +196,9 @@ fn each_route_fares_as_planned_and_a_broken_one_pauses_the_upgrade() -> Result<(
     )?;
     master.assert_serves(STORE_PORT, "redis-7.0")?;
     master.run("nft delete table inet test")?;
-    site.expect(&format!("segue upgrade resume {WAIT} && segue upgrade finalize"), 0, &["Success"]).map(drop)
+    site.expect(&format!("segue upgrade resume {WAIT} && segue upgrade finalize"), 0, &["Success"])?;
+    site.expect("segue upgrade report", 0, &["127.0.0.1:6379 | no writes while a replica | longest gap"])
+        .map(drop)
 }
 
 #[test]
