@@ -62,8 +62,9 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
             },
         ),
         None => {
-            let (replaced, vacant): (Vec<_>, Vec<_>) =
+            let (replaced, mut vacant): (Vec<_>, Vec<_>) =
                 absent_masters(status).into_iter().partition(|absent| !absent.claimants.is_empty());
+            vacant.retain(|absent| !is_being_restarted(absent.agreed, status));
             if vacant.is_empty() {
                 return replaced.first().map(AbsentMaster::takeover);
             }
@@ -88,12 +89,18 @@ fn is_running(node: &UpgradeNode) -> bool {
     node.reachable || rejects_login(node)
 }
 
+/// Returns whether a node's sidecar has taken its server down, and is bringing it back.
+fn is_being_restarted(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
+    let steps = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp, Step::Notify]
+        .map(Step::label);
+    let mut pending = status.transaction.iter().flat_map(|upgrade| &upgrade.pending);
+    let has_sidecar = status.mesh.members.iter().any(|member| member.id == node.id && member.reachable);
+    has_sidecar && pending.any(|action| action.node == node.id && steps.contains(&&*action.step))
+}
+
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
 fn single_is_down(single: &UpgradeNode, status: &UpgradeStatus) -> Option<Cause> {
-    let is_going_on =
-        status.transaction.as_ref().is_some_and(|upgrade| !upgrade.over && upgrade.paused.is_none());
-    let is_restarting = is_going_on && single.part.as_ref().is_some_and(|part| part.heading.is_some());
-    if is_restarting {
+    if is_being_restarted(single, status) {
         return None;
     }
     let problem = format!("The server of {} does not answer", escape_control(&single.id));
@@ -341,6 +348,10 @@ mod tests {
         status.nodes.retain(|node| node.part.as_ref().is_some_and(|part| part.heading.is_some()));
         status.nodes.truncate(1);
         status.nodes[0].reachable = false;
+        status.mesh.members.iter_mut().for_each(|member| member.reachable = true);
+        let single = status.nodes[0].id.clone();
+        let pending = &mut status.transaction.as_mut().unwrap().pending[0];
+        (pending.node, pending.step) = (single, "start".to_owned());
         assert!(no_master(&status).is_none());
         status.transaction = None;
         assert_eq!(no_master(&status).unwrap().remedy, "see its log, and start it");

@@ -135,6 +135,17 @@ fn reports_of_a_missing_master_come_first_and_once() {
 }
 
 #[test]
+fn nobody_is_told_to_fail_over_from_a_master_that_restarts_in_place() {
+    let mut status = upgrading();
+    status.nodes[0].reachable = false;
+    let pending = &mut status.transaction.as_mut().unwrap().pending[0];
+    (pending.node, pending.step) = ("n1".to_owned(), "start".to_owned());
+    assert!(!BRIEF.status(&status).contains("no-master"));
+    status.mesh.members.iter_mut().for_each(|member| member.reachable &= member.id != "n1");
+    assert!(BRIEF.status(&status).contains("no-master"));
+}
+
+#[test]
 fn an_unreachable_master_comes_first_unless_its_shard_has_another() {
     let (mut status, remedy) = (upgrading(), "check the master's server");
     status.nodes[0].reachable = false;
