@@ -31,6 +31,17 @@ fn it_leaves_no_key_and_can_be_turned_off() -> Result<()> {
 }
 
 #[test]
+fn an_empty_server_is_measured_and_stays_empty() -> Result<()> {
+    let mut site = single()?;
+    site.nodes[0].ask::<()>("FLUSHALL")?;
+    site.init(&[], "")?;
+    let output = site.upgrade("start --to redis-8.0")?;
+    ensure!(output.contains("probed"), "{output}");
+    ensure!(!site.nodes[0].ask::<String>("INFO commandstats")?.contains("hincrby"));
+    Ok(())
+}
+
+#[test]
 fn a_write_that_disappears_is_reported() -> Result<()> {
     let mut site = single()?;
     site.nodes[0].ask::<()>("SAVE")?;

@@ -39,6 +39,9 @@ pub struct Counter<'a> {
     connection: Option<Connection>,
     last: Option<Acknowledged>,
     lost: u64,
+    /// When the server was last checked, if it had no keys then. Replicas refuse to sync with a master that has come up
+    /// empty, and a key of the probe would disguise that.
+    empty_at: Option<Instant>,
 }
 
 struct Acknowledged {
@@ -50,7 +53,15 @@ struct Acknowledged {
 
 impl<'a> Counter<'a> {
     pub fn new(directory: &'a NodeDirectory, field: String) -> Self {
-        Self { directory, field, key: COUNTERS_KEY.to_owned(), connection: None, last: None, lost: 0 }
+        Self {
+            directory,
+            field,
+            key: COUNTERS_KEY.to_owned(),
+            connection: None,
+            last: None,
+            lost: 0,
+            empty_at: None,
+        }
     }
 
     async fn connect(&mut self, door: &Door) -> Result<Connection, DriverError> {
@@ -63,7 +74,7 @@ impl<'a> Counter<'a> {
                 self.last = None;
             }
         }
-        // Replicas refuse to sync with an empty master, which the probe's key would disguise.
+        self.empty_at = (info.keys() == 0).then(Instant::now);
         if info.is_master() && !info.is_set("loading") && info.keys() == 0 && self.note_count(0, &info) {
             return Err(failed("the server has come up without any keys"));
         }
@@ -83,7 +94,18 @@ impl<'a> Counter<'a> {
         true
     }
 
+    async fn delete(&self, server: &mut Connection) -> Result<(), StoreError> {
+        server.ask(redis::cmd("HDEL").arg(&self.key).arg(&self.field)).await
+    }
+
     async fn increment(&mut self, server: &mut Connection) -> Result<(), DriverError> {
+        if self.empty_at.is_some_and(|at| at.elapsed() >= IDENTIFY_PERIOD) {
+            self.empty_at = (server.info().await.map_err(failed)?.keys() == 0).then(Instant::now);
+        }
+        if self.empty_at.is_some() {
+            // This creates nothing, but is paused and refused like any other write.
+            return self.delete(server).await.map_err(failed);
+        }
         let mut write = redis::pipe();
         write.ignore_errors().cmd("MULTI");
         write.cmd("HINCRBY").arg(&self.key).arg(&self.field).arg(1);
@@ -128,7 +150,7 @@ impl Writer for Counter<'_> {
 
     async fn clean_up(&mut self) {
         if let Some(mut server) = self.connection.take() {
-            let _expires_anyway = server.ask::<()>(redis::cmd("HDEL").arg(&self.key).arg(&self.field)).await;
+            let _expires_anyway = self.delete(&mut server).await;
         }
     }
 }
