@@ -218,7 +218,9 @@ impl UpgradeControl for Agent {
         let fixed = config.upgrade.as_ref().map(|upgrade| upgrade.fixed_limits).unwrap_or_default();
         let returns = rules
             .return_master
-            .unwrap_or(config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master));
+            .or(config.upgrade.as_ref().map(|upgrade| upgrade.return_master))
+            // A witness has no such setting.
+            .unwrap_or_else(|| self.reported_hosts().values().any(|host| host.returns_master));
         let is_replica = |node: &PeerName| topology.members.contains_key(node) && !topology.is_master(node);
         let follows = self.sources(topology).await;
         // A chain counts only if it leads to the master.

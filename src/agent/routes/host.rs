@@ -37,6 +37,8 @@ pub struct Host {
     pub links: Vec<Port>,
     /// Number of clients that the sidecar carries. To its server, they look like clients on its own host.
     pub carried: usize,
+    /// The setting `return_master`, on which the fixed address depends.
+    pub returns_master: bool,
 }
 
 /// A status report, which can't gain a field, with the description of its host.
@@ -69,6 +71,7 @@ impl Host {
             dependents: names.filter(|name| name.ends_with(".service")).take(LISTED_MAX).collect(),
             links: links.map(|link| Port { address: link.listen, tls: link.tls }).collect(),
             carried: 0,
+            returns_master: config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master),
         }
     }
 }
@@ -96,7 +99,8 @@ pub async fn run(agent: Arc<Agent>) {
             .flat_map(|report| &report.store)
             .any(|store| store.error.is_none());
         let is_changing = agent.state().running().is_some_and(|running| running.is_changing(&agent.node));
-        let signs = Some((services(), addresses::all(), config.links.clone(), has_server));
+        let returns_master = config.upgrade.as_ref().map(|upgrade| upgrade.return_master);
+        let signs = Some((services(), addresses::all(), config.links.clone(), returns_master, has_server));
         if signs != known && !is_changing {
             *agent.host.lock() = Some(Host::observe(&config, clients).await);
             agent.poll_now.notify_one();
@@ -113,13 +117,18 @@ impl Agent {
 
     /// Returns this host as it is now, and the others as they have reported.
     pub(super) async fn hosts(&self, clients: &dyn Clients) -> BTreeMap<PeerName, Host> {
+        let mut hosts = self.reported_hosts();
+        hosts.insert(self.node.clone(), self.with_carried(Host::observe(&self.config(), clients).await));
+        hosts
+    }
+
+    pub(crate) fn reported_hosts(&self) -> BTreeMap<PeerName, Host> {
         let mut hosts = BTreeMap::new();
         for raw in self.consensus.reports().iter() {
             if let Ok(WithHost { report: (), host: Some(host) }) = serde_json::from_slice(&raw.body) {
                 hosts.insert(raw.node.clone(), host);
             }
         }
-        hosts.insert(self.node.clone(), self.with_carried(Host::observe(&self.config(), clients).await));
         hosts
     }
 }

@@ -118,6 +118,11 @@ impl Agent {
     pub(crate) async fn plan_routes(&self, plan: &Transaction, waived: &[CauseCode], remarks: &mut Remarks) {
         let nodes: Vec<_> = plan.nodes.keys().filter(|_| !plan.topology.is_large()).collect();
         let config = self.config();
+        if config.node.store.is_none() {
+            remarks.notes.push(
+                "a witness can't list the applications' routes: plan on a node with a server".to_owned(),
+            );
+        }
         for (node, survey) in nodes.iter().zip(self.survey(&nodes, plan).await) {
             let survey = match survey {
                 Ok(survey) => survey,
@@ -200,9 +205,12 @@ impl Agent {
             transaction.topology.is_master(&self.node) && !(keeps_role && transaction.topology.has_shards());
         routes.retain(|route| match (&route.way, route.outlook) {
             (Way::Link(_) | Way::Unit(_), _) => true,
-            (_, Outlook::Led) => false,
+            (_, Outlook::Led) => route.is_in_use && self.client_route(transaction) == ClientRoute::Unknown,
             (_, outlook) => takes_writes && (route.is_in_use || outlook == Outlook::Carried),
         });
+        for route in routes.iter_mut().filter(|route| route.outlook == Outlook::Led) {
+            route.probed.failure = Some("Segue doesn't know how its clients find a new master".to_owned());
+        }
         // This one follows the role, so a later master needs none of its own.
         if takes_writes && transaction.phase == Phase::Preflight {
             let outlook = if keeps_role { Outlook::Downtime } else { Outlook::Led };

@@ -6,7 +6,7 @@ use futures_util::{FutureExt, StreamExt, future::select, stream::FuturesUnordere
 use parking_lot::Mutex;
 use segue_api::{
     cause_code::CauseCode,
-    routes::{PROBE_PERIOD_MS, Port, Probed, Route, Way},
+    routes::{Outlook, PROBE_PERIOD_MS, Port, Probed, Route, Way},
 };
 use segue_base::{net::transparent, tls::Keys};
 use segue_config::StoreAddress;
@@ -84,6 +84,7 @@ fn routes(transaction: &Transaction) -> impl Iterator<Item = &Route> {
         .filter(|_| !transaction.waives(CauseCode::PROBE))
         .into_iter()
         .flat_map(|facts| facts.routes())
+        .filter(|route| route.way == Way::Master || route.outlook != Outlook::Led)
 }
 
 fn shares_shard(transaction: &Transaction, one: &PeerName, other: &PeerName) -> bool {

@@ -76,7 +76,8 @@ fn a_client_with_a_fixed_address_hardly_notices_an_upgrade_and_a_rollback() -> R
         )?;
         client.assert_served("deploy")?;
         site.expect("segue upgrade plan --to redis-8.0", 0, &["its address keeps working"])?;
-        site.expect("segue upgrade start --to redis-8.0 --wait --timeout 5m", 0, &[])?;
+        // Its config lacks `return_master`.
+        witness.segue("upgrade start --to redis-8.0 --wait --timeout 5m")?;
         ensure!(master.is_master(), "the role has not returned");
         client.assert_served("upgrade")?;
         site.expect("segue upgrade rollback --wait --timeout 5m", 0, &[])?;
