@@ -59,7 +59,11 @@ impl Plan {
             requests += &format!("{} tcp dport {ports} fib daddr type local notrack\n", outside("saddr"));
             replies += &format!("{} tcp sport {ports} notrack\n", outside("daddr"));
         }
-        if requests.is_empty() || self.captured_ports().is_empty() {
+        // A redirect is NAT, whose chains never see an untracked packet, so their rules could be neither counted nor proved.
+        if matches!(self.mode, InterceptMode::Redirect)
+            || requests.is_empty()
+            || self.captured_ports().is_empty()
+        {
             return String::new();
         }
         // What the server's user sends is redirected even if it stays on this host, as a Sentinel's connection does.
