@@ -92,7 +92,7 @@ async fn answer(
             Ok(http::json(StatusCode::OK, &sidecar.translation()))
         }
         (Page::Tap, &Method::GET) => tap::open(request, client, sidecar),
-        (Page::Translation, &Method::PUT) => translation::change(body, client, sidecar),
+        (Page::Translation, &Method::PUT) => translation::change(body, client, sidecar).await,
         (Page::TranslationOfAll, &Method::PUT) => upgrade::change_translation(body, client, sidecar).await,
         (Page::Audit, &Method::GET | &Method::HEAD) => audit::audit(sidecar),
         (Page::Upgrade, &Method::GET | &Method::HEAD) => upgrade::status(sidecar).await,

@@ -13,9 +13,17 @@ use super::{
 };
 
 /// Handles `PUT /v1/translation`.
-pub(super) fn change(body: &[u8], client: &Client, sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
+pub(super) async fn change(
+    body: &[u8],
+    client: &Client,
+    sidecar: &dyn AdminBackend,
+) -> Result<Answer, ApiError> {
     let change = read_change(body, client)?;
-    Ok(json(StatusCode::OK, &sidecar.set_translation(change)?))
+    let status = sidecar.set_translation(change)?;
+    if let Ok(control) = sidecar.upgrade() {
+        control.await_assessed_translation().await;
+    }
+    Ok(json(StatusCode::OK, &status))
 }
 
 /// Parses and validates a translation change from a request body. `who` is always set in the result.

@@ -48,7 +48,7 @@ pub use super::{
 /// reports each happen once a second.
 const LOSSES_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// Operator access to the cluster-wide upgrade. Only `fetch_reports` and `propose` may wait.
+/// Operator access to the cluster-wide upgrade. Only the async methods may wait.
 #[async_trait]
 pub trait UpgradeControl: Send + Sync + 'static {
     /// Returns the name of this node.
@@ -81,6 +81,10 @@ pub trait UpgradeControl: Send + Sync + 'static {
     async fn fetch_reports(&self) -> bool {
         true
     }
+
+    /// Waits briefly until the assessment of a rollback reflects this node's translation settings.
+    #[doc(hidden)]
+    async fn await_assessed_translation(&self) {}
 
     /// Fills in `nodes` with details that come from their latest status reports rather than from the agreed state.
     fn add_reported(&self, _nodes: &mut [UpgradeNode]) {}
@@ -249,6 +253,10 @@ impl UpgradeControl for Agent {
 
     async fn fetch_reports(&self) -> bool {
         self.consensus.fetch_reports(None).await
+    }
+
+    async fn await_assessed_translation(&self) {
+        super::evidence::await_translation(self).await;
     }
 
     fn node_settings(&self) -> BTreeMap<PeerName, NodeSettings> {

@@ -11,33 +11,40 @@ use segue_api::{
 use segue_core::{Mode, Release, Verdict};
 use segue_hosts::helper::{Event, Task};
 use segue_store::upkeep::Upkeep;
-use segue_upgrade::{added::AddedEntry, steps::Generation, transaction::Transaction};
+use segue_upgrade::{added::AddedEntry, state::State, steps::Generation, transaction::Transaction};
 
 use super::{Agent, PERIOD, rehearsal};
 
 /// Interval between two looks at the server's counters. Each change is a log entry, so a large cluster looks less often.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
 const LARGE_LOOK_PERIOD: Duration = Duration::from_secs(60);
+/// How long a change of the translation waits for the evidence to reflect it.
+const RECORD_TIME_MAX: Duration = Duration::from_secs(2);
 /// Maximum length of a reason in the evidence, which every sidecar stores.
 const REASON_CHARS_MAX: usize = 500;
 
 pub async fn run(agent: Arc<Agent>) {
-    let Some(upkeep) = agent.upkeep() else { return };
+    if agent.upkeep().is_none() {
+        return;
+    }
     let mut states = agent.consensus.state();
     let mut looked_at = agent.clock.now();
-    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
-        let state = agent.state();
-        let Some(transaction) = state.running() else { continue };
-        if !agent.is_current() || transaction.facts().is_none() || !transaction.would_return(&agent.node) {
-            continue;
+    loop {
+        tokio::select! {
+            biased;
+            changed = states.changed() => if changed.is_err() { return },
+            () = agent.translation_changed.notified() => {}
+            () = agent.clock.sleep(PERIOD) => {}
         }
-        let witness = Witness { agent: &agent, upkeep, transaction };
+        let state = agent.state();
+        let Some(witness) = Witness::of(&agent, &state) else { continue };
+        let transaction = witness.transaction;
         let period = if transaction.topology.is_large() { LARGE_LOOK_PERIOD } else { LOOK_PERIOD };
         if let Some(inquiry) = transaction.inquiry_for(&agent.node) {
             select(pin!(witness.answer(inquiry)), pin!(witness.await_end(inquiry))).await;
             // The local copy of the state may lack the answer for a moment.
             agent.clock.timeout(PERIOD, witness.await_end(inquiry)).await;
-        } else if agent.clock.since(looked_at) >= period {
+        } else if agent.clock.since(looked_at) >= period || witness.misreports_translation() {
             witness.refresh().await;
         } else {
             continue;
@@ -46,13 +53,36 @@ pub async fn run(agent: Arc<Agent>) {
     }
 }
 
+/// Waits briefly until the agreed evidence reflects this node's translation. Only [`run`] proposes it, because a second writer could
+/// overwrite the answer to an inquiry.
+pub async fn await_translation(agent: &Agent) {
+    agent.translation_changed.notify_one();
+    let mut states = agent.consensus.state();
+    let recorded = async {
+        while Witness::of(agent, &agent.state()).is_some_and(|witness| witness.misreports_translation()) {
+            if states.changed().await.is_err() {
+                return;
+            }
+        }
+    };
+    agent.clock.timeout(RECORD_TIME_MAX, recorded).await;
+}
+
 pub(super) struct Witness<'a> {
     pub agent: &'a Agent,
     pub upkeep: &'a dyn Upkeep,
     pub transaction: &'a Transaction,
 }
 
-impl Witness<'_> {
+impl<'a> Witness<'a> {
+    /// Returns `None` unless the running transaction needs this node's evidence.
+    fn of(agent: &'a Agent, state: &'a State) -> Option<Self> {
+        let transaction = state.running()?;
+        let upkeep = agent.upkeep()?;
+        let is_needed = transaction.facts().is_some() && transaction.would_return(&agent.node);
+        (agent.is_current() && is_needed).then_some(Self { agent, upkeep, transaction })
+    }
+
     /// Records the evidence of a node that has just been upgraded. Its old release has held the same data, which gives a first need.
     pub async fn begin(&self) {
         let Some(signs) = self.signs(Generation::Old).await else { return };
@@ -155,6 +185,10 @@ impl Witness<'_> {
             Generation::Old => self.transaction.ran.as_ref().unwrap_or(&self.transaction.from),
             Generation::New => &self.transaction.to,
         }
+    }
+
+    fn misreports_translation(&self) -> bool {
+        self.recorded().is_some_and(|recorded| recorded.untranslated != self.untranslated())
     }
 
     fn untranslated(&self) -> Option<String> {

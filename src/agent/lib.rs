@@ -178,6 +178,8 @@ pub struct Agent {
     role_report: SyncMutex<RoleReport>,
     /// Wakes the task that polls this node's server.
     poll_now: Notify,
+    /// Wakes the task that records the evidence on a rollback.
+    translation_changed: Notify,
     /// Set once the local copy of the agreed state includes everything that was committed before this process started.
     is_current: AtomicBool,
     /// When the most recent step hook run by this process finished.
@@ -228,6 +230,7 @@ impl Agent {
             refuses_writes: watch::Sender::new(false),
             role_report: SyncMutex::default(),
             poll_now: Notify::new(),
+            translation_changed: Notify::new(),
             is_current: AtomicBool::new(false),
             hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),

@@ -31,6 +31,7 @@ impl AgreedTranslation {
         if self.newest.as_ref() != newest {
             self.apply(agent, relay, state);
             self.newest = newest.cloned();
+            agent.translation_changed.notify_one();
         }
         if let Some((change, end)) = &self.temporary
             && *end <= boot_time::now()

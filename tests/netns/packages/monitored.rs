@@ -43,6 +43,8 @@ fn toggle(site: &Site) -> Result<()> {
         0,
         &["protects a rollback to redis-7.0", "changed on db2 only"],
     )?;
+    let status = site.machines[1].run("segue upgrade status --json")?;
+    ensure!(status.contains("translation is off"), "the assessment lags behind the toggle: {status}");
     site.await_status("translation on db2: off")?;
     site.expect("segue translate auto --all", 0, &["applies to all nodes: db1, db2"])?;
     site.expect("! segue status | grep 'on db2'", 0, &[])?;
