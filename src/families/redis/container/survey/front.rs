@@ -50,6 +50,7 @@ mod tests {
             state: Some(State {
                 role: if pod == "single" { Role::Master } else { Role::Replica },
                 has_replicas: false,
+                is_of_cluster: None,
                 translates: None,
                 usage: None,
                 release: "redis-8.0.6".to_owned(),

@@ -33,6 +33,8 @@ pub struct State {
     pub replication_id: String,
     #[serde(default)]
     pub has_replicas: bool,
+    /// Whether the server runs in cluster mode. A sidecar before 0.5 doesn't report that.
+    pub is_of_cluster: Option<bool>,
     /// Whether a sidecar listens at the server's address. Only a sidecar from 0.5 on reports that.
     pub has_sidecar_in_front: Option<bool>,
     /// Whether that sidecar answers, and has translation turned on.
@@ -50,6 +52,7 @@ impl State {
             in_sync: status.is_master || status.link_up,
             replication_id: info.replication_id().unwrap_or_default().to_owned(),
             has_replicas: info.is_set("connected_slaves"),
+            is_of_cluster: Some(info.is_of_cluster()),
             has_sidecar_in_front: None,
             translates: None,
             usage: Some(assess::usage(info)),

@@ -5,6 +5,7 @@
 //! | this file | checks the servers and their data |
 //! | [`in_pod`] | the part that runs inside each sidecar |
 //! | `assessment` | judges their memory, commands and translation |
+//! | `masters` | finds masters whose data diverges |
 //! | `means` | checks Segue's image, and the revision that a rollback restores |
 //! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
@@ -14,6 +15,7 @@ pub(crate) mod admission;
 mod assessment;
 mod front;
 pub mod in_pod;
+mod masters;
 mod means;
 mod status;
 
@@ -156,6 +158,7 @@ pub fn run(
     for (pod, summary) in &pods {
         surveyor.add_server(pod, summary, injects);
     }
+    surveyor.survey.notes.extend(masters::note(&surveyor.survey.servers));
     surveyor.check_quotas(pods.iter().map(|(_, pod)| pod));
     if !assumes_pullable {
         surveyor
