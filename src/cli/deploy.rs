@@ -236,7 +236,7 @@ fn plan_text(deployment: &Deployment) -> String {
         deployment.cluster.name,
         table(["NODE", "HOST", "ROLE", "RELEASE", "PLAN"].map(|header| (header, Align::Left)), &rows)
     );
-    if deployment.nodes.iter().any(|node| node.changes.contains(&Change::Install)) {
+    if deployment.plans(Change::Install) {
         text += &installation_text(&deployment.plan);
     }
     if deployment.plan.keeps_address()
@@ -246,16 +246,14 @@ fn plan_text(deployment: &Deployment) -> String {
                  address keeps working, and the role returns at the end. Clients reconnect once.\n\
                  Applications on the servers' own hosts can't write while the role is away.\n";
     }
-    if deployment.nodes.iter().any(|node| node.changes.contains(&Change::ProtectAdmin)) {
+    if deployment.plans(Change::ProtectAdmin) {
         text += "From now on, changes and values need root on a host, this machine, or the token\n\
                  that [admin] token_file in the sidecar's config specifies.\n";
     }
-    if deployment.nodes.iter().any(|node| node.changes.contains(&Change::OpenMetrics)) {
-        let addresses: Vec<_> =
-            deployment.cluster.hosts.iter().filter_map(|host| Some(host.metrics?.to_string())).collect();
+    if deployment.plans(Change::OpenMetrics) {
         text += &fit(&format!(
             "Anyone who reaches {} can read the metrics, which contain no keys. segue scrape-config prints the config for Prometheus.\n",
-            addresses.join(", ")
+            deployment.cluster.metrics_addresses().join(", ")
         ));
     }
     if let Some(upgrade) = &deployment.upgrade {

@@ -50,7 +50,7 @@ pub fn run(args: &Arguments, operator: &Operator) -> Result<(), Failure> {
 }
 
 fn targets(cluster: &Cluster) -> Option<Targets> {
-    let addresses: Vec<_> = cluster.hosts.iter().filter_map(|host| Some(host.metrics?.to_string())).collect();
+    let addresses = cluster.metrics_addresses();
     (!addresses.is_empty()).then(|| Targets { cluster: cluster.name.clone(), addresses })
 }
 

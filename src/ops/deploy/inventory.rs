@@ -70,6 +70,12 @@ impl Cluster {
         node.map_or(name, |node| &node.id)
     }
 
+    /// Returns the addresses of the sidecars that serve their metrics beyond loopback.
+    #[must_use]
+    pub fn metrics_addresses(&self) -> Vec<String> {
+        self.hosts.iter().filter_map(|host| Some(host.metrics?.to_string())).collect()
+    }
+
     /// Assigns each server the alias number that it had in an earlier deployment, or else the lowest unused one.
     pub(super) fn number_nodes(&mut self, earlier: Option<&Self>) {
         for host in &mut self.hosts {

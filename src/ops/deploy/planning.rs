@@ -264,7 +264,9 @@ impl Deployment {
         Ok(())
     }
 
-    fn plans(&self, change: Change) -> bool {
+    /// Returns whether any node gets this change.
+    #[must_use]
+    pub fn plans(&self, change: Change) -> bool {
         self.nodes.iter().any(|node| node.changes.contains(&change))
     }
 
