@@ -51,7 +51,7 @@ pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
     let hosts = can_nest().and_then(|()| if boots_hosts { debian_root::prepare().map(drop) } else { Ok(()) });
     let pods = can_nest().and_then(|()| if starts_pods { kubernetes::fetch().map(drop) } else { Ok(()) });
     needs.extend([("packages::", hosts), ("kubernetes::", pods), ("compose::", can_nest())]);
-    if arguments.all && (runs(Part::Upgrades) || runs(Part::Servers) || runs(Part::Hosts)) {
+    if arguments.all && (runs(Part::Upgrades) || runs(Part::Hosts)) {
         for release in earlier::RELEASES {
             earlier::segue(release.commit)?;
         }
