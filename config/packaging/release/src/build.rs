@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::cargo::cargo;
 
 /// The Cargo profile of [`published_sidecar`].
-pub const PUBLISHED_PROFILE: &str = "dist";
+pub const PUBLISHED_PROFILE: &str = "profiling";
 /// The final options of `cargo rustc` that link a binary statically.
 pub const STATIC: &[&str] = &["--", "-C", "target-feature=+crt-static"];
 
@@ -23,11 +23,9 @@ pub fn static_sidecar() -> Result<PathBuf> {
     build("rustc", &[&["--bin", "segue", "--release"], STATIC].concat())
 }
 
-/// Builds the static, fully optimized sidecar with its debug symbols, and returns its path.
+/// Builds the static sidecar with its debug symbols, and returns its path.
 pub fn published_sidecar() -> Result<PathBuf> {
-    // By default, Cargo would build this profile in `target/dist`, which is reserved for the artifacts.
-    let options = ["--bin", "segue", "--profile", PUBLISHED_PROFILE, "--target-dir", "target/optimized"];
-    build("rustc", &[&options, STATIC].concat())
+    build("rustc", &[&["--bin", "segue", "--profile", PUBLISHED_PROFILE], STATIC].concat())
 }
 
 /// Runs a cargo subcommand that builds the sidecar, and returns the path of the binary.
