@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    INIT, NAME, annotations,
+    INIT, NAME, PREPARE, annotations,
     input::{Input, Pod, annotation, items},
     recognize, resources,
 };
@@ -17,6 +17,8 @@ pub(crate) struct Summary {
     pub port: String,
     /// The image from which the pod gets Segue's binary.
     pub segue_image: Option<String>,
+    /// The image whose release the pod's files are converted for.
+    pub prepare_image: Option<String>,
     pub has_segue: bool,
     /// Whether its sidecar runs in front mode.
     pub is_front: bool,
@@ -48,13 +50,16 @@ impl Summary {
             mount.is_some_and(|mount| mount["name"] == volume["name"])
                 && volume["persistentVolumeClaim"].is_object()
         };
-        let sidecar = items(&spec["initContainers"]).iter().find(|container| container["name"] == NAME);
-        let init = items(&spec["initContainers"]).iter().find(|container| container["name"] == INIT);
+        let injected =
+            |name: &str| items(&spec["initContainers"]).iter().find(|container| container["name"] == name);
+        let image_of = |name| injected(name)?["image"].as_str().map(str::to_owned);
+        let sidecar = injected(NAME);
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
             image: server["image"].as_str().unwrap_or_default().to_owned(),
             memory_limit: server["resources"]["limits"]["memory"].as_str().map(str::to_owned),
-            segue_image: init.and_then(|init| init["image"].as_str()).map(str::to_owned),
+            segue_image: image_of(INIT),
+            prepare_image: image_of(PREPARE),
             port: recognize::port(pod, server),
             has_segue: sidecar.is_some(),
             is_front: sidecar

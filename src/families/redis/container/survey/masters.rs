@@ -17,7 +17,7 @@ pub fn note(servers: &[Server]) -> Option<String> {
     (masters.len() > 1).then(|| {
         format!(
             "{} masters hold separate data: {}. If you are moving between them, don't switch clients over yet: first run REPLICAOF \
-             in the one that applications don't use",
+             in the one that applications don't use, which replaces its data",
             masters.len(),
             masters.join(", ")
         )

@@ -45,6 +45,15 @@ fn holds(node: &Value, image: &str) -> bool {
     prefixes.any(|prefix| prefix.is_empty() || prefix.ends_with("/library/"))
 }
 
+/// Reports a filtered template whose server has since got another image, as from `kubectl set image`.
+pub(super) fn check_template(workload: &Value, pod: &Summary) -> Option<Problem> {
+    let outdated = pod.prepare_image.as_ref().filter(|image| **image != pod.image)?;
+    let text =
+        format!("its server has the image {}, but its files would be prepared for {outdated}", pod.image);
+    let remedy = "pass its manifest through segue inject again, and always change the image that way";
+    Some(Problem::new(ProblemKind::NoSegue, admission::label(workload), text, remedy))
+}
+
 /// Reports a workload whose template has Segue, if the revision that a rollback would restore gets none.
 pub(super) fn check_revision(kubectl: &Kubectl, workload: &Value, current: &Summary) -> Option<Problem> {
     let object = admission::label(workload);
@@ -116,6 +125,17 @@ mod tests {
         assert!(!has_pulled(&pod(""), "segue:1") && !has_pulled(&pod("sha256:1"), "segue:2"));
         let node = json!({ "status": { "images": [{ "names": ["registry.example.org/segue:1"] }] } });
         assert!(holds(&node, "registry.example.org/segue:1") && !holds(&node, "segue:1"));
+    }
+
+    #[test]
+    fn an_image_that_was_changed_past_the_filter_is_a_problem() {
+        let server = json!({ "image": "redis:8.0", "volumeMounts": [{ "name": "v", "mountPath": "/data" }] });
+        let mut pod =
+            crate::inject::with_segue(json!({ "kind": "Pod", "spec": { "containers": [server] } }), false);
+        let check = |pod: &Value| check_template(pod, &Summary::of(pod).unwrap());
+        assert!(check(&pod).is_none());
+        pod["spec"]["containers"][0]["image"] = "redis:7.0".into();
+        assert!(check(&pod).unwrap().text.ends_with("prepared for redis:8.0"));
     }
 
     #[test]

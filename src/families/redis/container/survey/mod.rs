@@ -6,7 +6,7 @@
 //! | [`in_pod`] | the part that runs inside each sidecar |
 //! | `assessment` | judges their memory, commands and translation |
 //! | `masters` | finds masters whose data diverges |
-//! | `means` | checks Segue's image, and the revision that a rollback restores |
+//! | `means` | checks Segue's image, filtered templates, and the revision that a rollback restores |
 //! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
 //! | `admission` | checks that each workload's next pod would be admitted |
@@ -131,7 +131,8 @@ pub fn run(
     let Some((any, _)) = pods.iter().chain(&workloads).next() else {
         let name = kubectl.namespace.as_deref().unwrap_or("of the context");
         return Err(Error::failed(format_args!(
-            "no Redis or Valkey server was found in the namespace {name}; select another with --namespace"
+            "no Redis or Valkey server was found in the namespace {name}; select another with --namespace, or identify the \
+             server in a custom image with the annotation segue/container"
         )));
     };
 
@@ -213,6 +214,7 @@ impl Surveyor<'_> {
         for (workload, pod) in workloads {
             let object = admission::label(workload);
             self.survey.problems.extend(admission::check_strategy(workload, pod));
+            self.survey.problems.extend(means::check_template(workload, pod));
             self.survey.notes.extend(pod.mistakes.iter().map(|mistake| format!("{object}: {mistake}")));
             if self.target.is_some() && pod.has_claim && workload["spec"]["replicas"] == 0 {
                 let text = "it has no pod, so the data on its claims was not checked".to_owned();
@@ -267,7 +269,13 @@ impl Surveyor<'_> {
     /// Dry-runs `pod` with Segue injected, and reports a problem if the injection would get it rejected.
     fn try_with_segue(&mut self, object: &str, pod: Value) {
         let level = self.labels.as_ref().and_then(|labels| labels[ENFORCED_LEVEL].as_str());
-        let injected = inject::with_segue(pod, matches!(level, Some("baseline" | "restricted")));
+        let needs_front = matches!(level, Some("baseline" | "restricted"));
+        if needs_front {
+            self.survey.notes.push(format!(
+                "{object}: filter it with segue inject --mode front, or Pod Security will reject its pods"
+            ));
+        }
+        let injected = inject::with_segue(pod, needs_front);
         if let Admission::Rejected { error, remedy } = admission::dry_run(self.kubectl, &injected) {
             let text = format!("with Segue, its next pod would be rejected: {error}");
             self.report(ProblemKind::Rejected, object.to_owned(), text, remedy);
@@ -392,9 +400,7 @@ impl Surveyor<'_> {
                     "enable Segue, and restart one replica with its current image",
                 );
             } else if !has_segue {
-                self.survey
-                    .notes
-                    .push(format!("{object}: without Segue, its append-only file was not checked"));
+                self.survey.notes.push(format!("{object}: without Segue, its files were not checked"));
             } else {
                 progress(Event::Step(format!("{name}: reading its data")));
                 let memory = includes_memory.then_some("--memory");
