@@ -14,7 +14,7 @@ const RESERVED_BYTES_MAX: usize = 32 << 20;
 /// Memory that the container needs for each kernel pipe, which takes up to 1 MiB of it.
 const MEMORY_BYTES_PER_PIPE: usize = 16 << 20;
 /// No sidecar runs in less memory, so a lower value isn't its limit.
-const MEMORY_BYTES_MIN: usize = 1 << 20;
+pub(crate) const MEMORY_BYTES_MIN: usize = 1 << 20;
 
 /// Values for the keys of the same names in `[limits]`. None exceeds its default.
 #[derive(Debug, PartialEq, Eq)]

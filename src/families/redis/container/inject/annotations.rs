@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::survey::admission::quantity;
+use crate::{buffers::MEMORY_BYTES_MIN, survey::admission::quantity};
 
 /// Returns a warning for each `segue/` annotation that has an unknown name or an invalid value.
 pub(super) fn mistakes(pod: &Value) -> Vec<String> {
@@ -21,7 +21,11 @@ fn expectation(name: &str, value: &str) -> Option<&'static str> {
         "mode" => (["intercept", "front"].contains(&value), "intercept or front"),
         "loss" => (["refuse", "degrade"].contains(&&*value.to_lowercase()), "refuse or degrade"),
         "port" | "metrics-port" => (value.parse::<u16>().is_ok_and(|port| port > 0), "a number in quotes"),
-        "cpu" | "memory" => (quantity(value).is_some(), "a quantity such as 100m or 256Mi"),
+        "cpu" => (quantity(value).is_some(), "a quantity such as 100m"),
+        "memory" => (
+            quantity(value).is_some_and(|bytes| bytes >= MEMORY_BYTES_MIN as f64),
+            "a quantity such as 256Mi",
+        ),
         "volume-free-after" => (value.parse::<u32>().is_ok(), "a number of seconds in quotes"),
         "data-dir" => (value.starts_with('/'), "an absolute path"),
         "container" => (!value.is_empty(), "the name of a container"),
@@ -46,6 +50,10 @@ mod tests {
         assert_eq!(
             count("segue/inject: 'False', segue/port: redis, segue/memory: 1GB, segue/los: degrade"),
             4
+        );
+        assert_eq!(
+            ["1Mi", "1023Ki", "256m"].map(|memory| count(&format!("segue/memory: {memory}"))),
+            [0, 1, 1]
         );
     }
 }
