@@ -1,8 +1,5 @@
 # Three Redis servers with Sentinel and volumes, for trying Segue without a chart. Nothing here refers to Segue: docs/kubernetes.md
-# shows how it is added. Clients query the Sentinels at redis:26379 for the master "main".
-#
-#   kubectl set image statefulset/redis '*=redis:8.0'
-#   kubectl rollout undo statefulset/redis
+# shows how to add it, upgrade and roll back. Clients query the Sentinels at redis:26379 for the master "main".
 apiVersion: v1
 kind: Secret
 metadata:

@@ -3,7 +3,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: segue-metrics
+  name: RELEASE-segue-metrics
 spec:
   podSelector:
     matchLabels:

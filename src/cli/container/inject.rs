@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Args, ValueEnum};
+use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use segue_container::inject::{self, PolicyApi};
 use segue_ops::Error;
 
@@ -44,6 +44,7 @@ Annotations of a pod:
 pub struct InjectArgs {
     /// Image with the segue binary and nft.
     #[arg(long, value_name = "IMAGE", default_value = concat!("segue:", env!("CARGO_PKG_VERSION")))]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub image: String,
     /// How connections reach the sidecar. The policy chooses front wherever Pod Security forbids NET_ADMIN.
     #[arg(long, default_value = "intercept")]
@@ -120,12 +121,13 @@ fn advise_filter(args: &InjectArgs) -> Failure {
     Failure::failed(format_args!(
         "\
 kubectl's cluster doesn't serve MutatingAdmissionPolicy, which needs Kubernetes 1.36 or a feature gate.
-Filter the manifests instead. With Helm:
+Filter the manifests instead. With Helm 4:
   segue {inject} --install-helm-plugin
-  helm upgrade RELEASE CHART --reuse-values --post-renderer segue --wait
+  helm upgrade RELEASE CHART --version VERSION --reuse-values --post-renderer segue --wait
 Without Helm:
   segue {inject} FILE | kubectl apply -f -
 {FILTER_FIRST}
+The cluster must be able to pull the image in --image.
 To print the policy for another cluster, specify --api-version."
     ))
 }
