@@ -134,6 +134,10 @@ fn a_survey_finds_what_would_stop_the_next_pod() -> Result<()> {
     expect_survey(&cluster, "-n shop", 1, &["with Segue, its next pod would be rejected", "segue/memory"])?;
     cluster.kubectl("-n shop delete limitrange least")?;
 
+    cluster.kubectl("label namespace shop pod-security.kubernetes.io/enforce=baseline")?;
+    expect_survey(&cluster, "-n shop", 0, &["segue inject --mode front"])?;
+    cluster.kubectl("label namespace shop pod-security.kubernetes.io/enforce-")?;
+
     cluster.kubectl("label namespace shop segue=enabled")?;
     cluster.kubectl("-n shop create quota exact --hard=limits.memory=256Mi")?;
     wait_for(READY_TIME_MAX, || {
