@@ -1,6 +1,6 @@
 //! Writes small files atomically: after a crash, a file has either its old or its new content, never a partial write.
 
-use std::{fs, io, io::Write, path::Path};
+use std::{fs, io, io::Write, os::unix::fs::PermissionsExt, path::Path};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -10,7 +10,28 @@ use serde::{Serialize, de::DeserializeOwned};
 /// # Errors
 /// An I/O operation fails. Unless the rename has already happened, an existing file is left unchanged.
 pub fn write(dir: &Path, file: &Path, content: &[u8]) -> io::Result<fs::File> {
-    let mut temporary = tempfile::NamedTempFile::new_in(dir)?;
+    persist(tempfile::NamedTempFile::new_in(dir)?, dir, file, content)
+}
+
+/// Like [`write`], but creates the directory, and lets every user read the file, whatever the umask.
+///
+/// # Errors
+/// Same as [`write`].
+#[doc(hidden)]
+pub fn write_public(file: &Path, text: &str) -> io::Result<()> {
+    let dir = file.parent().unwrap_or(Path::new("/"));
+    fs::create_dir_all(dir)?;
+    let temporary = tempfile::NamedTempFile::new_in(dir)?;
+    temporary.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
+    persist(temporary, dir, file, text.as_bytes()).map(drop)
+}
+
+fn persist(
+    mut temporary: tempfile::NamedTempFile,
+    dir: &Path,
+    file: &Path,
+    content: &[u8],
+) -> io::Result<fs::File> {
     temporary.write_all(content)?;
     temporary.as_file().sync_all()?;
     let file = temporary.persist(file)?;

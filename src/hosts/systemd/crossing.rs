@@ -10,9 +10,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use segue_base::atomic_file::write_public;
 use serde::{Deserialize, Serialize};
 
-use super::{PERSISTENT, RUNTIME, Socket, TRANSIENT, Unit, old_socket, reload, write_public};
+use super::{PERSISTENT, RUNTIME, Socket, TRANSIENT, Unit, old_socket, reload};
 use crate::command::{run, tool};
 
 const GATE: &str = "zz-crossing.conf";

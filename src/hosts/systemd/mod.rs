@@ -16,8 +16,6 @@ mod staging;
 
 use std::{
     fs,
-    io::{self, Write},
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -298,7 +296,7 @@ impl Unit {
     fn put(&self, root: &str, name: &str, text: Option<&str>) -> Result<()> {
         let file = self.file(root, name);
         match text {
-            Some(text) => write_public(&file, text),
+            Some(text) => atomic_file::write_public(&file, text),
             None => atomic_file::remove(&file).map(|()| drop(file.parent().map(fs::remove_dir))),
         }
         .with_context(|| format!("cannot write {}", file.display()))
@@ -311,18 +309,6 @@ impl Unit {
 
 fn reload() -> Result<()> {
     systemctl(&["daemon-reload"]).map(drop)
-}
-
-/// Replaces a file that everybody may read, so that a power cut leaves either version.
-fn write_public(file: &Path, text: &str) -> io::Result<()> {
-    let directory = file.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(directory)?;
-    let mut new = tempfile::NamedTempFile::new_in(directory)?;
-    new.write_all(text.as_bytes())?;
-    new.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
-    new.as_file().sync_all()?;
-    new.persist(file)?;
-    fs::File::open(directory)?.sync_all()
 }
 
 fn libraries_of(program: &Path) -> Option<String> {

@@ -8,9 +8,10 @@ use std::{
 };
 
 use anyhow::Result;
+use segue_base::atomic_file::write_public;
 use tempfile::TempDir;
 
-use super::{RUNTIME, Unit, escaped, shown, systemctl, write_public};
+use super::{RUNTIME, Unit, escaped, shown, systemctl};
 use crate::account::Account;
 
 /// The beginnings of the settings that restrict a unit's process, or give it what it needs to run.

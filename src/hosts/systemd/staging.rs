@@ -11,10 +11,9 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use segue_base::atomic_file::write_public;
 
-use super::{
-    NO_TIMEOUTS, PERSISTENT, RELEASE, RUNTIME, Start, TRANSIENT, Unit, escaped, libraries_of, write_public,
-};
+use super::{NO_TIMEOUTS, PERSISTENT, RELEASE, RUNTIME, Start, TRANSIENT, Unit, escaped, libraries_of};
 
 const STAGES: &str = "/run/segue-stages";
 /// A link to the next binary. It exists once systemd has loaded the drop-in.
