@@ -69,10 +69,8 @@ pub(super) fn replace(
         return Ok(false);
     }
     change()?;
-    // The file may belong to root, and the directory to the sidecar's user.
-    let file = state_dir.join(WANTED_FILE);
-    let written = segue_base::atomic_file::write(state_dir, &file, plan.ruleset().as_bytes());
-    written.map(|_| true).map_err(|error| InterceptError::Io(file.display().to_string(), error))
+    record_wanted(state_dir, Some(plan))?;
+    Ok(true)
 }
 
 /// Runs `withdrawal` to stop intercepting new connections, then waits until the guards have removed their standby tables too.
@@ -97,10 +95,11 @@ fn lock(state_dir: &Path) -> io::Result<File> {
     Ok(directory)
 }
 
+/// Root writes the marker under the unit's strict umask, and the guard must read it as the sidecar's user.
 fn record_wanted(state_dir: &Path, wanted: Option<&Plan>) -> Result<(), InterceptError> {
     let file = state_dir.join(WANTED_FILE);
     let result = match wanted {
-        Some(plan) => fs::create_dir_all(state_dir).and_then(|()| fs::write(&file, plan.ruleset())),
+        Some(plan) => segue_base::atomic_file::write_public(&file, &plan.ruleset()),
         None => segue_base::atomic_file::remove(&file),
     };
     result.map_err(|error| InterceptError::Io(file.display().to_string(), error))
@@ -358,6 +357,8 @@ fn missing(plan: &Plan) -> Result<Option<&'static str>, InterceptError> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]
@@ -372,6 +373,15 @@ mod tests {
         assert_eq!(wanted(&state), Some(plan.ruleset()));
         change(&state, None, fails).unwrap_err();
         assert_eq!(wanted(&state), None);
+    }
+
+    #[test]
+    fn a_private_marker_becomes_readable_for_the_guard() {
+        let directory = tempfile::tempdir().unwrap();
+        let marker = directory.path().join(WANTED_FILE);
+        File::create(&marker).unwrap().set_permissions(fs::Permissions::from_mode(0o600)).unwrap();
+        change(directory.path(), Some(&Plan::without_rules()), || Ok(())).unwrap();
+        assert_eq!(fs::metadata(&marker).unwrap().permissions().mode() & 0o777, 0o644);
     }
 
     #[test]

@@ -30,10 +30,16 @@ fn the_guide_moves_to_valkey_and_back_without_losing_a_write() -> Result<()> {
     ensure!(db1.is_master(), "the role has not returned");
     site.assert_nothing_lost(writers)?;
 
+    // Rules that the unit has installed, as after a reboot, must follow a change of the peers at once.
+    db3.run("systemctl restart segue")?;
+    db3.run("runuser -u segue -- test -r /var/lib/segue/intercept.installed")?;
+    site.await_status("3 of 3 sidecars answer")?;
+
     db1.run("redis-cli flushall")?;
     let writers = site.write()?;
     site.expect(hand_over, 0, &["is master"])?;
     site.expect(forget, 0, &["db1 is dropped"])?;
+    db1.run(&format!("redis-cli -h {} ping | grep PONG", db3.host.ipv4()))?;
     site.expect(remove, 0, &["Segue is removed"])?;
     let history = writers.stop()?;
     ensure!(db3.is_master() && !history.writes.is_empty());
