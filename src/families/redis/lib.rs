@@ -27,6 +27,7 @@ mod origin;
 mod pool;
 mod probe;
 pub mod rehearse;
+mod replica_login;
 mod replicas;
 pub mod rights;
 mod role_file;

@@ -1,8 +1,5 @@
 //! Checks that this node's server can replicate from every peer, and that it could replace its master.
 
-use std::path::PathBuf;
-
-use segue_config::{Credentials, Secret};
 use segue_redis::{JSON_CAVEAT, releases};
 use segue_store::{
     driver::{ConnectOptions, DriverError},
@@ -12,15 +9,13 @@ use segue_store::{
 use super::set;
 use crate::{
     RedisDriver, acl,
-    connection::{Connection, StoreError, connect, not_yet},
+    connection::{StoreError, connect, not_yet},
     effective::{Effective, config_command, is_ignored},
     info::Info,
     probe::binds_remotely,
+    replica_login::{self, Login},
     survey, write_refusal,
 };
-
-/// The `masteruser` and `masterauth` of a server.
-type Login = [String; 2];
 
 /// A server's `INFO` output and effective configuration.
 struct Described {
@@ -165,35 +160,11 @@ async fn check_logins(
     Ok(())
 }
 
-/// Tests replication credentials against `peer`, connecting and authenticating the way that a replica would.
-async fn try_login(driver: &RedisDriver, peer: &Source, [user, password]: &Login) -> Result<(), StoreError> {
+async fn try_login(driver: &RedisDriver, peer: &Source, login: &Login) -> Result<(), StoreError> {
     let options = driver.directory.connect_options(&peer.store).await;
-    let username = Some(user.clone()).filter(|user| !user.is_empty());
-    let credentials = (!password.is_empty()).then(|| Credentials {
-        username,
-        password_file: PathBuf::new(),
-        password: Secret::new(password.clone()),
-    });
     // Only the config of the peer says whether its link uses TLS.
-    let address = if options.keys.is_some() { &peer.store } else { &peer.dial }.clone();
-    let mut server = Connection::open(&ConnectOptions { address, credentials, ..options.clone() }).await?;
-    match server.ask::<()>(&redis::cmd("PING")).await {
-        // A replica goes on without that right, and a busy server has accepted the login.
-        Err(StoreError::Redis(error))
-            if matches!(error.code(), Some("NOPERM" | "LOADING" | "MASTERDOWN" | "ERR")) => {}
-        answer => answer?,
-    }
-    let user = if user.is_empty() { "default" } else { user };
-    match Connection::open(&options)
-        .await?
-        .ask::<String>(redis::cmd("ACL").arg(&["DRYRUN", user, "PSYNC", "?", "-1"]))
-        .await
-    {
-        Ok(answer) if answer != "OK" => Err(StoreError::Redis(
-            (redis::ErrorKind::AuthenticationFailed, "masteruser lacks +psync", answer).into(),
-        )),
-        _ => Ok(()),
-    }
+    let address = if options.keys.is_some() { &peer.store } else { &peer.dial };
+    replica_login::try_at(address.clone(), &options, login).await
 }
 
 /// Compares this node's server with its master, and reports differences that would affect clients if it were promoted.
