@@ -29,7 +29,7 @@ use crate::{
     RedisDriver, assess, cluster,
     connection::{Connection, StoreError, same_address},
     info::Info,
-    role_file,
+    replica_login, role_file,
 };
 
 /// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
@@ -120,7 +120,8 @@ impl HandOver<'_> {
         }
         self.warn_of_floating_addresses();
         if let Some(to) = &self.options.to {
-            self.warn_of_missing_login(to).await;
+            self.warn_of_rejected_login(&self.own.address, to).await;
+            self.warn_of_rejected_login(to, &self.own.address).await;
         }
         let mut reported = String::new();
         loop {
@@ -162,17 +163,15 @@ impl HandOver<'_> {
         }
     }
 
-    /// A server that has always been the master often lacks the password with which its replicas log in.
-    async fn warn_of_missing_login(&self, successor: &StoreAddress) {
-        let has_login = async |server: &ConnectOptions| {
-            let password = Connection::open(server).await.ok()?.setting("masterauth").await.ok()??;
-            Some(!password.is_empty())
-        };
-        let is_missing = self.own.credentials.is_some() && has_login(self.own).await == Some(false);
-        if is_missing && has_login(&self.options_of(successor)).await == Some(true) {
+    /// Tries the login with which `replica` would replicate from `master`. A server that has always been the master has never
+    /// needed its own, so that is often missing or outdated.
+    async fn warn_of_rejected_login(&self, replica: &StoreAddress, master: &StoreAddress) {
+        let Ok(login) = replica_login::read(&self.options_of(replica)).await else { return };
+        let tried = replica_login::try_at(master.clone(), &self.options_of(master), &login).await;
+        if tried.is_err_and(|error| error.is_refused_login()) {
             (self.progress)(Event::Warning(format!(
-                "unlike {successor}, {} has no masterauth, which it will need to replicate and to take the role back: set it with CONFIG SET and CONFIG REWRITE",
-                self.own.address
+                "{replica} can't log in to {master}, so it can't sync from there or take the role from it: correct its masterauth and \
+                 masteruser with CONFIG SET and CONFIG REWRITE"
             )));
         }
     }

@@ -10,6 +10,13 @@ use crate::connection::{Connection, StoreError};
 /// The `masteruser` and `masterauth` of a server.
 pub type Login = [String; 2];
 
+pub async fn read(server: &ConnectOptions) -> Result<Login, StoreError> {
+    let mut server = Connection::open(server).await?;
+    let user = server.setting("masteruser").await?;
+    let password = server.setting("masterauth").await?;
+    Ok([user, password].map(Option::unwrap_or_default))
+}
+
 /// Connects to `master` through `address`, and authenticates the way that a replica would.
 pub async fn try_at(
     address: StoreAddress,

@@ -69,3 +69,21 @@ fn the_role_moves_by_hand_and_the_other_replica_goes_with_it() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_mistyped_masterauth_is_reported_in_both_directions() -> Result<()> {
+    let [old, new] = [start("redis-7.0")?, start("redis-7.0")?];
+    for (server, password) in [(&old, "secert"), (&new, "secret")] {
+        command!("ACL", "SETUSER", "replica", "on", ">secret", "+@all").exec(&mut server.client()?)?;
+        command!("CONFIG", "SET", "masteruser", "replica", "masterauth", password)
+            .exec(&mut server.client()?)?;
+    }
+    new.replicate_from(old.port()).and_then(|()| new.await_link_up())?;
+    let warning = format!("{} can't log in to {}", old.address(), new.address());
+
+    let (is_done, output) = segue("hand-over", &old, &["--to", &new.address()])?;
+    ensure!(is_done && output.contains(&warning) && output.matches("can't log in").count() == 1, "{output}");
+    let (is_done, output) = segue("hand-over", &new, &["--to", &old.address(), "--timeout", "1s"])?;
+    ensure!(!is_done && output.contains(&warning), "{output}");
+    Ok(())
+}

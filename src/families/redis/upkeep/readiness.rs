@@ -152,7 +152,7 @@ async fn check_logins(
             }
         }
         found.notes.push(format!(
-            "the server's masterauth does not work with {node}, so the upgrade sets it to {source}"
+            "the server's masterauth does not work with {node}, so the upgrade sets it to {source}; before a hand-over, do that yourself"
         ));
         return Ok(());
     }
