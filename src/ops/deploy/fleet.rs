@@ -242,6 +242,14 @@ impl Fleet {
             progress(Event::Warning(format!(
                 "no Sentinel leads clients to the new master: those that dial the server of {id} can't write until you point them there"
             )));
+            let silent = status.nodes.iter().filter(|node| node.store.is_some() && !node.reachable);
+            for node in silent.filter(|node| successor.is_none_or(|successor| successor.id != node.id)) {
+                progress(Event::Warning(format!(
+                    "{} doesn't answer, and may go on replicating from {id}: once it is back, point it at the new master with \
+                     REPLICAOF and CONFIG REWRITE",
+                    node.id
+                )));
+            }
         }
         progress(Event::Step(format!("handing over the role of {id}")));
         let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();

@@ -26,7 +26,13 @@ fn the_guide_moves_to_valkey_and_back_without_losing_a_write() -> Result<()> {
     // The old master keeps its new role in a restart, and can load a whole snapshot from Valkey.
     db1.run("systemctl stop redis-server && rm /var/lib/redis/dump.rdb && systemctl start redis-server")?;
     db3.await_secondaries()?;
-    site.expect(roll_back, 0, &["is master"])?;
+    db2.run("systemctl stop redis-server")?;
+    wait_for(SETTLE_TIME_MAX, || {
+        Ok(site.laptop.run("segue upgrade status --json")?.contains(r#""reachable": false"#).then_some(()))
+    })?;
+    site.expect(roll_back, 0, &["db2 doesn't answer", "is master"])?;
+    db2.run(&format!("systemctl start redis-server && redis-cli {replicaof}"))?;
+    db1.await_secondaries()?;
     ensure!(db1.is_master(), "the role has not returned");
     site.assert_nothing_lost(writers)?;
 
