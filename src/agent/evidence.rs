@@ -203,10 +203,16 @@ impl<'a> Witness<'a> {
             return Some("the interception rules are not installed: run segue deploy again".to_owned());
         }
         let translation = agent.environment.translation()?;
-        let mut modes = translation.peers.iter().map(|peer| &peer.mode).chain([&translation.mode]);
-        modes.any(|mode| mode.parse() == Ok(Mode::Off)).then(|| {
-            "translation is off, so a replica of the old release couldn't sync: run segue translate auto there".to_owned()
-        })
+        let is_off = |mode: &str| mode.parse() == Ok(Mode::Off);
+        let remedy = if is_off(&translation.mode) {
+            "auto --all".to_owned()
+        } else {
+            let own = translation.peers.iter().find(|peer| is_off(&peer.mode))?;
+            format!("inherit --peer {} there", own.peer)
+        };
+        Some(format!(
+            "translation is off, so a replica of the old release couldn't sync: run segue translate {remedy}"
+        ))
     }
 
     /// Has the server make a snapshot, and reads it for the old or the new release.

@@ -304,7 +304,9 @@ pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operato
     for name in &skip {
         let nodes = cluster.nodes_at(name);
         if nodes.is_empty() {
-            return Err(Error::invalid(format_args!("{} has no host or node {name}", cluster.name)).into());
+            return Err(
+                Error::invalid(format_args!("cluster {} has no host or node {name}", cluster.name)).into()
+            );
         }
         skipped.extend(nodes.into_iter().cloned());
     }

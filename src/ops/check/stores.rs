@@ -300,8 +300,8 @@ fn check_status(
     if status.is_master || status.link_up {
         findings.ok(&list::STORE, store.node, format_args!("{name} at {}, {role}", store.address));
     } else if all.iter().any(|server| server.is_master && needs_translation(server)) {
-        let remedy =
-            "nothing: its master runs another release, and it syncs through Segue or once it is upgraded";
+        let remedy = "the master runs another release, so it syncs only through Segue or once it is upgraded; if it stays unlinked \
+                      then, check its replicaof and masterauth";
         findings.note(&list::STORE, store.node, unlinked, remedy);
     } else {
         findings.failed(

@@ -279,7 +279,7 @@ impl<'a> Discovery<'a> {
             None if has_only_guessed => {
                 "needs a password that is not in its config: specify it with --password-file".to_owned()
             }
-            None => "rejects the login: specify one that all servers accept with --password-file".to_owned(),
+            None => "rejects the login: specify one that all servers accept with --password-file, or give this server the password of the others".to_owned(),
         };
         Err(Error::failed(format_args!("the server on {destination} {why}")))
     }
