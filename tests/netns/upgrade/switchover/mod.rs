@@ -13,6 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use segue_api::{facts::Facts, routes::Way};
 use segue_lab::{
     child::wait_for,
     cluster::{self, Cluster, HANG_TIME, Node, Plan, Routing, SYNC_TIME_MAX},
@@ -190,9 +191,18 @@ impl<'a> Run<'a> {
         })
     }
 
+    /// Returns the pause that the status shows for clients like ours, which connect to the servers. Those of a link can wait longer,
+    /// because it holds them until a frozen sidecar's notice is overdue.
     fn shown_pause(&self) -> Result<Duration> {
         let status = self.lab.await_status("the longest pause", |_| true)?;
-        Ok(Duration::from_millis(status["transaction"]["longest_pause_ms"].as_u64().unwrap_or_default()))
+        let facts: Facts = serde_json::from_value(status["facts"].clone())?;
+        let longest_gap_ms = |of_links: bool| {
+            let routes = facts.routes().filter(|route| matches!(route.way, Way::Link(_)) == of_links);
+            routes.map(|route| route.probed.longest_gap_ms).max()
+        };
+        let overall_ms = status["transaction"]["longest_pause_ms"].as_u64();
+        let shown_ms = if overall_ms == longest_gap_ms(true) { longest_gap_ms(false) } else { overall_ms };
+        Ok(Duration::from_millis(shown_ms.unwrap_or_default()))
     }
 }
 
