@@ -227,12 +227,14 @@ impl Fleet {
             }
             _ => return Err(Error::invalid("the cluster has several masters: select one with --node")),
         };
+        // A sidecar that answers reports no role for a server that doesn't.
+        let is_silent = |node: &UpgradeNode| !node.reachable || node.role == NodeRole::Unknown;
         let successor = to.and_then(|to| status.nodes.iter().find(|node| node.store == Some(to.to_string())));
         match successor {
             Some(node) if node.id == *id => {
                 return Err(Error::failed(format_args!("{id} is already the master")));
             }
-            Some(node) if !node.reachable => progress(Event::Warning(format!(
+            Some(node) if is_silent(node) => progress(Event::Warning(format!(
                 "the server or the sidecar of {} doesn't answer: start it, or choose another replica",
                 node.id
             ))),
@@ -242,7 +244,7 @@ impl Fleet {
             progress(Event::Warning(format!(
                 "no Sentinel leads clients to the new master: those that dial the server of {id} can't write until you point them there"
             )));
-            let silent = status.nodes.iter().filter(|node| node.store.is_some() && !node.reachable);
+            let silent = status.nodes.iter().filter(|node| node.store.is_some() && is_silent(node));
             for node in silent.filter(|node| successor.is_none_or(|successor| successor.id != node.id)) {
                 progress(Event::Warning(format!(
                     "{} doesn't answer, and may go on replicating from {id}: once it is back, point it at the new master with \

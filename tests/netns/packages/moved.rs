@@ -28,7 +28,7 @@ fn the_guide_moves_to_valkey_and_back_without_losing_a_write() -> Result<()> {
     db3.await_secondaries()?;
     db2.run("systemctl stop redis-server")?;
     wait_for(SETTLE_TIME_MAX, || {
-        Ok(site.laptop.run("segue upgrade status --json")?.contains(r#""reachable": false"#).then_some(()))
+        Ok(site.laptop.run("segue upgrade status --json")?.contains(r#""role": "unknown""#).then_some(()))
     })?;
     site.expect(roll_back, 0, &["db2 doesn't answer", "is master"])?;
     db2.run(&format!("systemctl start redis-server && redis-cli {replicaof}"))?;
