@@ -1,5 +1,5 @@
 //! Simulates upgrades and rollbacks of up to 1,000 nodes, without faults and under steady writes. The planner, the agreed state and
-//! the leader's rounds use production code. Only counts are asserted, while CPU times are just printed. See `docs/performance.md`
+//! the leader's rounds use production code. Only counts are asserted, while CPU times are just printed. See `docs/mesh.md`
 //! for the figures.
 
 use std::{
