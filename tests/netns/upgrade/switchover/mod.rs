@@ -30,6 +30,8 @@ const TO: &str = "redis-8.0";
 const FAULT_TIME: Duration = Duration::from_secs(12);
 /// Time by which the longest pause in the status may exceed the one that clients saw.
 const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a link holds its clients for a notice that doesn't come: the default `pause_time_max`, plus 3 s.
+const LINK_HOLD_TIME: Duration = Duration::from_secs(8);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
@@ -72,6 +74,13 @@ struct Run<'a> {
     longest_pause: Duration,
 }
 
+/// The longest pauses in the status.
+struct ShownPause {
+    overall: Duration,
+    /// For clients like ours, which connect to the servers instead of a link.
+    direct: Duration,
+}
+
 impl Setup {
     fn plan(self) -> Plan {
         // A shard must keep serving while another one fails over.
@@ -97,7 +106,7 @@ impl<'a> Run<'a> {
             lab.await_registered()?;
             upgrade(lab)?;
             self.is_upgraded = true;
-            self.longest_pause = self.shown_pause()?;
+            self.longest_pause = self.shown_pause()?.direct;
         }
         lab.await_registered()?;
         let (clients, failures) = (Clients::new(lab), self.failures()?);
@@ -117,7 +126,12 @@ impl<'a> Run<'a> {
         let seen = clients.longest_pause(|write| write.is_confirmed || !is_isolated(write));
         self.longest_pause = if self.is_upgraded { seen.max(self.longest_pause) } else { seen };
         self.is_upgraded = !self.is_upgraded;
-        let (shown, seen) = (self.shown_pause()?, self.longest_pause);
+        let ShownPause { overall, direct: shown } = self.shown_pause()?;
+        let seen = self.longest_pause;
+        ensure!(
+            overall <= seen.max(LINK_HOLD_TIME) + OVERSTATED_TIME_MAX,
+            "the status shows a pause of {overall:?}, which no link's hold explains; clients saw {seen:?}"
+        );
         ensure!(
             shown <= seen + OVERSTATED_TIME_MAX,
             "the status shows a pause of {shown:?}, clients saw {seen:?}"
@@ -191,9 +205,7 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Returns the pause that the status shows for clients like ours, which connect to the servers. Those of a link can wait longer,
-    /// because it holds them until a frozen sidecar's notice is overdue.
-    fn shown_pause(&self) -> Result<Duration> {
+    fn shown_pause(&self) -> Result<ShownPause> {
         let status = self.lab.await_status("the longest pause", |_| true)?;
         let facts: Facts = serde_json::from_value(status["facts"].clone())?;
         let longest_gap_ms = |of_links: bool| {
@@ -201,8 +213,10 @@ impl<'a> Run<'a> {
             routes.map(|route| route.probed.longest_gap_ms).max()
         };
         let overall_ms = status["transaction"]["longest_pause_ms"].as_u64();
-        let shown_ms = if overall_ms == longest_gap_ms(true) { longest_gap_ms(false) } else { overall_ms };
-        Ok(Duration::from_millis(shown_ms.unwrap_or_default()))
+        let direct_ms = if overall_ms == longest_gap_ms(true) { longest_gap_ms(false) } else { overall_ms };
+        let [overall, direct] =
+            [overall_ms, direct_ms].map(|ms| Duration::from_millis(ms.unwrap_or_default()));
+        Ok(ShownPause { overall, direct })
     }
 }
 
