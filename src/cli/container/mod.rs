@@ -79,7 +79,8 @@ Examples:
   segue hand-over --to db4            to this node of a deployed cluster
   segue hand-over --cluster cache     on the master of a deployed cluster
 
-Without a node's name, --cluster or --node, it acts on this machine's server. A replica, or a master that has no replica, is left as it is.
+Without a node's name, --cluster or --node, it acts on the server of --store or --config, which defaults to this machine's. \
+A replica, or a master that has no replica, is left as it is.
 
 The servers save their new roles with CONFIG REWRITE, which also writes their other settings and passwords to their config files. \
 SEGUE_SAVE_ROLES=off leaves the files to you.";
