@@ -9,8 +9,9 @@
 //! * The `api` test target compiles a generated program that uses every released item, field, variant, signature and trait. It
 //!   fails if any of them changes, or if an exhaustive type gains a member. For each release, `cargo api pin COMMIT` generates
 //!   the next such program.
-//! * `cargo api check` fails on any new public name, including a new method on a released type. Make the item private or
-//!   `#[doc(hidden)]`. If an embedder needs it, list it in `tests/api/pinned/unreleased.txt`, and mark any new type
+//! * `cargo api check` fails on any new public name, including a new method on a released type. That goes for `#[doc(hidden)]`
+//!   names too, because the next pin would freeze them. Make the item private, or put it in an internal crate as a function or
+//!   trait that isn't re-exported. If an embedder needs it, list it in `tests/api/pinned/unreleased.txt`, and mark any new type
 //!   `#[non_exhaustive]`.
 //!
 //! # Adding to the interface

@@ -93,8 +93,8 @@ fn check(docs: &Docs, pinned: &Path) -> Result<()> {
     let problems = Surface::of(docs, &SUPPORTED).growth(&released, &intended);
     ensure!(
         problems.is_empty(),
-        "the supported Rust API has grown:\n  {}\nMake each item private or #[doc(hidden)]. If an embedder needs it, add its name \
-         to tests/api/pinned/{UNRELEASED}.",
+        "the supported Rust API has grown:\n  {}\nMake each item private, or move it to an internal crate without re-exporting \
+         it; #[doc(hidden)] items are pinned too. If an embedder needs it, add its name to tests/api/pinned/{UNRELEASED}.",
         problems.join("\n  ")
     );
     println!("api: no unlisted public item");

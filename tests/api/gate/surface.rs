@@ -29,7 +29,6 @@ pub struct Surface<'a> {
 /// What the check for growth knows about a public name.
 #[derive(Clone, Copy)]
 pub struct Name {
-    is_hidden: bool,
     /// True for a type whose callers would break if it gained a field or a variant.
     is_exhaustive: bool,
 }
@@ -65,20 +64,20 @@ impl<'a> Surface<'a> {
         for export in &self.exports {
             let is_best = self.is_best(export);
             let is_exhaustive = is_best && export.target.is_some_and(is_exhaustive);
-            names.insert(export.path.clone(), Name { is_hidden: export.is_hidden, is_exhaustive });
+            names.insert(export.path.clone(), Name { is_exhaustive });
             for member in export.target.filter(|_| is_best).map(members).unwrap_or_default() {
-                let name = Name { is_hidden: export.is_hidden || member.is_hidden(), is_exhaustive: false };
-                names.insert(format!("{}::{}", export.path, member.name()), name);
+                names.insert(format!("{}::{}", export.path, member.name()), Name { is_exhaustive: false });
             }
         }
         names
     }
 
-    /// Describes each documented name that is neither released nor intended, and each new type that couldn't grow.
+    /// Describes each name that is neither released nor intended, and each new type that couldn't grow. Hidden names count,
+    /// because the next pin freezes them too.
     pub fn growth(&self, released: &BTreeSet<String>, intended: &BTreeSet<String>) -> Vec<String> {
         let names = self.names();
         let mut problems = Vec::new();
-        for (path, name) in names.iter().filter(|(path, name)| !name.is_hidden && !released.contains(*path)) {
+        for (path, name) in names.iter().filter(|(path, _)| !released.contains(*path)) {
             if !intended.contains(path) {
                 problems.push(format!("{path} is new"));
             } else if name.is_exhaustive {

@@ -129,13 +129,15 @@ fn compatible_changes_compile() {
 
 #[test]
 #[ignore = "too long for every change: runs the compiler"]
-fn a_new_name_must_be_listed_and_a_new_type_must_be_able_to_grow() {
+fn a_new_name_must_be_listed_even_if_hidden_and_a_new_type_must_be_able_to_grow() {
     let Some(docs) = Library::new(LIBRARY).docs() else { return };
     let released = Surface::of(&docs, &["sample"]).names().into_keys().collect();
     let additions = "
         impl Config { pub fn host(&self) {} #[doc(hidden)] pub fn internal(&self) {} }
         pub enum Closed {}
         #[non_exhaustive] pub enum Open {}
+        #[doc(hidden)] pub mod plumbing { pub fn connect() {} }
+        #[doc(hidden)] pub use parse as alias;
     ";
     let docs = Library::new(&(LIBRARY.to_owned() + additions)).docs().unwrap();
     let intended = BTreeSet::from(["sample::Closed", "sample::Open", "sample::Gone"].map(str::to_owned));
@@ -144,6 +146,10 @@ fn a_new_name_must_be_listed_and_a_new_type_must_be_able_to_grow() {
         [
             "sample::Closed needs #[non_exhaustive]",
             "sample::Config::host is new",
+            "sample::Config::internal is new",
+            "sample::alias is new",
+            "sample::plumbing is new",
+            "sample::plumbing::connect is new",
             "sample::Gone is listed, but doesn't exist"
         ]
     );
