@@ -12,4 +12,7 @@ mod pinned_4e9183c9;
 #[path = "pinned/595baa7e.rs"]
 #[rustfmt::skip]
 mod pinned_595baa7e;
+#[path = "pinned/843f6dcc.rs"]
+#[rustfmt::skip]
+mod pinned_843f6dcc;
 mod restored;

@@ -14,7 +14,7 @@ use crate::{samples, sidecars::SEGUE};
 
 #[test]
 fn a_remembered_cluster_is_read_and_would_be_written_alike() {
-    for format in ["format-9", "format-10"] {
+    for format in ["format-9", "format-10", "format-11"] {
         let cluster = Inventory(samples::folder(format)).get(Some("deployed")).unwrap();
         let third = Destination { host: "db3".to_owned(), user: Some("admin".to_owned()), jump: None };
         let host = cluster.select(Some("n3")).unwrap()[0];
@@ -65,15 +65,30 @@ fn a_deployed_config_stays_valid_and_gets_a_warning_with_the_fix() {
 
 #[test]
 fn a_deployed_config_with_a_token_gets_no_warning() {
-    assert_eq!(check_config("format-10"), "");
+    for format in ["format-10", "format-11"] {
+        assert_eq!(check_config(format), "", "{format}");
+    }
+}
+
+/// Returns the recorded config, with one of the sample directories as its state directory.
+fn config_with_state(format: &str, state: &str) -> Config {
+    let directory = config_directory(format);
+    let redis: &dyn Protocol = &segue_redis::Redis;
+    let mut config = Config::load(&directory.path().join("segue.toml"), &[redis.into()]).unwrap();
+    config.state.dir = samples::folder(format).join(state);
+    config
+}
+
+#[test]
+fn the_ports_of_the_fixed_address_are_read() {
+    let ports = fixed_address::ports(&config_with_state("format-11", "written"));
+    let recorded: serde_json::Value = samples::json("format-11", "written/fixed-address/ports.json");
+    assert_eq!(serde_json::json!(ports), recorded);
 }
 
 #[test]
 fn the_addresses_that_the_rules_remember_are_read() {
-    let directory = config_directory("format-10");
-    let redis: &dyn Protocol = &segue_redis::Redis;
-    let mut config = Config::load(&directory.path().join("segue.toml"), &[redis.into()]).unwrap();
-    config.state.dir = samples::folder("format-10").join("rules");
+    let config = config_with_state("format-10", "rules");
     assert_eq!(fixed_address::addresses(&config), ["10.77.0.2:6379".parse().unwrap()]);
     assert_eq!(replicas::remembered(&config), [IpAddr::from([10, 77, 0, 9])]);
 }

@@ -301,3 +301,36 @@ fn the_entries_of_format_10_keep_their_form() {
         r#"{"repeat-gate":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
     ]);
 }
+
+#[test]
+fn the_entries_of_format_11_keep_their_form() {
+    pinned::<segue_upgrade::added::AddedEntry>(&[
+        r#"{"obstructed":{"id":{"transaction":1,"step":7,"attempt":2},"outcome":"done","output":["a line"],"code":"route-broken"}}"#,
+        r#"{"waive":{"who":"operator","checks":["min-replicas"],"start":null}}"#,
+        r#"{"measured":{"node":"n1","measurement":{"stopped":{"ms":120}}}}"#,
+        r#"{"measured":{"node":"n1","measurement":{"refused-writes":{"ms":80}}}}"#,
+        r#"{"roll-back":{"who":"operator","terms":{"accept_losses":true,"waive":["rollback-memory"],"force":true}}}"#,
+        r#"{"probed":{"transaction":1,"node":"n1","way":"master","probed":{"has_worked":true,"longest_gap_ms":702,"lost_writes":1,"failure":"refused"}}}"#,
+    ]);
+    pinned::<segue_api::routes::Way>(&[
+        r#"{"address":{"address":"10.77.0.1:6379","tls":false}}"#,
+        r#"{"floating":{"address":"10.77.0.100:6379","tls":true}}"#,
+        r#"{"nearby":{"address":"127.0.0.1:6379","tls":false}}"#,
+        r#"{"socket":"/run/redis/redis.sock"}"#,
+        r#"{"link":{"address":"127.0.0.1:6400","tls":false}}"#,
+        r#"{"unit":"app.service"}"#,
+    ]);
+    pinned::<Vec<segue_api::routes::Outlook>>(&[
+        r#"["carried","led","unled","downtime","stranded","floats","restarted","left-to-hooks","untried"]"#,
+    ]);
+    pinned::<segue_api::assessment::Content>(&[
+        r#"{"at_ms":1700000000000,"keys":12,"kinds":[{"kind":"vector-set","count":1,"fix":"delete it","examples":[{"key":"k","db":0}]}],"list":null}"#,
+    ]);
+}
+
+#[test]
+fn an_unfinished_move_to_another_unit_keeps_its_form() {
+    pinned::<segue_hosts::systemd::Crossing>(&[
+        r#"{"origin":"redis-server.service","destination":"valkey-server.service","names":["redis.service"],"starts_at_boot":true,"socket":[{"path":"/run/redis/redis.sock","uid":101,"gid":103},"/run/valkey/valkey.sock"]}"#,
+    ]);
+}

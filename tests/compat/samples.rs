@@ -13,9 +13,12 @@ use tempfile::TempDir;
 use crate::names::*;
 
 /// The sample directories, named after the format level of the agreed state in them.
-pub const FORMATS: [&str; 6] = ["format-1", "format-5", "format-6", "format-8", "format-9", "format-10"];
+pub const FORMATS: [&str; 7] =
+    ["format-1", "format-5", "format-6", "format-8", "format-9", "format-10", "format-11"];
 /// Number of losses that n2 had counted in each of [`FORMATS`].
-const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24];
+const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 24];
+/// Number of those losses that had reached the agreed state.
+const AGREED_LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 23];
 
 pub fn folder(format: &str) -> PathBuf {
     workspace().join("tests/compat").join(format)
@@ -54,6 +57,7 @@ fn the_recorded_log_leads_to_the_recorded_state() {
         let own: &[&str] = match format {
             "format-1" => &["start", "seen"],
             "format-10" => &["start-with", "observe", "paused", "require-format", "role"],
+            "format-11" => &["start-with", "observe", "obstructed", "progressed", "require-format", "role"],
             "format-9" => &["start-with", "observe", "obstructed", "paused", "require-format", "role"],
             _ => &["start", "observe", "paused", "raise-format"],
         };
@@ -96,7 +100,7 @@ fn assert_log_leads_to_state(format: &str, expected: &[&str]) {
 
 #[test]
 fn the_agreed_state_is_read() {
-    for (format, losses) in FORMATS.into_iter().zip(LOSSES) {
+    for (format, losses) in FORMATS.into_iter().zip(AGREED_LOSSES) {
         let state: State = json(format, "state.json");
         let transaction = state.running().unwrap();
         assert_eq!((transaction.id, transaction.phase.label()), (2, "rolling"));
@@ -148,7 +152,7 @@ fn loss_counts_and_translation_changes_are_read() {
 /// Each file name is derived from the stream and its replica. The current release must derive the same name.
 #[test]
 fn the_saved_state_of_every_stream_is_found() {
-    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1, 1]) {
+    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1, 1, 1]) {
         assert_streams_are_found(format, own_ids);
     }
 }
@@ -180,4 +184,21 @@ fn assert_streams_are_found(format: &str, own_ids: usize) {
         branches += usize::from(saved[0] & 0x7f == 1);
     }
     assert_eq!(branches, own_ids, "{format}");
+}
+
+#[test]
+fn the_note_of_a_conversion_is_read() {
+    let note = segue_container::converted::Converted::find(&folder("format-11").join("written")).unwrap();
+    assert_eq!((&*note.release.to_string(), note.has_served), ("redis-7.0", true));
+}
+
+#[test]
+fn the_need_of_a_rehearsal_keeps_its_form() {
+    let (recorded, state) =
+        (json::<Value>("format-11", "written/rehearsal-memory.json"), tempfile::tempdir().unwrap());
+    let [from, to] = ["redis-7.0", "redis-8.0"].map(|name| name.parse().unwrap());
+    let need = serde_json::from_value(recorded["need"].clone()).unwrap();
+    segue_agent::rehearsal::save_need(state.path(), &from, &to, need).unwrap();
+    let saved = fs::read(state.path().join("rehearsal-memory.json")).unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&saved).unwrap(), recorded);
 }

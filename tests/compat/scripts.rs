@@ -155,13 +155,23 @@ fn answers_during_an_upgrade_keep_their_fields() {
     fn again<T: Serialize + DeserializeOwned>(then: &Value) -> Value {
         json!(serde_json::from_value::<T>(then.clone()).unwrap())
     }
-    let recorded: [BTreeMap<String, Value>; 5] =
-        ["format-1", "format-6", "format-8", "format-9", "format-10"]
+    /// Adds the fields that a sidecar derives from the status, and that no type reads back.
+    fn with_wording(mut now: Value, then: &Value) -> Value {
+        for field in ["causes", "outcome", "rollback_evidence", "interruption"] {
+            now[field] = then[field].clone();
+        }
+        now
+    }
+    let recorded: [BTreeMap<String, Value>; 6] =
+        ["format-1", "format-6", "format-8", "format-9", "format-10", "format-11"]
             .map(|format| samples::json(format, "answers.json"));
     let mut compared = 0;
     for (asked, then) in recorded.iter().flatten() {
         let now = match asked.split(['/', ' ']).next_back().unwrap() {
-            _ if asked.contains("plan") => again::<PlanStatus>(then),
+            _ if asked.contains("plan") => again::<segue_api::remarks::Remarked<PlanStatus>>(then),
+            _ if then.get("facts").is_some() => {
+                with_wording(again::<segue_api::facts::FullStatus>(then), then)
+            }
             _ if asked.contains("/v1/upgrade") => again::<UpgradeStatus>(then),
             _ if asked.contains("/v1/status") => again::<Status>(then),
             _ if asked.contains("/v1/losses") => again::<LossesStatus>(then),
@@ -172,7 +182,7 @@ fn answers_during_an_upgrade_keep_their_fields() {
         assert!(missing.is_empty(), "the answer to {asked} lacks fields:\n{}", missing.join("\n"));
         compared += 1;
     }
-    assert_eq!(compared, 45, "{recorded:?}");
+    assert_eq!(compared, 56, "{recorded:?}");
 }
 
 #[test]
@@ -207,7 +217,8 @@ fn every_config_key_is_accepted() {
 #[test]
 fn samples_are_listed_and_printed_as_json() {
     let all = json_of(Command::new(SEGUE).args(["sample", "--json"]));
-    let released: [Value; 2] = ["format-9", "format-10"].map(|format| samples::json(format, "samples.json"));
+    let released: [Value; 3] =
+        ["format-9", "format-10", "format-11"].map(|format| samples::json(format, "samples.json"));
     for name in released.iter().flat_map(|listed| listed["samples"].as_array().unwrap()) {
         assert!(all["samples"].as_array().unwrap().contains(name), "the sample {name} is gone");
     }

@@ -21,7 +21,8 @@ pub const FORMAT_1: Release = Release { commit: "b21428e", format_level: 1 };
 pub const FORMAT_8: Release = Release { commit: "eda57d5", format_level: 8 };
 pub const FORMAT_9: Release = Release { commit: "4e9183c9", format_level: 9 };
 pub const FORMAT_10: Release = Release { commit: "595baa7e", format_level: 10 };
-pub const RELEASES: [Release; 4] = [FORMAT_1, FORMAT_8, FORMAT_9, FORMAT_10];
+pub const FORMAT_11: Release = Release { commit: "843f6dcc", format_level: 11 };
+pub const RELEASES: [Release; 5] = [FORMAT_1, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11];
 
 impl Release {
     /// Returns the path of the release's binary, like [`segue`].

@@ -49,6 +49,11 @@ fn volumes_of_format_10_keep_their_data_and_their_originals() -> Result<()> {
     assert_volumes_open("format-10")
 }
 
+#[test]
+fn volumes_of_format_11_keep_their_data_and_their_originals() -> Result<()> {
+    assert_volumes_open("format-11")
+}
+
 fn assert_volumes_open(format: &str) -> Result<()> {
     for (name, options) in VOLUMES {
         for next in ["redis-7.0", "redis-6.2", "redis-8.0"] {
