@@ -39,6 +39,9 @@ const HEADERS: [Header; 2] = [
     Header { codes: Codes::Valkey, magic: "VALKEY", digits: 3, versions: 80..=81 },
 ];
 
+/// The start of a snapshot that Valkey 9.2 has compressed as a whole.
+const COMPRESSED_MAGIC: &[u8] = b"VCS";
+
 /// Size of an RDB header: the magic string plus the version digits.
 pub const HEADER_BYTES: usize = 9;
 
@@ -61,6 +64,11 @@ pub fn codes(version: u16) -> Option<Codes> {
 
 /// Parses the version from an RDB header, or returns an error message.
 pub fn parse(header: &[u8; HEADER_BYTES]) -> Result<u16, String> {
+    if header.starts_with(COMPRESSED_MAGIC) {
+        return Err("Valkey has compressed the whole file, which Segue can't read; set `rdbcompression yes` on the server that \
+                    wrote it, and run SAVE, or BGREWRITEAOF for an append-only file"
+            .to_owned());
+    }
     let form = HEADERS.iter().find_map(|form| Some((form, header.strip_prefix(form.magic.as_bytes())?)));
     let form =
         form.filter(|(form, digits)| digits.len() == form.digits && digits.iter().all(u8::is_ascii_digit));
@@ -122,6 +130,12 @@ impl Headers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_compressed_file_is_refused_with_the_setting_to_change() {
+        let error = parse(b"VCS\x01\x01\0\x01\x04\x22").unwrap_err();
+        assert!(error.contains("`rdbcompression yes`"), "{error}");
+    }
 
     #[test]
     fn headers_round_trip() {
