@@ -137,7 +137,10 @@ impl Protocol for Redis {
     }
 
     fn caveat(&self, sender: &Capabilities, receiver: &Capabilities) -> Option<&'static str> {
-        modules::differ_in_json(sender, receiver).then_some(JSON_CAVEAT)
+        if modules::differ_in_json(sender, receiver) {
+            return Some(JSON_CAVEAT);
+        }
+        modules::json::differ_in_parents(sender, receiver).then_some(modules::json::PARENTS_CAVEAT)
     }
 
     fn bus_port_offset(&self) -> Option<u16> {

@@ -4,6 +4,7 @@
 //! indexes, so a path must address one value by plain names and indexes.
 
 use bytes::Bytes;
+use segue_core::Capabilities;
 use serde::de::IgnoredAny;
 
 use super::{json_numbers::any_rounded, version};
@@ -22,6 +23,19 @@ const INCREMENT_MAX: f64 = 1e15;
 pub const INCREMENT: &str = "JSON.NUMINCRBY";
 pub const CAVEAT: &str = "if JSON.NUMINCRBY takes an integer beyond ±2^63, RedisJSON and valkey-json store different results, which \
                           Segue can't detect";
+/// The first RedisJSON that can create the missing parents of a path, which comes with Redis 8.12.
+const CREATES_PARENTS: u64 = version(8, 11, 80);
+pub(crate) const PARENTS_CAVEAT: &str = "with json-auto-create-deep-paths, a JSON write can create the parents of its path, and an older \
+                                         JSON module then skips it, which Segue can't detect; keep that setting off";
+
+/// Returns whether only the sender's RedisJSON can be configured to create the parents of a path.
+pub(crate) fn differ_in_parents(sender: &Capabilities, receiver: &Capabilities) -> bool {
+    let creates = |server: &Capabilities| {
+        let redis_json = server.modules()?.iter().find(|module| module.name == "ReJSON")?;
+        Some(redis_json.version >= CREATES_PARENTS)
+    };
+    creates(sender) == Some(true) && creates(receiver) == Some(false)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialects {
@@ -168,6 +182,14 @@ mod tests {
     fn a_number_that_only_valkey_keeps_does_not_pass() {
         let passes = |write| Dialects::new(false, None).translate(&command(write, "$.a")).is_some();
         assert!(passes("SET PATH [18446744073709551615]") && !passes("SET PATH [18446744073709551617]"));
+    }
+
+    #[test]
+    fn only_an_older_receiver_differs_in_creating_parents() {
+        let with = |version| crate::capabilities::told(None, Some(&[("ReJSON", version)]));
+        let (older, newer) = (with(version(8, 10, 0)), with(version(8, 12, 0)));
+        assert!(differ_in_parents(&newer, &older));
+        assert!(!differ_in_parents(&newer, &newer) && !differ_in_parents(&older, &newer));
     }
 
     #[test]
