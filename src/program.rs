@@ -40,6 +40,7 @@ use tracing_subscriber::{
 /// Runs the `segue` command with the arguments and the environment of this process.
 #[must_use]
 pub fn main() -> ExitCode {
+    segue_names::use_built_in_services_if_static();
     let result = match cli::container::as_stand_in(&variable) {
         Some(start) => wait(start),
         None => dispatch(line::parse(env::args_os()).unwrap_or_else(|error| error.exit())),

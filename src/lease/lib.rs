@@ -1,6 +1,6 @@
 //! Uses file leases to detect whether any process, including one in another container, has a file open for writing.
 //!
-//! Internal crate, and the only one with unsafe code.
+//! Internal crate. Only this one and `segue-names` have unsafe code.
 
 use std::{fs::File, io, os::fd::AsRawFd, path::Path};
 

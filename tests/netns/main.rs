@@ -17,6 +17,7 @@ mod own;
 mod packages;
 mod rules;
 mod sentinel;
+mod static_binary;
 mod strangers;
 mod takeover;
 mod tls;
