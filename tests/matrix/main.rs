@@ -22,6 +22,7 @@ mod elections;
 mod etcd;
 mod feeds;
 mod forms;
+mod grammar;
 mod handover;
 mod init;
 mod large;

@@ -12,7 +12,7 @@ use crate::{
     resp::{self, Command, CommandEnd, CommandReader, Head},
     resume_state,
     rules::{
-        Handling, Rewritten, Rules, SCRIPTS,
+        self, Passage, Rewritten, Rules, SCRIPTS,
         databases::{self, DATABASE},
         names::Names,
     },
@@ -276,8 +276,13 @@ impl CommandStream {
                         continue;
                     }
                     Head::Command { argc, name, end } => {
-                        let Some(passes) = self.passes(name, argc, rest)? else { break };
-                        if passes && !self.names.is_due() {
+                        let Some(passage) = self.passage(name, argc, rest)? else { break };
+                        if !matches!(passage, Passage::Collect) && !self.names.is_due() {
+                            if let Passage::Checked { bytes, .. } = passage {
+                                passed += bytes;
+                                self.applied = self.map.replica() + passed as u64;
+                                continue;
+                            }
                             self.reader.pass(argc);
                             passed += end;
                         } else if let Some(question) = self.names.question(name, &self.rules) {
@@ -313,23 +318,24 @@ impl CommandStream {
         Ok(Fed::Continues)
     }
 
-    /// Returns whether a command can pass through regardless of its remaining arguments, or `None` if more input is needed to
-    /// decide.
-    fn passes(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<bool>, FaultKind> {
+    /// Decides whether a command can pass through without being collected. Returns `None` if that takes more input.
+    fn passage(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<Passage>, FaultKind> {
         let original = self.names.original(name);
-        let passes = !is_special(original)
-            && !self.rules.needs_database(original, self.map.leaves_out())
-            && self.rules.handling(original, argc) == Handling::Pass
-            && self.names.is_kept(name);
-        if !passes || self.rules.missing_keys().is_empty() {
-            return Ok(Some(passes));
+        if is_special(original)
+            || self.rules.needs_database(original, self.map.leaves_out())
+            || !self.names.is_kept(name)
+        {
+            return Ok(Some(Passage::Collect));
         }
-        self.rules.missing_keys().passes(original, command, self.limits.held_bytes_max)
+        let passage = self.rules.passage(original, argc, command, &self.limits);
+        self.rules.unless_key_is_missing(passage, original, command, &self.limits)
     }
 
     fn command(&mut self, raw: Bytes, command: Command, out: &mut Effects) -> Result<(), FaultKind> {
         let name = command.first().cloned().unwrap_or_default();
-        match &*self.names.original(&name).to_ascii_uppercase() {
+        let original = self.names.original(&name).to_ascii_uppercase();
+        let is_usual = rules::is_usual_framing(&original, command.len());
+        match &*original {
             b"MULTI" => self.in_transaction = true,
             b"EXEC" => self.in_transaction = false,
             b"SELECT" => {
@@ -339,7 +345,8 @@ impl CommandStream {
                     return self.leave_database(raw.len(), db, out);
                 }
                 self.map.leave_out(false);
-                if self.map.shift() > 0 && !self.in_transaction && db.is_some() && db == self.db {
+                let is_repeated = is_usual && db.is_some() && db == self.db;
+                if is_repeated && self.map.shift() > 0 && !self.in_transaction {
                     self.absorb_shift(raw.len(), 0, "select", out);
                     return Ok(());
                 }
@@ -353,7 +360,7 @@ impl CommandStream {
             }
             _ => return self.rewrite(raw, command, out),
         }
-        if !self.names.is_kept(&name) {
+        if !is_usual || !self.names.is_kept(&name) {
             return self.rewrite(raw, command, out);
         }
         self.pass_command(raw, out);

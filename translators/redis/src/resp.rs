@@ -72,6 +72,37 @@ pub fn split_argument(input: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((argument, rest.strip_prefix(b"\r\n")?))
 }
 
+/// The arguments of the command at the front of some input.
+pub enum Arguments<'a> {
+    Whole { command: Vec<&'a [u8]>, bytes: usize },
+    Incomplete,
+    Malformed,
+}
+
+/// Parses the first command without copying or consuming it.
+pub fn arguments(input: &[u8]) -> Arguments<'_> {
+    /// Enough for most commands, so that the list rarely grows.
+    const CAPACITY: usize = 16;
+    let (argc, mut rest) = match number(input, b'*') {
+        Ok(Some((argc, end))) => (argc, input.get(end..).unwrap_or_default()),
+        Ok(None) => return Arguments::Incomplete,
+        Err(_) => return Arguments::Malformed,
+    };
+    let mut arguments = Vec::with_capacity(CAPACITY);
+    for _ in 0..argc {
+        let Some((argument, after)) = split_argument(rest) else {
+            return match bulk_length(rest) {
+                Ok(None) => Arguments::Incomplete,
+                Ok(Some((len, start))) if rest.len() < start + len + 2 => Arguments::Incomplete,
+                Ok(Some(_)) | Err(_) => Arguments::Malformed,
+            };
+        };
+        arguments.push(argument);
+        rest = after;
+    }
+    Arguments::Whole { command: arguments, bytes: input.len() - rest.len() }
+}
+
 /// Returns the first byte of the given argument of the first command, or `None` if that byte hasn't arrived.
 pub fn first_byte(input: &[u8], argument: usize) -> Result<Option<u8>, FaultKind> {
     Ok(place_of(input, argument)?.and_then(|place| input.get(place.start).copied()))

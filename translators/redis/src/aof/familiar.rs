@@ -3,7 +3,12 @@
 //! An AOF repeats a few kinds of command millions of times, and looking each one up in the rules would take longer than parsing
 //! it.
 
-use crate::resp::{self, Command, Head};
+use std::mem::discriminant;
+
+use crate::{
+    resp::{self, Command, Head},
+    rules::{Grammar, InPlace, Passage},
+};
 
 /// Maximum number of command kinds cached. Any others are looked up in the rules every time.
 const KINDS_MAX: usize = 32;
@@ -16,16 +21,19 @@ pub struct Familiar {
 struct Kind {
     /// The command name, exactly as spelled in the AOF.
     name: Vec<u8>,
-    argc_max: u64,
+    /// The argument counts that have passed, as a set of bits. Commands with more arguments than it has bits are never cached.
+    counts: u64,
     form: Form,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub enum Form {
-    /// The command passes through unchanged with any arguments, up to the highest argument count seen so far.
+    /// The command passes through unchanged whatever its arguments are, if their number has been seen before.
     Any,
     /// `SET key value PXAT ms`, which a server logs for every `SET` with a TTL.
     TimedSet,
+    /// The command passes through unchanged if it has this grammar.
+    Checked(Grammar),
     Multi,
     Exec,
 }
@@ -39,7 +47,7 @@ pub struct Run {
     pub in_transaction: bool,
 }
 
-const TIMED_SET_ARGC: u64 = 5;
+pub const TIMED_SET_ARGC: u64 = 5;
 const TIMED_SET_OPTION_AT: usize = 3;
 const TIMED_SET_OPTION: &[u8] = b"PXAT";
 
@@ -50,12 +58,34 @@ pub fn is_timed_set(command: &Command) -> bool {
         && has_word(TIMED_SET_OPTION_AT, TIMED_SET_OPTION)
 }
 
+/// Returns the bit of [`Kind::counts`] for a number of arguments, or 0 if there is none.
+const fn count_bit(argc: u64) -> u64 {
+    if argc < u64::BITS as u64 { 1 << argc } else { 0 }
+}
+
 impl Familiar {
     pub fn learn(&mut self, name: &[u8], argc: u64, form: Form) {
-        if let Some(kind) = self.kinds.iter_mut().find(|kind| kind.form == form && kind.name == name) {
-            kind.argc_max = kind.argc_max.max(argc);
+        let is_same = |kind: &&mut Kind| discriminant(&kind.form) == discriminant(&form) && kind.name == name;
+        if let Some(kind) = self.kinds.iter_mut().find(is_same) {
+            kind.counts |= count_bit(argc);
         } else if self.kinds.len() < KINDS_MAX {
-            self.kinds.push(Kind { name: name.to_owned(), argc_max: argc, form });
+            self.kinds.push(Kind { name: name.to_owned(), counts: count_bit(argc), form });
+        }
+    }
+
+    /// Caches the kind of the command at the front of `input`, if its passage says something about others of that kind.
+    pub fn learn_passed(&mut self, name: &[u8], argc: u64, input: &[u8], passage: Passage) {
+        let is_timed_set = || {
+            name == b"SET"
+                && argc == TIMED_SET_ARGC
+                && resp::argument(input, TIMED_SET_OPTION_AT)
+                    .is_ok_and(|option| option == Some(TIMED_SET_OPTION))
+        };
+        match passage {
+            Passage::ByCount => self.learn(name, argc, Form::Any),
+            Passage::Checked { .. } if is_timed_set() => self.learn(name, argc, Form::TimedSet),
+            Passage::Checked { grammar, .. } => self.learn(name, argc, Form::Checked(grammar)),
+            Passage::Single | Passage::Collect => {}
         }
     }
 
@@ -69,7 +99,7 @@ impl Familiar {
             match form {
                 Form::Multi => run.in_transaction = true,
                 Form::Exec => run.in_transaction = false,
-                Form::Any | Form::TimedSet => {}
+                Form::Any | Form::TimedSet | Form::Checked(_) => {}
             }
             if !run.in_transaction {
                 run.last_stop = Some(run.bytes);
@@ -81,21 +111,28 @@ impl Familiar {
     /// Returns the length and form of the first command in `input`, if it matches a cached kind.
     fn first(&self, input: &[u8]) -> Option<(usize, Form)> {
         let Ok(Head::Command { argc, name, end }) = resp::head(input) else { return None };
-        let mut rest = input.get(end..)?;
+        // Names are too short for a call of `memcmp` to pay off.
+        let has_name = |kind: &&Kind| kind.name.len() == name.len() && kind.name.iter().eq(name);
+        let mut kinds = self.kinds.iter().filter(has_name).filter(|kind| kind.counts & count_bit(argc) != 0);
+        kinds.find_map(|kind| Some((kind.form.length_of(input, argc, end)?, kind.form)))
+    }
+}
+
+impl Form {
+    /// Returns the length of the first command in `input`, if it is complete and has this form. Its name ends at `name_end`.
+    fn length_of(self, input: &[u8], argc: u64, name_end: usize) -> Option<usize> {
+        if let Self::Checked(grammar) = self {
+            let InPlace::Known { bytes } = grammar.check_in_place(input, usize::MAX) else { return None };
+            return Some(bytes);
+        }
+        let mut rest = input.get(name_end..)?;
         let mut has_timed_option = false;
         for at in 1..argc {
             let argument;
             (argument, rest) = resp::split_argument(rest)?;
             has_timed_option |= at == TIMED_SET_OPTION_AT as u64 && argument == TIMED_SET_OPTION;
         }
-        let covers = |kind: &&Kind| match kind.form {
-            Form::TimedSet => argc == TIMED_SET_ARGC && has_timed_option,
-            Form::Any | Form::Multi | Form::Exec => argc <= kind.argc_max,
-        };
-        // Names are too short for a call of `memcmp` to pay off.
-        let has_name = |kind: &&Kind| kind.name.len() == name.len() && kind.name.iter().eq(name);
-        let kind = self.kinds.iter().filter(has_name).find(covers)?;
-        Some((input.len() - rest.len(), kind.form))
+        (has_timed_option || !matches!(self, Self::TimedSet)).then_some(input.len() - rest.len())
     }
 }
 
@@ -118,7 +155,7 @@ mod tests {
         familiar.learn(b"SET", 5, Form::TimedSet);
         familiar.learn(b"MULTI", 1, Form::Multi);
         let known = ["SET k v", "SET k v PXAT 9", "MULTI", "SET k v"];
-        for other in ["SET k v NX", "SET k v IFEQ PXAT", "SET k v PXAT 9 GET", "set k v", "EXEC"] {
+        for other in ["SET k", "SET k v NX", "SET k v IFEQ PXAT", "SET k v PXAT 9 GET", "set k v", "EXEC"] {
             let run = familiar.run(&[log(&known), log(&[other])].concat(), false, usize::MAX);
             assert_eq!(run.bytes, log(&known).len(), "{other}");
             assert_eq!((run.last_stop, run.in_transaction), (Some(log(&known[..2]).len()), true));

@@ -12,7 +12,7 @@ use crate::{
     rdb::{self, Content, Progress},
     releases::{Pair, StoreKind, verdict},
     resp::{self, Command, CommandEnd, CommandReader, Head},
-    rules::{Handling, RESTORE_PAYLOAD_AT, Rewritten, Rules, commands, is_restore, names::Names},
+    rules::{self, Passage, RESTORE_PAYLOAD_AT, Rewritten, Rules, commands, is_restore, names::Names},
 };
 
 /// A streaming rewriter that converts the files of an AOF to a format that another release can load.
@@ -376,16 +376,16 @@ impl Rewriter {
                 Head::Command { argc, name, end } => {
                     let is_select = self.names.original(name).eq_ignore_ascii_case(b"SELECT");
                     self.content.has_data |= !is_select;
-                    let Some(passes) = self.passes(name, argc, rest)? else { return Ok(false) };
-                    if passes && !is_restore(self.names.original(name)) {
-                        self.familiar.learn(name, argc, Form::Any);
+                    let Some(passage) = self.passage(name, argc, rest)? else { return Ok(false) };
+                    if !is_restore(self.names.original(name)) {
+                        self.familiar.learn_passed(name, argc, rest, passage);
                     }
                     if self.written_db != self.db && !is_select && !self.leaves_out() {
                         editor.pass(std::mem::take(passed));
                         editor.put(&select(self.db));
                         self.written_db = self.db;
                     }
-                    if passes {
+                    if !matches!(passage, Passage::Collect) {
                         self.reader.pass(argc);
                         *passed += end;
                     } else {
@@ -410,32 +410,31 @@ impl Rewriter {
         Ok(true)
     }
 
-    /// Returns whether a command can pass through regardless of its remaining arguments, or `None` if more input is needed to
-    /// decide.
-    fn passes(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<bool>, FaultKind> {
+    /// Decides whether a command can pass through without being collected. Returns `None` if that takes more input.
+    fn passage(&self, name: &[u8], argc: u64, command: &[u8]) -> Result<Option<Passage>, FaultKind> {
         let is_kept = self.names.is_kept(name);
         let name = self.names.original(name);
         if is_special(name) || !is_kept || self.rules.needs_database(name, self.leaves_out()) {
-            return Ok(Some(false));
+            return Ok(Some(Passage::Collect));
         }
         if !self.loads_all || !is_restore(name) || argc <= RESTORE_PAYLOAD_AT as u64 {
-            let passes = if self.loads_all {
-                self.rules.knows(name) && !self.rules.follows_losses(name)
+            let passage = if !self.loads_all {
+                self.rules.passage(name, argc, command, &self.limits)
+            } else if self.rules.knows(name) && !self.rules.follows_losses(name) {
+                Some(Passage::ByCount)
             } else {
-                self.rules.handling(name, argc) == Handling::Pass
+                Some(Passage::Collect)
             };
-            return match passes {
-                true => self.rules.missing_keys().passes(name, command, self.limits.held_bytes_max),
-                false => Ok(Some(false)),
-            };
+            return self.rules.unless_key_is_missing(passage, name, command, &self.limits);
         }
         // Payloads can be larger than the limit, so only those of modules are collected.
         let held_bytes_max = self.limits.held_bytes_max;
         let start = command.get(..held_bytes_max).unwrap_or(command);
         Ok(match resp::first_byte(start, RESTORE_PAYLOAD_AT)? {
-            Some(kind) => Some(kind != rdb::TYPE_MODULE_2),
+            Some(rdb::TYPE_MODULE_2) => Some(Passage::Collect),
+            Some(_) => Some(Passage::Single),
             None if start.len() < held_bytes_max => None,
-            None => Some(false),
+            None => Some(Passage::Collect),
         })
     }
 
@@ -447,7 +446,8 @@ impl Rewriter {
         losses: &mut Vec<Loss>,
     ) -> Result<(), FaultKind> {
         let name = command.first().cloned().unwrap_or_default();
-        let form = match &*self.names.original(&name).to_ascii_uppercase() {
+        let original = self.names.original(&name).to_ascii_uppercase();
+        let form = match &*original {
             b"MULTI" => {
                 self.in_transaction = true;
                 Some(Form::Multi)
@@ -470,7 +470,7 @@ impl Rewriter {
             }
             _ => return self.rewrite(raw, command, editor, losses),
         };
-        if !self.names.is_kept(&name) {
+        if !rules::is_usual_framing(&original, command.len()) || !self.names.is_kept(&name) {
             return self.rewrite(raw, command, editor, losses);
         }
         if let Some(form) = form {
@@ -504,7 +504,7 @@ impl Rewriter {
             self.names.rewrite(&mut self.rules, command, &self.limits, self.in_transaction, left_out);
         if rules.is_empty() {
             if is_timed_set {
-                self.familiar.learn(b"SET", 0, Form::TimedSet);
+                self.familiar.learn(b"SET", familiar::TIMED_SET_ARGC, Form::TimedSet);
             }
             editor.put(raw);
             return Ok(());

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, eval,
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval,
     key_uses::{
         Keys,
         Use::{Read, Replace},
@@ -21,13 +23,13 @@ use crate::{
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("BITFIELD", FIRST)
+    spec("BITFIELD", FIRST, at_least(2))
         .options(&[between(Start::At(2), End::Last, &[
             option("GET", FIRST).takes(2), option("SET", FIRST).takes(3), option("INCRBY", FIRST).takes(3),
             option("OVERFLOW WRAP", FIRST), option("OVERFLOW SAT", FIRST), option("OVERFLOW FAIL", FIRST),
         ])]),
-    spec("SETBIT", FIRST),
-    spec("BITOP", FIRST)
+    spec("SETBIT", FIRST, exactly(4)),
+    spec("BITOP", FIRST, at_least(4))
         .keys(&[(Replace, Keys::At(2)), (Read, Keys::From(3, 1))])
         .options(&[between(Start::At(1), End::One, &[
             option("AND", FIRST), option("OR", FIRST), option("XOR", FIRST), option("NOT", FIRST),
@@ -37,7 +39,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("bitop", "BITOP DIFF|DIFF1|ANDOR|ONE destination key …", redis(8, 2)).arguments(4).when(is_newer)
                 .replaced_by("a sequence of BITOP OR, AND, XOR; a script if the destination is a source, or for ONE with more than two sources", bitop),
         ]),
-    spec("BITROAROP", redis(8, 12))
+    spec("BITROAROP", redis(8, 12), at_least(4))
         .keys(&[(Replace, Keys::At(2)), (Read, Keys::From(3, 1))])
         .options(&[between(Start::At(1), End::One, &[
             option("AND", redis(8, 12)), option("OR", redis(8, 12)), option("XOR", redis(8, 12)), option("NOT", redis(8, 12)),
@@ -47,7 +49,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("bitmap-operation", "BITROAROP operation destination key …", redis(8, 12)).arguments(4)
                 .replaced_by("BITOP operation destination key …", bitroarop),
         ]),
-    spec("BITCONVERT", redis(8, 12))
+    spec("BITCONVERT", redis(8, 12), exactly(2))
         .rules(&[
             rule("bitmap-conversion", "BITCONVERT key", redis(8, 12)).arguments(2)
                 .replaced_by("APPEND key \"\", which only creates a missing key", bitconvert),

@@ -3,12 +3,12 @@
 //! Unlisted commands are never forwarded, because an older replica would silently skip them. Sources: the servers' `COMMAND
 //! DOCS`, and the commands that they were observed to send.
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::sync::LazyLock;
 
 pub use super::functions::FUNCTIONS;
 use super::{
-    Rule, Spec, bits, by_name, functions, geo, hashes, keys, lists, others, sets, sorted_sets, streams,
-    strings,
+    Rule, Spec, bits, by_name::ByName, functions, geo, hashes, keys, lists, others, sets, sorted_sets,
+    streams, strings,
 };
 
 #[doc(hidden)]
@@ -28,8 +28,7 @@ pub(crate) const FAMILIES: &[&[Spec]] = &[
     others::COMMANDS,
 ];
 
-static BY_NAME: LazyLock<HashMap<&[u8], &Spec>> =
-    LazyLock::new(|| all().map(|spec| (spec.name.as_bytes(), spec)).collect());
+static BY_NAME: LazyLock<ByName<&Spec>> = LazyLock::new(|| all().map(|spec| (spec.name, spec)).collect());
 
 /// Returns every command, in table order.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
@@ -43,5 +42,5 @@ pub fn rules() -> impl Iterator<Item = &'static Rule> {
 
 /// Looks up a command by its original name, ignoring case.
 pub fn find(name: &[u8]) -> Option<&'static Spec> {
-    by_name(&BY_NAME, name).copied()
+    BY_NAME.get(name).copied()
 }

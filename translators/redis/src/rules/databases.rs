@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Lost, Rewritten, Rules, command, commands, eval, find_word, scripts};
+use super::{Lost, Rewritten, Rules, command, commands, eval, find_word, is_word, scripts};
 use crate::resp::{self, Command};
 use segue_core::Grade;
 
@@ -54,11 +54,13 @@ impl Rules {
             if commands::find(name).is_some_and(|spec| spec.is_in_no_database) {
                 return None;
             }
-            // The copy replaced a value that the replica still has.
-            let replaced = original.get(2).zip(named).filter(|(_, db)| is("COPY") && !self.lacks(db));
-            let delete = replaced.map(|(copy, db)| {
-                eval(scripts::DELETE_IN_DATABASE, std::slice::from_ref(copy), [db.clone()])
-            });
+            // The command replaced a value that the replica still has.
+            let moved_over = key.filter(|_| is_word(original, 3, "REPLACE"));
+            let replaced = if is("COPY") { original.get(2) } else { moved_over };
+            let delete = replaced
+                .zip(named)
+                .filter(|(_, db)| !self.lacks(db))
+                .map(|(key, db)| eval(scripts::DELETE_IN_DATABASE, std::slice::from_ref(key), [db.clone()]));
             let what = format!("the command {word} in a database that the replica lacks");
             return Some(rewritten(delete, Some(lost(what, key))));
         }

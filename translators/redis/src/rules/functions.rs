@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, is_word,
+    Rewriting,
+    arity::at_least,
+    is_word,
     keys::payload_version,
     nothing,
     options::{End, Start, between, option},
@@ -24,7 +26,7 @@ pub const FUNCTIONS: Since = common(7, 0);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("FUNCTION", FUNCTIONS)
+    spec("FUNCTION", FUNCTIONS, at_least(2))
         .keys(&[])
         .in_no_database()
         .options(&[
@@ -32,6 +34,7 @@ pub const COMMANDS: &[Spec] = &[
                 option("LOAD", FUNCTIONS), option("DELETE", FUNCTIONS), option("FLUSH", FUNCTIONS), option("RESTORE", FUNCTIONS),
             ]),
             between(Start::Of("LOAD", 2), End::BeforeLast, &[option("REPLACE", FUNCTIONS)]),
+            between(Start::Of("DELETE", 3), End::Last, &[]),
             between(Start::Of("FLUSH", 2), End::Last, &[option("ASYNC", FUNCTIONS), option("SYNC", FUNCTIONS)]),
             between(Start::Of("RESTORE", 3), End::Last, &[
                 option("FLUSH", FUNCTIONS), option("APPEND", FUNCTIONS), option("REPLACE", FUNCTIONS),

@@ -3,13 +3,15 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, is_word,
+    Rewriting,
+    arity::at_least,
+    command, is_word,
     key_uses::{
         Keys,
         Use::{Read, Replace},
     },
     numbers::{HEX_REFUSED, float, hexadecimal},
-    options::{self, CommandOption, End, Options, Place, Start, between, option},
+    options::{self, CommandOption, End, List, Options, Place, Start, between, option},
     rule::rule,
     spec::{FIRST, Spec, spec},
     word,
@@ -38,13 +40,13 @@ const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("GEOADD", FIRST)
+    spec("GEOADD", FIRST, at_least(5))
         .options(&[between(Start::At(2), End::Number, &[
             option("NX", common(6, 2)), option("XX", common(6, 2)), option("CH", common(6, 2)),
-        ])])
+        ]).then(List::Numbered(3))])
         // Masters send ZADD instead.
         .unsent_options(&["NX", "XX", "CH"]),
-    spec("GEORADIUS", FIRST)
+    spec("GEORADIUS", FIRST, at_least(6))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE", "STOREDIST"]))])
         .floats(|_| vec![2, 3, 4])
         .options(&[between(Start::At(6), End::Last, RADIUS_WORDS)])
@@ -59,7 +61,7 @@ pub const COMMANDS: &[Spec] = &[
                 .measured().sent_from(common(6, 2)).arguments(8).when(has_store)
                 .replaced_by(WIDER_SEARCH, store_circle).losing(&["geo-wide", "geo-any"]),
         ]),
-    spec("GEORADIUSBYMEMBER", FIRST)
+    spec("GEORADIUSBYMEMBER", FIRST, at_least(5))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE", "STOREDIST"]))])
         .floats(|_| vec![3])
         .options(&[between(Start::At(5), End::Last, RADIUS_WORDS)])
@@ -74,7 +76,7 @@ pub const COMMANDS: &[Spec] = &[
                 .measured().sent_from(common(6, 2)).arguments(7).when(has_store)
                 .replaced_by(WIDER_SEARCH, store_circle).losing(&["geo-wide", "geo-any"]),
         ]),
-    spec("GEOSEARCHSTORE", common(6, 2))
+    spec("GEOSEARCHSTORE", common(6, 2), at_least(7))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::At(2))])
         .floats(shape_places)
         .options(&[GEOSEARCHSTORE_OPTIONS])

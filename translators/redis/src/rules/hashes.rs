@@ -3,8 +3,10 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, eval, find_word, is_word, nothing,
-    options::{End, Options, Place, Start, between, option},
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval, find_word, is_word, nothing,
+    options::{End, List, Options, Place, Start, between, option},
     rule::rule,
     scripts,
     spec::{FIRST, Spec, spec},
@@ -23,13 +25,13 @@ const HSETEX: Since = redis(8, 0).valkey(9, 0);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("HDEL", FIRST).elements(|_| 2, 1).sent_for(&["HEXPIRE", "HEXPIREAT", "HGETEX", "HPEXPIRE"]),
-    spec("HINCRBY", FIRST),
-    spec("HINCRBYFLOAT", FIRST),
-    spec("HMSET", FIRST).elements(|_| 2, 2),
-    spec("HSET", FIRST).elements(|_| 2, 2),
-    spec("HSETNX", FIRST),
-    spec("HSETEX", HSETEX)
+    spec("HDEL", FIRST, at_least(3)).elements(|_| 2, 1).sent_for(&["HEXPIRE", "HEXPIREAT", "HGETEX", "HPEXPIRE"]),
+    spec("HINCRBY", FIRST, exactly(4)),
+    spec("HINCRBYFLOAT", FIRST, exactly(4)),
+    spec("HMSET", FIRST, at_least(4).in_steps_of(2)).elements(|_| 2, 2),
+    spec("HSET", FIRST, at_least(4).in_steps_of(2)).elements(|_| 2, 2),
+    spec("HSETNX", FIRST, exactly(4)),
+    spec("HSETEX", HSETEX, at_least(6))
         .options(&[HSETEX_OPTIONS])
         // Masters send no condition and PXAT instead.
         .unsent_options(&["NX", "XX", "EX", "PX", "EXAT"])
@@ -42,11 +44,11 @@ pub const COMMANDS: &[Spec] = &[
             rule("hsetex", "HSETEX key [FNX|FXX] [PXAT ms] FIELDS n field value …", HSETEX).arguments(5).when(is_sent)
                 .replaced_by("HSET; HPEXPIREAT", hsetex),
         ]),
-    spec("HPEXPIREAT", FIELD_TTLS)
+    spec("HPEXPIREAT", FIELD_TTLS, at_least(6))
         .sent_for(&["HEXPIRE", "HEXPIREAT", "HGETEX", "HPEXPIRE"])
         .options(&[between(Start::At(3), End::At("FIELDS"), &[
             option("NX", FIELD_TTLS), option("XX", FIELD_TTLS), option("GT", FIELD_TTLS), option("LT", FIELD_TTLS),
-        ])])
+        ]).then(List::Counted(1))])
         .rules(&[
             rule("hash-option-order", "HPEXPIREAT key ms FIELDS n field … condition", redis(8, 6))
                 .measured().arguments(7).when(has_options_last)
@@ -55,15 +57,15 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("nothing; the master still sends HDEL when the fields expire", hpexpireat)
                 .losing(&["hash-field-ttl"]),
         ]),
-    spec("HGETDEL", redis(8, 0).valkey(9, 1))
-        .options(&[between(Start::At(2), End::At("FIELDS"), &[])])
+    spec("HGETDEL", redis(8, 0).valkey(9, 1), at_least(5))
+        .options(&[between(Start::At(2), End::At("FIELDS"), &[]).then(List::Counted(1))])
         .rules(&[
             rule("hgetdel", "HGETDEL key FIELDS n field …", redis(8, 0).valkey(9, 1)).arguments(5).when(has_fields)
                 .replaced_by("HDEL key field …", hgetdel),
         ]),
-    spec("HPERSIST", FIELD_TTLS)
+    spec("HPERSIST", FIELD_TTLS, at_least(5))
         .sent_for(&["HGETEX"])
-        .options(&[between(Start::At(2), End::At("FIELDS"), &[])])
+        .options(&[between(Start::At(2), End::At("FIELDS"), &[]).then(List::Counted(1))])
         .rules(&[
             rule("hpersist", "HPERSIST key FIELDS n field …", FIELD_TTLS).arguments(5)
                 .replaced_by("nothing, because the replica has no field TTLs", nothing),
@@ -74,7 +76,7 @@ pub const COMMANDS: &[Spec] = &[
 const HSETEX_OPTIONS: Options = between(Start::At(2), End::At("FIELDS"), &[
     option("FNX", HSETEX), option("FXX", HSETEX), option("NX", valkey(9, 1)), option("XX", valkey(9, 1)), option("KEEPTTL", HSETEX),
     option("EX", HSETEX).takes(1), option("PX", HSETEX).takes(1), option("EXAT", HSETEX).takes(1), option("PXAT", HSETEX).takes(1),
-]);
+]).then(List::Counted(2));
 
 /// Index of the first option in `HSETEX key …`. The options end at `FIELDS`.
 const OPTIONS_AT: usize = 2;

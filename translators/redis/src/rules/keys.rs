@@ -4,7 +4,9 @@ use bytes::Bytes;
 use segue_core::FaultKind;
 
 use super::{
-    Rewriting, command, eval, find_word, is_word,
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval, find_word, is_word,
     key_uses::{
         Keys,
         Use::{Change, Read, Remove, Replace, Take},
@@ -21,33 +23,39 @@ use crate::{
     rdb::{self, Payload},
     releases::{
         Pair,
-        since::{common, never, redis},
+        since::{common, never, redis, valkey},
     },
     resp::Command,
 };
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("DEL", FIRST)
+    spec("DEL", FIRST, at_least(2))
         .keys(&[(Remove, Keys::From(1, 1))])
         .elements(|_| 1, 1)
         .sent_for(&["CLUSTER|FLUSHSLOT", "DELIFEQ", "GETDEL", "GETEX", "MIGRATE"]),
-    spec("EXPIRE", FIRST)
+    spec("EXPIRE", FIRST, at_least(3))
         .options(&[EXPIRY_OPTIONS])
         // Masters send PEXPIREAT with the condition instead.
         .unsent_options(&["NX", "XX", "GT", "LT"]),
-    spec("MOVE", FIRST).keys(&[(Take, Keys::At(1)), (Replace, Keys::At(1))]),
-    spec("PERSIST", FIRST).sent_for(&["GETEX"]),
-    spec("PEXPIRE", FIRST)
+    spec("MOVE", FIRST, at_least(3))
+        .keys(&[(Take, Keys::At(1)), (Replace, Keys::At(1))])
+        .options(&[between(Start::At(3), End::Last, &[option("REPLACE", valkey(9, 2))])])
+        .rules(&[
+            rule("move-replace", "MOVE key db REPLACE", valkey(9, 2)).arguments(4)
+                .replaced_by("a script: DEL in the other database; MOVE key db", move_replace),
+        ]),
+    spec("PERSIST", FIRST, exactly(2)).sent_for(&["GETEX"]),
+    spec("PEXPIRE", FIRST, at_least(3))
         .options(&[EXPIRY_OPTIONS])
         // Masters send PEXPIREAT with the condition instead.
         .unsent_options(&["NX", "XX", "GT", "LT"]),
-    spec("SWAPDB", FIRST).keys(&[]),
-    spec("UNLINK", FIRST)
+    spec("SWAPDB", FIRST, exactly(3)).keys(&[]),
+    spec("UNLINK", FIRST, at_least(2))
         .keys(&[(Remove, Keys::From(1, 1))])
         .elements(|_| 1, 1)
         .sent_for(&["CLUSTER|FLUSHSLOT"]),
-    spec("DELEX", redis(8, 4).valkey(9, 2))
+    spec("DELEX", redis(8, 4).valkey(9, 2), at_least(2))
         .keys(&[(Remove, Keys::At(1))])
         .options(&[between(Start::At(2), End::Last, &[
             option("IFEQ", redis(8, 4).valkey(9, 2)).takes(1), option("IFNE", redis(8, 4).valkey(9, 2)).takes(1),
@@ -57,20 +65,20 @@ pub const COMMANDS: &[Spec] = &[
             rule("delex", "DELEX key [IFEQ|IFNE|IFDEQ|IFDNE …]", redis(8, 4)).arguments(2)
                 .replaced_by("DEL key; the condition was true on the master", delex),
         ]),
-    spec("PEXPIREAT", FIRST)
+    spec("PEXPIREAT", FIRST, at_least(3))
         .sent_for(&["GETEX"])
         .options(&[EXPIRY_OPTIONS])
         .rules(&[
             rule("expire-condition", "PEXPIREAT key ms NX|XX|GT|LT", common(7, 0)).arguments(4)
                 .replaced_by("PEXPIREAT key ms; the condition was true on the master", drop_condition),
         ]),
-    spec("EXPIREAT", FIRST)
+    spec("EXPIREAT", FIRST, at_least(3))
         .options(&[EXPIRY_OPTIONS])
         .rules(&[
             rule("expire-condition", "EXPIREAT key s NX|XX|GT|LT", common(7, 0)).arguments(4)
                 .replaced_by("EXPIREAT key s; the condition was true on the master", drop_condition),
         ]),
-    spec("COPY", common(6, 2))
+    spec("COPY", common(6, 2), at_least(3))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::At(2))])
         .options(&[between(Start::At(3), End::Last, &[
             option("DB", common(6, 2)).takes(1), option("REPLACE", common(6, 2)),
@@ -82,14 +90,14 @@ pub const COMMANDS: &[Spec] = &[
                 .measured().degraded_only().arguments(4).when(replaces_by_lost)
                 .replaced_by("with `loss = \"degrade\"`, a script: COPY, or DEL destination if the source had been omitted", copy_lost),
         ]),
-    spec("FLUSHDB", FIRST)
+    spec("FLUSHDB", FIRST, at_least(1))
         .keys(&[])
         .options(&[between(Start::At(1), End::Last, &[option("ASYNC", FIRST), option("SYNC", common(6, 2))])])
         .rules(&[
             rule("flush-mode", "FLUSHDB SYNC", common(6, 2)).arguments(2).when(has_sync)
                 .replaced_by("FLUSHDB", drop_mode),
         ]),
-    spec("FLUSHALL", FIRST)
+    spec("FLUSHALL", FIRST, at_least(1))
         .keys(&[])
         .in_no_database()
         .options(&[between(Start::At(1), End::Last, &[option("ASYNC", FIRST), option("SYNC", common(6, 2))])])
@@ -97,21 +105,21 @@ pub const COMMANDS: &[Spec] = &[
             rule("flush-mode", "FLUSHALL SYNC", common(6, 2)).arguments(2).when(has_sync)
                 .replaced_by("FLUSHALL", drop_mode),
         ]),
-    spec("RENAME", FIRST)
+    spec("RENAME", FIRST, exactly(3))
         .keys(&[(Take, Keys::At(1)), (Replace, Keys::At(2))])
         .rules(&[
             rule("rename-lost", "RENAME key newkey", never())
                 .measured().degraded_only().arguments(3).when(may_be_lost)
                 .replaced_by("with `loss = \"degrade\"`, a script: RENAME, or DEL newkey if the key had been omitted", rename),
         ]),
-    spec("RENAMENX", FIRST)
+    spec("RENAMENX", FIRST, exactly(3))
         .keys(&[(Take, Keys::At(1)), (Replace, Keys::At(2))])
         .rules(&[
             rule("rename-lost", "RENAMENX key newkey", never())
                 .measured().degraded_only().arguments(3).when(may_be_lost)
                 .replaced_by("with `loss = \"degrade\"`, a script: RENAMENX, unless the key had been omitted", rename),
         ]),
-    spec("RESTORE", FIRST)
+    spec("RESTORE", FIRST, at_least(4))
         .keys(&[(Replace, Keys::At(1))])
         .sent_for(&["HIMPORT|SET"])
         .options(&[RESTORE_OPTIONS])
@@ -121,7 +129,7 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("RESTORE with a rewritten payload, including its version and checksum; losses as in the snapshot", restore)
                 .losing(&["restore-payload"]),
         ]),
-    spec("RESTORE-ASKING", FIRST)
+    spec("RESTORE-ASKING", FIRST, at_least(4))
         .keys(&[(Replace, Keys::At(1))])
         .options(&[RESTORE_OPTIONS])
         .rules(&[
@@ -129,7 +137,7 @@ pub const COMMANDS: &[Spec] = &[
                 .measured().arguments(4).when(has_newer_payload)
                 .replaced_by("the same; MIGRATE sends this form in a cluster", restore).losing(&["restore-payload"]),
         ]),
-    spec("BLESS", redis(8, 12))
+    spec("BLESS", redis(8, 12), at_least(3))
         .keys(&[(Change, Keys::At(2))])
         .options(&[
             between(Start::At(1), End::One, &[option("SET", redis(8, 12)), option("CLEAR", redis(8, 12))]),
@@ -142,7 +150,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("bless-clear", "BLESS CLEAR key NO-EVICT", redis(8, 12)).arguments(4).when(stops_protecting)
                 .replaced_by("nothing, because the key is not protected", nothing),
         ]),
-    spec("SORT", FIRST)
+    spec("SORT", FIRST, at_least(2))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE"]))])
         .options(&[between(Start::At(2), End::Last, &[
             option("BY", FIRST).takes(1), option("LIMIT", FIRST).takes(2), option("GET", FIRST).takes(1),
@@ -189,6 +197,12 @@ fn copy(copy: &Command, to: &mut Rewriting<'_>) {
     let [_, source, destination, ..] = copy.as_slice() else { return };
     let database = find_word(copy, 3, "DB").and_then(|at| copy.get(at + 1).cloned()).unwrap_or_default();
     to.emit(eval(scripts::COPY, &[source.clone(), destination.clone()], [database]));
+}
+
+fn move_replace(original: &Command, to: &mut Rewriting<'_>) {
+    let [name, key, database, ..] = original.as_slice() else { return };
+    to.emit(eval(scripts::DELETE_IN_DATABASE, std::slice::from_ref(key), [database.clone()]));
+    to.emit(command([name.into(), key.into(), database.into()]));
 }
 
 fn delex(delex: &Command, to: &mut Rewriting<'_>) {

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, eval, is_word,
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval, is_word,
     key_uses::{Keys, Use::Change},
-    options::{End, Start, between, option},
+    options::{End, Start, between, numbers_from, option},
     rule::rule,
     scripts,
     spec::{FIRST, Spec, spec},
@@ -23,29 +25,31 @@ const LMOVEM: Since = redis(8, 10);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("LINSERT", FIRST)
+    spec("LINSERT", FIRST, exactly(5))
         .options(&[between(Start::At(2), End::One, &[option("BEFORE", FIRST), option("AFTER", FIRST)])]),
-    spec("LPUSH", FIRST).elements(|_| 2, 1),
-    spec("LPUSHX", FIRST).elements(|_| 2, 1),
-    spec("LREM", FIRST),
-    spec("LSET", FIRST),
-    spec("LTRIM", FIRST),
-    spec("RPOPLPUSH", FIRST).keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))]).sent_for(&["BRPOPLPUSH"]),
-    spec("RPUSH", FIRST).elements(|_| 2, 1),
-    spec("RPUSHX", FIRST).elements(|_| 2, 1),
-    spec("LPOP", FIRST)
+    spec("LPUSH", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("LPUSHX", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("LREM", FIRST, exactly(4)),
+    spec("LSET", FIRST, exactly(4)),
+    spec("LTRIM", FIRST, exactly(4)),
+    spec("RPOPLPUSH", FIRST, exactly(3)).keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))]).sent_for(&["BRPOPLPUSH"]),
+    spec("RPUSH", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("RPUSHX", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("LPOP", FIRST, at_least(2).at_most(3))
+        .options(&[numbers_from(2)])
         .sent_for(&["BLMPOP", "BLPOP", "LMPOP"])
         .rules(&[
             rule("lpop-count", "LPOP key count", common(6, 2)).arguments(3)
                 .replaced_by("LTRIM key count -1", lpop_count),
         ]),
-    spec("RPOP", FIRST)
+    spec("RPOP", FIRST, at_least(2).at_most(3))
+        .options(&[numbers_from(2)])
         .sent_for(&["BLMPOP", "BRPOP", "LMPOP"])
         .rules(&[
             rule("rpop-count", "RPOP key count", common(6, 2)).arguments(3)
                 .replaced_by("LTRIM key 0 -(count+1)", rpop_count),
         ]),
-    spec("LMOVE", common(6, 2))
+    spec("LMOVE", common(6, 2), exactly(5))
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .sent_for(&["BLMOVE"])
         .options(&[between(Start::At(3), End::Last, &[
@@ -55,7 +59,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("lmove", "LMOVE source destination LEFT|RIGHT LEFT|RIGHT", common(6, 2)).arguments(5)
                 .replaced_by("RPOPLPUSH for RIGHT LEFT, else a script: push, pop", lmove),
         ]),
-    spec("LMOVEM", LMOVEM)
+    spec("LMOVEM", LMOVEM, at_least(5))
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .sent_for(&["BLMOVEM"])
         .options(&[between(Start::At(3), End::Last, &[

@@ -6,21 +6,25 @@
 //!
 //! # Adding a rule
 //!
-//! 1. Extend the command's entry: its keys, every option with its first release, and a rule for each form. The first rule that
-//!    matches applies, and a command with an unlisted option is never sent.
+//! 1. Extend the command's entry: its arity, its keys, every option with its first release, and a rule for each form. The first
+//!    rule that matches applies, and a command with another arity or an unlisted option is never sent.
 //! 2. Write the replacement below the table. A Lua script also goes into `ALL` in `scripts.rs`, because sidecars recognize each
 //!    other's scripts by their text. A command that affects another database needs code in `databases.rs` or `key_uses.rs`.
-//! 3. Test it in `tests.rs`, and on real servers with a line in `tests/lab/forms`.
+//! 3. Test it in `tests.rs`, and on real servers with a line in `tests/lab/forms`. A new command also needs an example in this
+//!    crate's `tests/golden/commands.txt`.
 //! 4. A new kind of loss needs advice in `src/admin/advice.rs` and a test in `tests/matrix/refusals.rs`. List it in `OF_COMMANDS`
 //!    (`rdb/target.rs`) if it stores nothing that a rollback would lose, or in `BOOKKEEPING` (`changes.rs`) if no client can see
 //!    it.
 
 mod arguments;
+mod arity;
 mod bits;
+mod by_name;
 pub mod commands;
 pub mod databases;
 mod functions;
 pub(crate) mod geo;
+mod grammar;
 mod hashes;
 pub mod key_uses;
 mod keys;
@@ -39,16 +43,19 @@ mod spec;
 mod streams;
 mod strings;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use bytes::Bytes;
-use segue_core::{Grade, Limits, Loss, LossPolicy};
+use segue_core::{FaultKind, Grade, Limits, Loss, LossPolicy};
 
 use crate::{
     modules::Support,
     releases::{Pair, Since},
     resp::Command,
 };
+use by_name::ByName;
+use grammar::Deviation;
+pub(crate) use grammar::{Grammar, InPlace};
 use key_uses::{KeyUse, Use};
 pub(crate) use keys::{PAYLOAD_AT as RESTORE_PAYLOAD_AT, is_restore};
 use master_scripts::JudgedScripts;
@@ -98,7 +105,27 @@ pub struct Rewritten {
     is_unexecuted: bool,
 }
 
+/// The commands without which the replica would misread those that follow, each with its number of arguments.
+const FRAMING: [(&str, usize); 3] = [("MULTI", 1), ("EXEC", 1), ("SELECT", 2)];
+
+/// Returns whether a command is `MULTI`, `EXEC` or `SELECT` with its usual number of arguments. `name` is its original name in uppercase.
+pub(crate) fn is_usual_framing(name: &[u8], argc: usize) -> bool {
+    FRAMING.iter().any(|(framing, usual)| argc == *usual && name == framing.as_bytes())
+}
+
 impl Rewritten {
+    /// Drops a command of an unknown form. Of `MULTI`, `EXEC` and `SELECT`, only the unknown arguments are dropped.
+    fn of_unknown_form(command: &Command, deviation: Deviation) -> Self {
+        let mut lost = Self::default();
+        lost.lose("unknown-form", command, &deviation.describe(command));
+        let framing = FRAMING.iter().find(|(name, _)| is_word(command, 0, name));
+        if let Some(usual) = framing.and_then(|(_, argc)| command.get(..*argc)) {
+            lost.commands.push(usual.to_vec());
+            lost.is_unexecuted = false;
+        }
+        lost
+    }
+
     /// Drops a whole command, recording `kind` as both the loss kind and the rule name.
     fn lose(&mut self, kind: &'static str, command: &Command, why: &str) {
         let name = command.first().map(|name| name.escape_ascii().to_string()).unwrap_or_default();
@@ -176,13 +203,28 @@ pub enum Handling {
     Collect,
 }
 
+/// Why a command passes through unchanged, or that it must be collected.
+#[derive(Clone, Copy)]
+pub(crate) enum Passage {
+    /// Every command with this name and number of arguments passes.
+    ByCount,
+    /// The command has this grammar, and the input has all of its bytes.
+    Checked {
+        grammar: Grammar,
+        bytes: usize,
+    },
+    /// This command passes, but another one with the same number of arguments might not.
+    Single,
+    Collect,
+}
+
 /// The command rewrite rules for a pair of releases, along with the per-link state that they need.
 pub struct Rules {
     pair: Pair,
     policy: LossPolicy,
     judged_scripts: JudgedScripts,
     missing_keys: MissingKeys,
-    by_command: HashMap<&'static [u8], Entry>,
+    by_command: ByName<Entry>,
     /// Names of the rules that an operator has switched off.
     switched_off: Vec<String>,
 }
@@ -194,34 +236,38 @@ struct Entry {
     options: Vec<&'static Options>,
     /// Commands with fewer arguments than this never need rewriting.
     arguments_min: u64,
+    /// `None` if the replica's release descends from the master's, and so accepts even forms that the tables lack.
+    grammar: Option<Grammar>,
+}
+
+impl Entry {
+    fn new(spec: &'static Spec, pair: &Pair, policy: LossPolicy) -> Self {
+        let matters =
+            |rule: &&Rule| rule.is_for(pair) && (policy == LossPolicy::Degrade || !rule.degraded_only);
+        let rules: Vec<_> = spec.rules.iter().filter(matters).collect();
+        let knows_all = |options: &&Options| options.words.iter().all(|word| word.since.has(pair.to));
+        let options: Vec<_> = spec.options.iter().filter(|options| !knows_all(options)).collect();
+        let shortest = rules.iter().map(|rule| rule.arguments_min);
+        let shortest = shortest.chain(options.iter().map(|options| options.arguments_min())).min();
+        // Masters that send no scripts of clients can send those of another sidecar.
+        let arguments_min = if SCRIPTS.contains(&spec.name) { 2 } else { shortest.unwrap_or(u64::MAX) };
+        let accepts_unlisted = !pair.sends_unlisted && pair.to.descends_from(pair.from);
+        let grammar = (!accepts_unlisted).then(|| Grammar::of(spec));
+        Self { understood: spec.since.has(pair.to), rules, options, arguments_min, grammar }
+    }
+
+    /// Returns whether no rule applies to a command with this number of arguments.
+    const fn is_plain(&self, argc: u64) -> bool {
+        self.understood && argc < self.arguments_min
+    }
 }
 
 /// Maximum number of rules applied in succession to one command. A longer chain indicates a loop in the table.
 const REWRITE_DEPTH_MAX: usize = 6;
-/// Size of the stack buffer used to uppercase a command name for lookup.
-const NAME_BYTES_MAX: usize = 32;
 
 impl Rules {
     pub fn new(pair: Pair, policy: LossPolicy) -> Self {
-        let matters =
-            |rule: &&Rule| rule.is_for(&pair) && (policy == LossPolicy::Degrade || !rule.degraded_only);
-        let mut by_command = HashMap::new();
-        for spec in commands::all() {
-            let rules: Vec<_> = spec.rules.iter().filter(matters).collect();
-            let knows_all = |options: &&Options| {
-                !pair.sends_unlisted && options.words.iter().all(|word| word.since.has(pair.to))
-            };
-            let options: Vec<_> = spec.options.iter().filter(|options| !knows_all(options)).collect();
-            let shortest = rules.iter().map(|rule| rule.arguments_min);
-            let shortest = shortest.chain(options.iter().map(|options| options.arguments_min())).min();
-            let understood = spec.since.has(pair.to);
-            let arguments_min = shortest.unwrap_or(u64::MAX);
-            by_command.insert(spec.name.as_bytes(), Entry { understood, rules, options, arguments_min });
-        }
-        // Masters that send no scripts of clients can send those of another sidecar.
-        for name in SCRIPTS {
-            by_command.entry(name.as_bytes()).and_modify(|entry| entry.arguments_min = 2);
-        }
+        let by_command = commands::all().map(|spec| (spec.name, Entry::new(spec, &pair, policy))).collect();
         let judged_scripts = JudgedScripts::default();
         let missing_keys = MissingKeys::default();
         Self { pair, policy, judged_scripts, missing_keys, by_command, switched_off: Vec::new() }
@@ -237,14 +283,46 @@ impl Rules {
     }
 
     pub fn handling(&self, name: &[u8], argc: u64) -> Handling {
-        match self.entry(name) {
-            _ if !arguments::accepts(self.pair.to, argc) => Handling::Collect,
-            Some(entry) if entry.understood && argc < entry.arguments_min => Handling::Pass,
-            None if self.pair.rdb.configuration.modules.of_command(name) == Support::Understood => {
-                Handling::Pass
-            }
+        // Without the command's bytes, only its name and count can let it pass.
+        match self.passage(name, argc, &[], &Limits::default()) {
+            Some(Passage::ByCount) => Handling::Pass,
             _ => Handling::Collect,
         }
+    }
+
+    /// Decides whether the command at the front of `input` can pass unchanged. Returns `None` if that takes more input.
+    pub(crate) fn passage(&self, name: &[u8], argc: u64, input: &[u8], limits: &Limits) -> Option<Passage> {
+        let grammar = match self.entry(name) {
+            _ if !arguments::accepts(self.pair.to, argc) => return Some(Passage::Collect),
+            Some(entry) if entry.is_plain(argc) => entry.grammar,
+            None if self.pair.rdb.configuration.modules.of_command(name) == Support::Understood => None,
+            _ => return Some(Passage::Collect),
+        };
+        let Some(grammar) = grammar.filter(|grammar| !grammar.covers(argc)) else {
+            return Some(Passage::ByCount);
+        };
+        match grammar.check_in_place(input, limits.held_bytes_max) {
+            InPlace::Incomplete => None,
+            InPlace::Known { bytes } => Some(Passage::Checked { grammar, bytes }),
+            // Collecting would limit the command's size, which only a release that is newer than the tables justifies.
+            InPlace::TooLarge if grammar.allows(argc) && !self.pair.sends_unlisted => Some(Passage::Single),
+            InPlace::TooLarge | InPlace::Unknown => Some(Passage::Collect),
+        }
+    }
+
+    /// Changes the passage to `Collect` if the command may depend on a key that the replica lacks. Returns `None` if that takes more input.
+    pub(crate) fn unless_key_is_missing(
+        &self,
+        passage: Option<Passage>,
+        name: &[u8],
+        input: &[u8],
+        limits: &Limits,
+    ) -> Result<Option<Passage>, FaultKind> {
+        if self.missing_keys.is_empty() || matches!(passage, None | Some(Passage::Collect)) {
+            return Ok(passage);
+        }
+        let has_its_keys = self.missing_keys.passes(name, input, limits.held_bytes_max)?;
+        Ok(has_its_keys.and_then(|has| if has { passage } else { Some(Passage::Collect) }))
     }
 
     /// Returns whether a command's rewrite depends on whether earlier content was dropped.
@@ -279,6 +357,10 @@ impl Rules {
 
     /// Rewrites a command without taking previously dropped keys into account.
     fn rewrite_alone(&mut self, command: Command, limits: &Limits) -> Rewritten {
+        let grammar = command.first().and_then(|name| self.entry(name)?.grammar);
+        if let Some(deviation) = grammar.and_then(|grammar| grammar.check(&command).err()) {
+            return Rewritten::of_unknown_form(&command, deviation);
+        }
         match self.script_problem(&command) {
             Some(why) => {
                 let mut lost = Rewritten::default();
@@ -357,15 +439,8 @@ impl Rules {
             .find(|rule| command.len() as u64 >= rule.arguments_min && (rule.matches)(&command, &self.pair))
         else {
             let unknown = entry.options.iter().find_map(|options| options.unknown(&command, self.pair.to));
-            match unknown.and_then(|at| command.get(at)) {
-                Some(word) => {
-                    let word = word.escape_ascii().to_string();
-                    done.lose(
-                        "unknown-form",
-                        &command,
-                        &format!("has the option {word}, which the replica does not know"),
-                    );
-                }
+            match unknown {
+                Some(at) => done.lose("unknown-form", &command, &Deviation::Option(at).describe(&command)),
                 None if entry.understood => done.commands.push(command),
                 None => done.lose("unknown-form", &command, "has no older form"),
             }
@@ -410,17 +485,8 @@ impl Rules {
     }
 
     fn entry(&self, name: &[u8]) -> Option<&Entry> {
-        by_name(&self.by_command, name)
+        self.by_command.get(name)
     }
-}
-
-/// Looks up a name, ignoring case, in a map with uppercase keys.
-fn by_name<'a, T>(map: &'a HashMap<&[u8], T>, name: &[u8]) -> Option<&'a T> {
-    let mut upper = [0; NAME_BYTES_MAX];
-    let upper = upper.get_mut(..name.len())?;
-    upper.copy_from_slice(name);
-    upper.make_ascii_uppercase();
-    map.get(&*upper)
 }
 
 // === helpers for all families ===
@@ -433,8 +499,8 @@ fn word(command: &Command, at: usize) -> Vec<u8> {
     command.get(at).map(|argument| argument.to_ascii_uppercase()).unwrap_or_default()
 }
 
-fn is_word(command: &Command, at: usize, expected: &str) -> bool {
-    command.get(at).is_some_and(|argument| argument.eq_ignore_ascii_case(expected.as_bytes()))
+fn is_word(command: &[impl AsRef<[u8]>], at: usize, expected: &str) -> bool {
+    command.get(at).is_some_and(|argument| argument.as_ref().eq_ignore_ascii_case(expected.as_bytes()))
 }
 
 /// Returns the index of the first argument at or after `from` that equals `expected`, ignoring case.

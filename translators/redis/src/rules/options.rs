@@ -3,7 +3,7 @@
 //! An option that the replica doesn't support must never reach it, because the replica would silently skip the whole command.
 //! Source: the servers' `COMMAND DOCS`. `tests/matrix/documents.rs` checks the tables against it.
 
-use super::{commands, is_word};
+use super::{commands, grammar::Deviation, is_word};
 use crate::{
     releases::{Since, StoreVersion},
     resp::{Command, integer},
@@ -17,6 +17,7 @@ pub use crate::legacy::options::*;
 pub struct Options {
     start: Start,
     end: End,
+    list: Option<List>,
     pub words: &'static [CommandOption],
 }
 
@@ -41,8 +42,8 @@ pub(super) enum Start {
     AfterPairs(usize),
     /// The options start after a run of numbers or stream IDs. Holds the argument index at which that run begins.
     AfterNumbers(usize),
-    /// The options have no fixed position, because it depends on other arguments. They are listed in the table but never parsed.
-    Somewhere,
+    /// The options start after `[REDUCE n] FP32 blob|VALUES n value … element`. Holds the argument index at which that begins.
+    AfterVector(usize),
 }
 
 /// Where a group of options ends in a command.
@@ -59,6 +60,20 @@ pub(super) enum End {
     BeforeLast,
 }
 
+/// The list that follows a group of options.
+#[derive(Clone, Copy)]
+pub(super) enum List {
+    /// Items up to the end of the command, each of which begins with a number or a stream ID. Holds the number of arguments per item.
+    Numbered(usize),
+    /// A stream ID, and then fields and values up to the end of the command.
+    Entry,
+    /// The keyword that ends the options, some keys, and a stream ID for each.
+    Streams,
+    /// The keyword that ends the options, an item count and the items, after which the options may continue. Holds the number of
+    /// arguments per item.
+    Counted(usize),
+}
+
 /// The arguments that follow an option's keyword.
 enum Takes {
     Count(usize),
@@ -72,7 +87,12 @@ enum Takes {
 }
 
 pub(super) const fn between(start: Start, end: End, words: &'static [CommandOption]) -> Options {
-    Options { start, end, words }
+    Options { start, end, list: None, words }
+}
+
+/// Describes a command that has no options, and only numbers or stream IDs from this argument index on.
+pub(super) const fn numbers_from(at: usize) -> Options {
+    between(Start::At(at), End::Number, &[]).then(List::Numbered(1))
 }
 
 pub(super) const fn option(text: &'static str, since: Since) -> CommandOption {
@@ -97,14 +117,15 @@ impl CommandOption {
     }
 
     /// If this option appears at index `at`, returns how many arguments it spans, including its keyword.
-    fn length(&self, of: &Command, at: usize) -> Option<usize> {
-        let mut words = 0;
-        for text in self.text.split(' ') {
-            if !is_word(of, at + words, text) {
-                return None;
-            }
-            words += 1;
-        }
+    fn length(&self, of: &[impl AsRef<[u8]>], at: usize) -> Option<usize> {
+        let argument = of.get(at)?.as_ref();
+        let (first, rest) = self.text.as_bytes().split_at_checked(argument.len())?;
+        let words = match rest {
+            _ if !first.eq_ignore_ascii_case(argument) => return None,
+            [] => 1,
+            [b' ', second @ ..] if of.get(at + 1)?.as_ref().eq_ignore_ascii_case(second) => 2,
+            _ => return None,
+        };
         let next = at + words;
         let arguments = match self.takes {
             Takes::Count(count) => count,
@@ -142,6 +163,14 @@ impl Place {
 }
 
 impl Options {
+    pub(super) const fn then(self, list: List) -> Self {
+        Self { list: Some(list), ..self }
+    }
+
+    pub(super) const fn end_is_number(&self) -> bool {
+        matches!(self.end, End::Number)
+    }
+
     /// Returns the minimum number of arguments that a command needs in order to contain any of these options.
     pub fn arguments_min(&self) -> u64 {
         let start = match self.start {
@@ -149,8 +178,8 @@ impl Options {
             | Start::Of(_, at)
             | Start::AfterKeys(at)
             | Start::AfterPairs(at)
-            | Start::AfterNumbers(at) => at,
-            Start::Somewhere => return u64::MAX,
+            | Start::AfterNumbers(at)
+            | Start::AfterVector(at) => at,
         };
         start as u64 + 1
     }
@@ -192,10 +221,49 @@ impl Options {
             .find_map(|(place, word)| (!word.is_some_and(|word| word.since.has(to))).then_some(place.at))
     }
 
+    /// Checks that the options are listed and complete, and that the list after them has its form.
+    pub(super) fn check(&self, of: &[impl AsRef<[u8]>]) -> Result<(), Deviation> {
+        let Some(start) = self.start_in(of) else { return Ok(()) };
+        let list_at = self.skip_listed(of, start)?;
+        let list = of.get(list_at..).unwrap_or_default();
+        let has_its_form = match self.list {
+            None => true,
+            Some(List::Numbered(size)) => list.chunks(size).all(|item| {
+                item.len() == size && item.first().is_some_and(|first| is_number(first.as_ref()))
+            }),
+            Some(List::Entry) => list.len() % 2 == 1,
+            Some(List::Streams) => {
+                let mut ids = list.iter().skip(list.len() / 2 + 1);
+                list.len() % 2 == 1 && ids.all(|id| is_number(id.as_ref()))
+            }
+            Some(List::Counted(size)) => {
+                let items = count_at(list, 1).ok_or(Deviation::Arguments)?.saturating_mul(size);
+                self.skip_listed(of, items.saturating_add(list_at + 2))? == of.len()
+            }
+        };
+        if has_its_form { Ok(()) } else { Err(Deviation::Arguments) }
+    }
+
+    /// Returns the index just past the options that begin at `start`.
+    fn skip_listed(&self, of: &[impl AsRef<[u8]>], start: usize) -> Result<usize, Deviation> {
+        self.walk_from(of, Some(start)).try_fold(start, |_, (place, word)| match word {
+            None => Err(Deviation::Option(place.at)),
+            Some(_) if place.value_at() >= of.len() => Err(Deviation::Arguments),
+            Some(_) => Ok(place.value_at() + 1),
+        })
+    }
+
     /// Iterates over the options in a command along with their positions. An unrecognized keyword is yielded as `None` and ends
     /// the iteration.
     fn walk<'a>(&'a self, of: &'a Command) -> impl Iterator<Item = (Place, Option<&'a CommandOption>)> + 'a {
-        let mut at = self.start_in(of);
+        self.walk_from(of, self.start_in(of))
+    }
+
+    fn walk_from<'a>(
+        &'a self,
+        of: &'a [impl AsRef<[u8]>],
+        mut at: Option<usize>,
+    ) -> impl Iterator<Item = (Place, Option<&'a CommandOption>)> + 'a {
         std::iter::from_fn(move || {
             let here = at.filter(|here| !self.ends(of, *here))?;
             let found = self.words.iter().find_map(|word| Some((word, word.length(of, here)?)));
@@ -208,29 +276,40 @@ impl Options {
         })
     }
 
-    fn start_in(&self, of: &Command) -> Option<usize> {
+    fn start_in(&self, of: &[impl AsRef<[u8]>]) -> Option<usize> {
         match self.start {
             Start::At(at) => Some(at),
             Start::Of(subcommand, at) => is_word(of, 1, subcommand).then_some(at),
             Start::AfterKeys(counted) => count_at(of, counted)?.checked_add(counted + 1),
             Start::AfterPairs(counted) => count_at(of, counted)?.checked_mul(2)?.checked_add(counted + 1),
             Start::AfterNumbers(first) => {
-                let numbers = of.iter().skip(first).take_while(|argument| is_number(argument)).count();
+                let numbers =
+                    of.iter().skip(first).take_while(|argument| is_number(argument.as_ref())).count();
                 first.checked_add(numbers)
             }
-            Start::Somewhere => None,
+            Start::AfterVector(first) => after_vector(of, first),
         }
     }
 
-    fn ends(&self, of: &Command, at: usize) -> bool {
+    fn ends(&self, of: &[impl AsRef<[u8]>], at: usize) -> bool {
         let Some(argument) = of.get(at) else { return true };
         match self.end {
             End::Last | End::One => false,
             End::At(word) => is_word(of, at, word),
-            End::Number => is_number(argument),
+            End::Number => is_number(argument.as_ref()),
             End::BeforeLast => at + 1 == of.len(),
         }
     }
+}
+
+/// Returns the index just past a vector and its element. For an unknown format, returns the index of its keyword, which is then
+/// reported like an unknown option.
+fn after_vector(of: &[impl AsRef<[u8]>], first: usize) -> Option<usize> {
+    let format = if is_word(of, first, "REDUCE") { first + 2 } else { first };
+    if is_word(of, format, "VALUES") {
+        return count_at(of, format + 1)?.checked_add(format + 3);
+    }
+    Some(if is_word(of, format, "FP32") { format + 3 } else { format })
 }
 
 /// Returns whether an argument is `*`, an ID or a score rather than an option. Options start with a letter, and `inf` is matched
@@ -242,8 +321,8 @@ fn is_number(argument: &[u8]) -> bool {
         || unsigned.eq_ignore_ascii_case(b"infinity")
 }
 
-fn count_at(of: &Command, at: usize) -> Option<usize> {
-    usize::try_from(integer(of.get(at)?)?).ok()
+fn count_at(of: &[impl AsRef<[u8]>], at: usize) -> Option<usize> {
+    usize::try_from(integer(of.get(at)?.as_ref())?).ok()
 }
 
 #[cfg(test)]

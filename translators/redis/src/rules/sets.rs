@@ -3,13 +3,15 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command,
+    Rewriting,
+    arity::{at_least, exactly},
+    command,
     key_uses::{
         Keys,
         Use::{Change, Read, Replace},
     },
     nothing,
-    options::{self, End, Start, between, option},
+    options::{self, End, Start, between, numbers_from, option},
     rule::rule,
     spec::{FIRST, Spec, spec},
 };
@@ -20,14 +22,14 @@ use crate::{
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("SADD", FIRST).elements(|_| 2, 1),
-    spec("SDIFFSTORE", FIRST).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
-    spec("SINTERSTORE", FIRST).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
-    spec("SMOVE", FIRST).keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))]),
-    spec("SPOP", FIRST),
-    spec("SREM", FIRST).elements(|_| 2, 1).sent_for(&["SEXPIRE", "SEXPIREAT", "SPEXPIRE"]),
-    spec("SUNIONSTORE", FIRST).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
-    spec("SADDEX", redis(8, 12))
+    spec("SADD", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("SDIFFSTORE", FIRST, at_least(3)).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
+    spec("SINTERSTORE", FIRST, at_least(3)).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
+    spec("SMOVE", FIRST, exactly(4)).keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))]),
+    spec("SPOP", FIRST, at_least(2).at_most(3)).options(&[numbers_from(2)]),
+    spec("SREM", FIRST, at_least(3)).elements(|_| 2, 1).sent_for(&["SEXPIRE", "SEXPIREAT", "SPEXPIRE"]),
+    spec("SUNIONSTORE", FIRST, at_least(3)).keys(&[(Replace, Keys::At(1)), (Read, Keys::From(2, 1))]),
+    spec("SADDEX", redis(8, 12), at_least(5))
         .options(&[between(Start::At(2), End::Last, &[
             option("MNX", redis(8, 12)), option("MXX", redis(8, 12)), option("KEEPTTL", redis(8, 12)),
             option("EX", redis(8, 12)).takes(1), option("PX", redis(8, 12)).takes(1), option("EXAT", redis(8, 12)).takes(1),
@@ -38,7 +40,7 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(5).when(has_members)
                 .replaced_by("SADD; SPEXPIREAT", saddex),
         ]),
-    spec("SPEXPIREAT", redis(8, 12))
+    spec("SPEXPIREAT", redis(8, 12), at_least(6))
         .sent_for(&["SEXPIRE", "SEXPIREAT", "SPEXPIRE"])
         .options(&[between(Start::At(3), End::Last, &[
             option("NX", redis(8, 12)), option("XX", redis(8, 12)), option("GT", redis(8, 12)), option("LT", redis(8, 12)),
@@ -49,7 +51,7 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("nothing; the master still sends SREM when the members expire", spexpireat)
                 .losing(&["set-member-ttl"]),
         ]),
-    spec("SPERSIST", redis(8, 12))
+    spec("SPERSIST", redis(8, 12), at_least(5))
         .options(&[between(Start::At(2), End::Last, &[option("MEMBERS", redis(8, 12)).counted(1)])])
         .rules(&[
             rule("spersist", "SPERSIST key MEMBERS n member …", redis(8, 12)).arguments(5)

@@ -3,13 +3,15 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, eval, find_word, is_word,
+    Rewriting,
+    arity::{at_least, exactly},
+    eval, find_word, is_word,
     key_uses::{
         Keys,
         Use::{Change, Read, Replace},
     },
     numbers::{HEX_RANGES_REFUSED, HEX_REFUSED, hexadecimal},
-    options::{self, End, Options, Start, between, option},
+    options::{self, End, List, Options, Start, between, numbers_from, option},
     rule::rule,
     scripts,
     sets::{has_members, members},
@@ -26,12 +28,12 @@ use crate::{
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("ZPOPMAX", FIRST).sent_for(&["BZMPOP", "BZPOPMAX", "ZMPOP"]),
-    spec("ZPOPMIN", FIRST).sent_for(&["BZMPOP", "BZPOPMIN", "ZMPOP"]),
-    spec("ZREM", FIRST).elements(|_| 2, 1),
-    spec("ZREMRANGEBYLEX", FIRST),
-    spec("ZREMRANGEBYRANK", FIRST),
-    spec("ZMOVE", redis(8, 12))
+    spec("ZPOPMAX", FIRST, at_least(2).at_most(3)).options(&[numbers_from(2)]).sent_for(&["BZMPOP", "BZPOPMAX", "ZMPOP"]),
+    spec("ZPOPMIN", FIRST, at_least(2).at_most(3)).options(&[numbers_from(2)]).sent_for(&["BZMPOP", "BZPOPMIN", "ZMPOP"]),
+    spec("ZREM", FIRST, at_least(3)).elements(|_| 2, 1),
+    spec("ZREMRANGEBYLEX", FIRST, exactly(4)),
+    spec("ZREMRANGEBYRANK", FIRST, exactly(4)),
+    spec("ZMOVE", redis(8, 12), at_least(4))
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .sent_for(&["BZMOVE"])
         .options(&[between(Start::At(3), End::Last, &[
@@ -43,7 +45,7 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(4).when(selects)
                 .replaced_by("a script: the range of the source, ZADD, ZREM", zmove),
         ]),
-    spec("ZMOVEMEMBER", redis(8, 12))
+    spec("ZMOVEMEMBER", redis(8, 12), at_least(6))
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .options(&[between(Start::At(3), End::Last, &[
             option("NX", redis(8, 12)), option("XX", redis(8, 12)), option("MEMBERS", redis(8, 12)).counted(1),
@@ -53,25 +55,25 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(6).when(has_members)
                 .replaced_by("a script: ZSCORE, ZADD, ZREM for each member", zmovemember),
         ]),
-    spec("ZADD", FIRST)
+    spec("ZADD", FIRST, at_least(4))
         .elements(first_pair_at, 2)
         .floats(score_places)
         .options(&[between(Start::At(2), End::Number, &[
             option("NX", FIRST), option("XX", FIRST), option("CH", FIRST), option("INCR", FIRST),
             option("GT", common(6, 2)), option("LT", common(6, 2)),
-        ])])
+        ]).then(List::Numbered(2))])
         .rules(&[
             hexadecimal("ZADD key 0x10 member …", HEX_REFUSED, 4),
             rule("zadd-gt-lt", "ZADD key [XX] GT|LT [CH] [INCR] score member …", common(6, 2))
                 .arguments(5).when(has_gt_lt)
                 .replaced_by("a script that compares each score", zadd_gt_lt),
         ]),
-    spec("ZINCRBY", FIRST)
+    spec("ZINCRBY", FIRST, exactly(4))
         .floats(|_| vec![2])
         .rules(&[
             hexadecimal("ZINCRBY key 0x10 member", HEX_REFUSED, 4),
         ]),
-    spec("ZUNIONSTORE", FIRST)
+    spec("ZUNIONSTORE", FIRST, at_least(4))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::Counted(2, 1))])
         .floats(weight_places)
         .options(&[AGGREGATE_OPTIONS])
@@ -81,7 +83,7 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(6).when(counts)
                 .replaced_by("a script that adds up the weights of the keys with each member", aggregate_count),
         ]),
-    spec("ZINTERSTORE", FIRST)
+    spec("ZINTERSTORE", FIRST, at_least(4))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::Counted(2, 1))])
         .floats(weight_places)
         .options(&[AGGREGATE_OPTIONS])
@@ -91,12 +93,12 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(6).when(counts)
                 .replaced_by("a script that adds up the weights of the keys with each member", aggregate_count),
         ]),
-    spec("ZREMRANGEBYSCORE", FIRST)
+    spec("ZREMRANGEBYSCORE", FIRST, exactly(4))
         .floats(|_| vec![2, 3])
         .rules(&[
             hexadecimal("ZREMRANGEBYSCORE key 0x10 0x20", HEX_RANGES_REFUSED, 4),
         ]),
-    spec("ZRANGESTORE", common(6, 2))
+    spec("ZRANGESTORE", common(6, 2), at_least(5))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::At(2))])
         .floats(range_places)
         .options(&[between(Start::At(5), End::Last, &[
@@ -109,8 +111,9 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(5)
                 .replaced_by("a script: the older range command, ZADD", zrangestore),
         ]),
-    spec("ZDIFFSTORE", common(6, 2))
+    spec("ZDIFFSTORE", common(6, 2), at_least(4))
         .keys(&[(Replace, Keys::At(1)), (Read, Keys::Counted(2, 1))])
+        .options(&[between(Start::AfterKeys(2), End::Last, &[])])
         .rules(&[
             rule("zdiffstore", "ZDIFFSTORE destination n key …", common(6, 2)).arguments(4).when(has_source_keys)
                 .replaced_by("a script: ZUNIONSTORE of the first, ZREM of the others' members", zdiffstore),

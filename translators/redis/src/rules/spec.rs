@@ -3,6 +3,7 @@
 use super::{
     Rule,
     arguments::Elements,
+    arity::Arity,
     key_uses::{CHANGES_FIRST, Keys, Use},
     options::Options,
 };
@@ -28,6 +29,7 @@ pub struct Spec {
     pub sent_for: &'static [&'static str],
     /// Options that clients may use but that masters never replicate.
     pub unsent_options: &'static [&'static str],
+    pub(super) arity: Arity,
     pub(super) keys: &'static [(Use, Keys)],
     /// The trailing elements that can be spread over several commands, if the command can be split.
     pub(super) elements: Option<Elements>,
@@ -38,7 +40,7 @@ pub struct Spec {
 }
 
 /// Creates the spec for a command that modifies the key in its first argument. Customize it with the builder methods of [`Spec`].
-pub const fn spec(name: &'static str, since: Since) -> Spec {
+pub const fn spec(name: &'static str, since: Since, arity: Arity) -> Spec {
     Spec {
         name,
         since,
@@ -46,6 +48,7 @@ pub const fn spec(name: &'static str, since: Since) -> Spec {
         rules: &[],
         sent_for: &[],
         unsent_options: &[],
+        arity,
         keys: CHANGES_FIRST,
         elements: None,
         floats: |_| Vec::new(),

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, eval, find_word, is_word,
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval, find_word, is_word,
     key_uses::{Keys, Use::Change},
-    options::{End, Options, Place, Start, between, option},
+    options::{End, List, Options, Place, Start, between, numbers_from, option},
     rule::rule,
     scripts,
     spec::{FIRST, Spec, spec},
@@ -28,13 +30,16 @@ const XNACK: Since = redis(8, 8);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("XACK", FIRST).elements(|_| 3, 1),
-    spec("XDEL", FIRST).elements(|_| 2, 1),
-    spec("XREADGROUP", FIRST)
+    spec("XACK", FIRST, at_least(4)).elements(|_| 3, 1).options(&[numbers_from(3)]),
+    spec("XDEL", FIRST, at_least(3)).elements(|_| 2, 1).options(&[numbers_from(2)]),
+    spec("XREADGROUP", FIRST, at_least(7))
         .keys(&[(Change, Keys::Streams)])
+        .options(&[between(Start::At(1), End::At("STREAMS"), &[
+            option("GROUP", FIRST).takes(2), option("COUNT", FIRST).takes(1), option("BLOCK", FIRST).takes(1), option("NOACK", FIRST),
+        ]).then(List::Streams)])
         // Masters send XCLAIM and XGROUP instead.
         .unsent_options(&["GROUP", "COUNT", "MAXCOUNT", "MAXSIZE", "BLOCK", "CLAIM", "NOACK", "STREAMS"]),
-    spec("XADD", FIRST)
+    spec("XADD", FIRST, at_least(5))
         .options(&[XADD_OPTIONS])
         .rules(&[
             rule("xadd-idempotent", "XADD key … IDMP producer id|IDMPAUTO producer …", redis(8, 6))
@@ -52,7 +57,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("xadd-minid", "XADD key MINID [=] id …", common(6, 2)).arguments(7).when(has_minid)
                 .replaced_by("XADD without the option; XTRIM MINID", xadd_minid),
         ]),
-    spec("XTRIM", FIRST)
+    spec("XTRIM", FIRST, at_least(4))
         .options(&[XTRIM_OPTIONS])
         .rules(&[
             rule("xtrim-references", "XTRIM key MAXLEN|MINID n KEEPREF|DELREF|ACKED", TRIM_REFERENCES)
@@ -64,23 +69,23 @@ pub const COMMANDS: &[Spec] = &[
             rule("xtrim-minid", "XTRIM key MINID [=] id", common(6, 2)).arguments(4).when(has_minid)
                 .replaced_by("a script: count the entries before the ID, XTRIM MAXLEN", xtrim_minid),
         ]),
-    spec("XDELEX", XDELEX)
+    spec("XDELEX", XDELEX, at_least(5))
         .options(&[between(Start::At(2), End::At("IDS"), &[
             option("KEEPREF", XDELEX), option("DELREF", XDELEX), option("ACKED", XDELEX),
-        ])])
+        ]).then(List::Counted(1))])
         .rules(&[
             rule("xdelex", "XDELEX key [KEEPREF|DELREF|ACKED] IDS n id …", XDELEX).arguments(5).when(has_ids)
                 .replaced_by("XDEL; for DELREF and ACKED, a script: XACK in every group, XDEL", xdelex),
         ]),
-    spec("XACKDEL", XDELEX)
+    spec("XACKDEL", XDELEX, at_least(6))
         .options(&[between(Start::At(3), End::At("IDS"), &[
             option("KEEPREF", XDELEX), option("DELREF", XDELEX), option("ACKED", XDELEX),
-        ])])
+        ]).then(List::Counted(1))])
         .rules(&[
             rule("xackdel", "XACKDEL key group [KEEPREF|DELREF|ACKED] IDS n id …", XDELEX).arguments(6).when(has_ids)
                 .replaced_by("a script: XDEL of the entries that XACK found pending", xackdel),
         ]),
-    spec("XCFGSET", redis(8, 6))
+    spec("XCFGSET", redis(8, 6), at_least(2))
         .options(&[between(Start::At(2), End::Last, &[
             option("IDMP-DURATION", redis(8, 6)).takes(1), option("IDMP-MAXSIZE", redis(8, 6)).takes(1),
         ])])
@@ -88,12 +93,12 @@ pub const COMMANDS: &[Spec] = &[
             rule("xcfgset", "XCFGSET key IDMP-DURATION s IDMP-MAXSIZE n", redis(8, 6)).arguments(3)
                 .replaced_by("nothing", forget_idempotency).losing(&["stream-idempotence"]),
         ]),
-    spec("XIDMPRECORD", redis_patch(8, 6, 2))
+    spec("XIDMPRECORD", redis_patch(8, 6, 2), exactly(5))
         .rules(&[
             rule("xidmprecord", "XIDMPRECORD key producer id entry", redis_patch(8, 6, 2)).arguments(3)
                 .replaced_by("nothing", forget_idempotency).losing(&["stream-idempotence"]),
         ]),
-    spec("XNACK", XNACK)
+    spec("XNACK", XNACK, at_least(7))
         .options(&[between(Start::At(3), End::Last, &[
             option("SILENT", XNACK), option("FAIL", XNACK), option("FATAL", XNACK), option("IDS", XNACK).counted(1),
             option("RETRYCOUNT", XNACK).takes(1), option("FORCE", XNACK),
@@ -102,13 +107,14 @@ pub const COMMANDS: &[Spec] = &[
             rule("xnack", "XNACK key group SILENT|FAIL|FATAL IDS n id …", XNACK).arguments(6)
                 .replaced_by("nothing; the entries stay with their consumer", xnack).losing(&["stream-nacked"]),
         ]),
-    spec("XGROUP", FIRST)
+    spec("XGROUP", FIRST, at_least(4))
         .keys(&[(Change, Keys::At(2))])
         .options(&[
             between(Start::At(1), End::One, &[
                 option("CREATE", FIRST), option("SETID", FIRST), option("DESTROY", FIRST), option("DELCONSUMER", FIRST),
                 option("CREATECONSUMER", common(6, 2)),
             ]),
+            between(Start::Of("DESTROY", 4), End::Last, &[]),
             between(Start::At(5), End::Last, &[option("MKSTREAM", FIRST), option("ENTRIESREAD", common(7, 0)).takes(1)]),
         ])
         .rules(&[
@@ -119,7 +125,7 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(7).when(has_entriesread)
                 .replaced_by("XGROUP without the option", drop_entriesread).losing(&["stream-counters"]),
         ]),
-    spec("XSETID", FIRST)
+    spec("XSETID", FIRST, at_least(3))
         .options(&[between(Start::At(3), End::Last, &[
             option("ENTRIESADDED", common(7, 0)).takes(1), option("MAXDELETEDID", common(7, 0)).takes(1),
         ])])
@@ -127,7 +133,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("xsetid-counters", "XSETID key id ENTRIESADDED n MAXDELETEDID id", common(7, 0)).arguments(4)
                 .replaced_by("XSETID key id", drop_setid_counters).losing(&["stream-counters"]),
         ]),
-    spec("XCLAIM", FIRST)
+    spec("XCLAIM", FIRST, at_least(6))
         .sent_for(&["XAUTOCLAIM"])
         .options(&[between(Start::AfterNumbers(5), End::Last, &[
             option("IDLE", FIRST).takes(1), option("TIME", FIRST).takes(1), option("RETRYCOUNT", FIRST).takes(1),
@@ -146,7 +152,7 @@ const XADD_OPTIONS: Options = between(Start::At(2), End::Number, &[
     option("NOMKSTREAM", common(6, 2)),
     option("KEEPREF", TRIM_REFERENCES), option("DELREF", TRIM_REFERENCES), option("ACKED", TRIM_REFERENCES),
     option("IDMPAUTO", redis(8, 6)).takes(1), option("IDMP", redis(8, 6)).takes(2),
-]);
+]).then(List::Entry);
 
 #[rustfmt::skip]
 const XTRIM_OPTIONS: Options = between(Start::At(2), End::Last, &[
@@ -228,14 +234,16 @@ fn has_ids(of: &Command, _: &Pair) -> bool {
     ids(of).is_some()
 }
 
-/// Parses `[KEEPREF|DELREF|ACKED] IDS n id …`, returning the reference option (`KEEPREF` by default) and the IDs.
+/// Parses `[KEEPREF|DELREF|ACKED] IDS n id …`, returning the reference option (`KEEPREF` by default) and the IDs. The option
+/// can also follow the IDs.
 fn ids(of: &Command) -> Option<(Bytes, &[Bytes])> {
     let options_at = if is_word(of, 0, "XACKDEL") { 3 } else { 2 };
-    let references = word(of, options_at);
-    let at = if references == b"IDS" { options_at } else { options_at + 1 };
-    let count = usize::try_from(integer(of.get(at + 1)?)?).ok().filter(|_| is_word(of, at, "IDS"))?;
-    let references = if references == b"IDS" { Bytes::from_static(b"KEEPREF") } else { references.into() };
-    Some((references, of.get(at + 2..)?.get(..count)?))
+    let list_at = if is_word(of, options_at, "IDS") { options_at } else { options_at + 1 };
+    let count =
+        usize::try_from(integer(of.get(list_at + 1)?)?).ok().filter(|_| is_word(of, list_at, "IDS"))?;
+    let ids = of.get(list_at + 2..)?.get(..count)?;
+    let references = word(of, if list_at == options_at { list_at + 2 + count } else { options_at });
+    Some((if references.is_empty() { Bytes::from_static(b"KEEPREF") } else { references.into() }, ids))
 }
 
 fn xdelex(xdelex: &Command, to: &mut Rewriting<'_>) {

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{
-    Rewriting, command, eval,
+    Rewriting,
+    arity::{at_least, exactly},
+    command, eval,
     key_uses::{
         Keys,
         Use::{Change, Read, Replace},
@@ -26,24 +28,24 @@ const MSETEX: Since = redis(8, 4).valkey(9, 1);
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Spec] = &[
-    spec("APPEND", FIRST),
-    spec("DECR", FIRST),
-    spec("DECRBY", FIRST),
-    spec("GETSET", FIRST).keys(&[(Replace, Keys::At(1))]),
-    spec("INCR", FIRST),
-    spec("INCRBY", FIRST),
-    spec("INCRBYFLOAT", FIRST),
-    spec("MSET", FIRST).keys(&[(Replace, Keys::From(1, 2))]).elements(|_| 1, 2),
-    spec("MSETNX", FIRST).keys(&[(Replace, Keys::From(1, 2))]),
-    spec("PFADD", FIRST).elements(|_| 2, 1),
-    spec("PFCOUNT", FIRST).keys(&[(Read, Keys::From(1, 1))]),
-    spec("PFDEBUG", FIRST).keys(&[(Change, Keys::At(2))]),
-    spec("PFMERGE", FIRST).keys(&[(Change, Keys::At(1)), (Read, Keys::From(2, 1))]),
-    spec("PSETEX", FIRST).keys(&[(Replace, Keys::At(1))]),
-    spec("SETEX", FIRST).keys(&[(Replace, Keys::At(1))]),
-    spec("SETNX", FIRST).keys(&[(Replace, Keys::At(1))]),
-    spec("SETRANGE", FIRST),
-    spec("SET", FIRST)
+    spec("APPEND", FIRST, exactly(3)),
+    spec("DECR", FIRST, exactly(2)),
+    spec("DECRBY", FIRST, exactly(3)),
+    spec("GETSET", FIRST, exactly(3)).keys(&[(Replace, Keys::At(1))]),
+    spec("INCR", FIRST, exactly(2)),
+    spec("INCRBY", FIRST, exactly(3)),
+    spec("INCRBYFLOAT", FIRST, exactly(3)),
+    spec("MSET", FIRST, at_least(3).in_steps_of(2)).keys(&[(Replace, Keys::From(1, 2))]).elements(|_| 1, 2),
+    spec("MSETNX", FIRST, at_least(3).in_steps_of(2)).keys(&[(Replace, Keys::From(1, 2))]),
+    spec("PFADD", FIRST, at_least(2)).elements(|_| 2, 1),
+    spec("PFCOUNT", FIRST, at_least(2)).keys(&[(Read, Keys::From(1, 1))]),
+    spec("PFDEBUG", FIRST, exactly(3)).keys(&[(Change, Keys::At(2))]),
+    spec("PFMERGE", FIRST, at_least(2)).keys(&[(Change, Keys::At(1)), (Read, Keys::From(2, 1))]),
+    spec("PSETEX", FIRST, exactly(4)).keys(&[(Replace, Keys::At(1))]),
+    spec("SETEX", FIRST, exactly(4)).keys(&[(Replace, Keys::At(1))]),
+    spec("SETNX", FIRST, exactly(3)).keys(&[(Replace, Keys::At(1))]),
+    spec("SETRANGE", FIRST, exactly(4)),
+    spec("SET", FIRST, at_least(3))
         .keys(&[(Replace, Keys::At(1))])
         .sent_for(&["INCREX"])
         .options(&[SET_OPTIONS])
@@ -62,7 +64,7 @@ pub const COMMANDS: &[Spec] = &[
             rule("set-keepttl", "SET key value KEEPTTL", common(6, 0)).arguments(4).when(has_keepttl)
                 .replaced_by("a script: SET, then PEXPIREAT with the key's previous expiry", set_keepttl),
         ]),
-    spec("MSETEX", MSETEX)
+    spec("MSETEX", MSETEX, at_least(4))
         .keys(&[(Replace, Keys::Counted(1, 2))])
         .options(&[MSETEX_OPTIONS])
         // Masters send PXAT instead.
@@ -72,7 +74,7 @@ pub const COMMANDS: &[Spec] = &[
                 .arguments(4).when(has_pairs)
                 .replaced_by("MSET; with an expiry or KEEPTTL, a SET for each key", msetex),
         ]),
-    spec("INCREX", valkey(9, 2))
+    spec("INCREX", valkey(9, 2), at_least(2))
         .options(&[between(Start::At(2), End::Last, &[
             option("NX", valkey(9, 2)), option("XX", valkey(9, 2)), option("ENX", valkey(9, 2)), option("PERSIST", valkey(9, 2)),
             option("BYINT", valkey(9, 2)).takes(1), option("BYFLOAT", valkey(9, 2)).takes(1), option("SATURATE", valkey(9, 2)),

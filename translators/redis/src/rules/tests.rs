@@ -89,6 +89,35 @@ fn options_stand_where_the_replica_expects_them() {
 }
 
 #[test]
+fn a_move_replaces_the_key_in_the_other_database() {
+    let moved = |to| rewritten_by("valkey-9.2", to, "MOVE k 1 replace");
+    assert_eq!(moved("valkey-9.1"), ["EVAL {DELETE_IN_DATABASE} 1 k 1", "MOVE k 1"]);
+    assert_eq!(moved("valkey-9.2"), ["MOVE k 1 replace"]);
+}
+
+#[test]
+fn a_move_from_a_missing_database_deletes_the_key_that_it_replaces() {
+    let [master, replica] = [16, 4].map(|databases| told(Some(databases), Some(&[])));
+    let mut rules = rules_with("valkey-9.2", "valkey-9.1", [&master, &replica]);
+    let mut moved = |text| rules.rewrite_in(command_of(text), &Limits::default(), true).commands;
+    assert_eq!(moved("MOVE k 1 REPLACE"), [eval(scripts::DELETE_IN_DATABASE, &["k".into()], ["1".into()])]);
+    assert!(moved("MOVE k 1").is_empty() && moved("MOVE k 9 REPLACE").is_empty());
+}
+
+#[test]
+fn the_references_of_a_deletion_can_follow_its_ids() {
+    check("redis-8.0", "XDELEX k IDS 1 1-1 delref", &["EVAL {XDELEX} 1 k DELREF 1-1"]);
+    check("redis-8.0", "XACKDEL k g IDS 1 1-1 ACKED", &["EVAL {XACKDEL} 1 k ACKED g 1-1"]);
+}
+
+#[test]
+fn a_release_that_descends_from_the_master_gets_unknown_forms() {
+    for to in ["redis-99.1", "redis-99.2"] {
+        assert_eq!(rewritten_by("redis-99.1", to, "SETNX k v SOON"), ["SETNX k v SOON"]);
+    }
+}
+
+#[test]
 fn units_of_distance_are_in_lower_case() {
     let search = "GEOSEARCHSTORE d s FROMLONLAT 1 2 BYRADIUS 3 KM ASC";
     check("redis-7.0", search, &[search]);

@@ -5,6 +5,7 @@
 mod capabilities;
 mod cuts;
 mod dual_channel;
+mod grammar;
 mod link;
 mod migrate;
 mod model;
