@@ -66,6 +66,7 @@ mod members;
 pub mod metrics;
 mod node_report;
 mod old_store;
+mod only_copy;
 mod outside_replicas;
 pub mod placeholders;
 pub mod preflight;

@@ -44,7 +44,7 @@ impl Agent {
     }
 
     /// Prepares to stop the running server. In an upgrade, this records the server's settings and users. In a rollback, it checks
-    /// that the old release would start.
+    /// that the old release would start. Everything that can refuse the stop comes before the first change.
     pub(super) async fn prepare_stop(
         &self,
         context: &StepContext,
@@ -75,7 +75,9 @@ impl Agent {
         self.check_room_in_place(context).await?;
         let is_foreign = context.transaction.changed_outside(&self.node).is_some();
         if context.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
-            self.try_on_host(Task::Prepare, generation, context, run).await?;
+            self.try_on_host(Task::Examine, generation, context, run).await?;
+            self.touch(run).await?;
+            self.try_on_host(Task::Provide, generation, context, run).await?;
         }
         Ok(())
     }

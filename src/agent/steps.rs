@@ -54,7 +54,7 @@ pub struct StepRun<'a> {
     pub hook_done: bool,
     /// When this process first tried the stop step.
     pub stop_tried_at: Option<Instant>,
-    /// True once [`Agent::prepare_stop`] has succeeded.
+    /// True once the node has been examined and prepared for its stop.
     pub stop_prepared: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
     pub stopped_run: Option<String>,
@@ -469,20 +469,16 @@ impl Agent {
         generation: Generation,
         transaction: &Transaction,
     ) -> Request {
-        let is_rollback = generation == Generation::Old;
         Request {
             task,
             transaction: transaction.id,
             from: Some(transaction.from.to_string()),
             to: Some(transaction.to.to_string()),
-            is_rollback,
+            is_rollback: generation == Generation::Old,
             master: self.upstream(transaction).map(|dial| dial.to_string()),
             needs_room: false,
-            accepts_losses: if is_rollback {
-                transaction.accepts_losses()
-            } else {
-                transaction.waives(CauseCode::CONTENT)
-            },
+            accepts_losses: accepts_losses(transaction, generation),
+            waives_proof: transaction.waives(CauseCode::ONLY_COPY),
         }
     }
 
@@ -573,6 +569,14 @@ fn data_action(
     let reader = release_of(transaction, target);
     let writer = if target == Generation::New { &transaction.from } else { &transaction.to };
     driver.data_plan(protocol, writer, reader)
+}
+
+/// Returns whether a node that is switching to `generation` may lose what that release can't hold.
+pub fn accepts_losses(transaction: &Transaction, generation: Generation) -> bool {
+    match generation {
+        Generation::Old => transaction.accepts_losses(),
+        Generation::New => transaction.waives(CauseCode::CONTENT),
+    }
 }
 
 pub const fn release_of(transaction: &Transaction, generation: Generation) -> &Release {

@@ -12,6 +12,7 @@ use segue_store::{
 use segue_upgrade::{
     added::AddedEntry,
     journal::Measurement,
+    state::EntryResponse,
     transaction::{Phase, Transaction},
 };
 
@@ -61,12 +62,27 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let began_at = self.clock.now();
-        self.run_once(&context.upgrade.hooks.stop, context, run).await?;
+        self.run_guarded_stop(context, run).await?;
         if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {
             let ms = self.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);
             self.journal(Measurement::Stopped { ms }).await;
         }
         Ok(())
+    }
+
+    /// Records in the agreed state that this node is about to be changed. Until then, a failure leaves nothing to undo.
+    pub(super) async fn touch(&self, run: &StepRun<'_>) -> Result<(), StepError> {
+        let state = self.state();
+        let node = state.running().and_then(|running| running.nodes.get(&self.node));
+        if node.is_some_and(|node| node.touched) {
+            return Ok(());
+        }
+        if let Ok(entry) = (AddedEntry::Touch { stop: run.action.id }).wrap(self.now())
+            && self.propose(entry).await == Ok(EntryResponse::Done)
+        {
+            return Ok(());
+        }
+        Err(StepError::waits(CauseCode::AWAITING_MESH, "the other sidecars have not confirmed the stop"))
     }
 
     fn check_role_has_moved(&self, context: &StepContext) -> Result<(), StepError> {
@@ -95,6 +111,7 @@ impl Agent {
             self.await_probes().await;
             // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
             self.consult_guard(context, run).await?;
+            self.check_only_copy(context, run).await.map_err(StepError::Failed)?;
             self.prepare_stop(context, &own, run).await?;
             run.stop_prepared = true;
             run.stopped_run = own.run_id;
@@ -106,6 +123,7 @@ impl Agent {
                 "this master has got slots since the upgrade began: move them away again",
             ));
         }
+        self.touch(run).await?;
         self.consult_guard(context, run).await
     }
 
@@ -126,6 +144,8 @@ impl Agent {
             self.await_return(context).await?;
         }
         let silent_for = self.duration_of(true, &mut run.silent_since);
+        self.check_only_copy(context, run).await.map_err(StepError::NotYet)?;
+        self.touch(run).await?;
         if guard::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
             return Ok(Vec::new());
         }

@@ -56,6 +56,9 @@ pub struct Request {
     /// Whether such a server has served with its present release, and must not run short of memory with the next.
     #[serde(default)]
     pub needs_room: bool,
+    /// Whether such a server is to be stopped even without proof that its files have every write.
+    #[serde(default)]
+    pub waives_proof: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +72,13 @@ pub enum Task {
     CheckBuild,
     /// Reads the server's data, and reports what the next release would make of it.
     ReadData,
+    /// Verifies that [`Self::Stop`] can prove that a master's files have every write.
+    CheckOnlyCopy,
     /// Records the running server's configuration, and verifies that the next release starts with it.
+    Examine,
+    /// Makes the changes that can precede the stop, such as the installation of packages.
+    Provide,
+    /// [`Self::Examine`] and [`Self::Provide`] in one. Only sidecars before 0.6 request this.
     Prepare,
     Stop,
     SetAside,
@@ -114,6 +123,7 @@ impl Request {
             master: None,
             accepts_losses: false,
             needs_room: false,
+            waives_proof: false,
         }
     }
 

@@ -94,14 +94,25 @@ impl Service {
         }
     }
 
+    /// Keeps systemd from interfering with a shutdown.
+    ///
+    /// # Errors
+    /// The unit's drop-in can't be written.
+    pub fn expect_stop(&self) -> Result<()> {
+        match &self.unit {
+            Some(unit) if unit.staged().is_none() => unit.relax(&[]),
+            _ => Ok(()),
+        }
+    }
+
     /// Initiates a shutdown of the service without waiting for it to complete.
     ///
     /// # Errors
     /// systemd rejects the request, or the process can't be signaled.
     pub fn request_stop(&self, process: Option<Process>) -> Result<()> {
+        self.expect_stop()?;
         match &self.unit {
-            Some(unit) if unit.staged().is_some() => unit.control(&["stop", "--no-block"]),
-            Some(unit) => unit.relax(&[]).and_then(|()| unit.control(&["stop", "--no-block"])),
+            Some(unit) => unit.control(&["stop", "--no-block"]),
             None => process.map_or(Ok(()), Process::terminate),
         }
     }

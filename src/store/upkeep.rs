@@ -9,12 +9,13 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use segue_api::assessment::{Reading, Signs, Usage};
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
-use crate::cause::DriverError;
+use crate::cause::{DriverError, StepError};
 
 /// A server's effective settings, by name. Values may be secret or binary.
 pub type Settings = BTreeMap<String, Vec<u8>>;
@@ -73,6 +74,30 @@ pub trait Upkeep: Send + Sync {
 
     /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;
+
+    /// Checks that [`Upkeep::stop_only_copy`] can succeed, and changes nothing. A server that isn't running has nothing to lose.
+    async fn check_only_copy(&self, restart: &Restart<'_>) -> Result<(), String>;
+
+    /// Pauses the writes of a master that restarts in place, makes sure that its files have all of them, and only then awaits
+    /// `stop`. Writes stay paused until the server has exited, or `stop` has failed.
+    async fn stop_only_copy(
+        &self,
+        restart: &Restart<'_>,
+        stop: BoxFuture<'_, Result<(), StepError>>,
+    ) -> Result<(), StepError>;
+}
+
+/// The restart of a server that has the only copy of its data.
+#[derive(Clone, Copy)]
+pub struct Restart<'a> {
+    /// The release that will start, if that is known.
+    pub to: Option<&'a Release>,
+    /// Whether Segue adapts the server's config and data files to that release, rather than a hook.
+    pub adapts_files: bool,
+    /// Whether content that the release can't hold is to be omitted.
+    pub accepts_losses: bool,
+    /// Whether the server is to be stopped even without proof that its files are complete.
+    pub is_waived: bool,
 }
 
 /// The settings that changed during a restart, split into those that were restored and those that could not be.

@@ -50,6 +50,8 @@ pub enum AddedEntry {
     Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
     /// Replaces what is known about one of them. Requires format level 11.
     Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
+    /// Announces that a pending stop has passed its checks, and is about to change the node. Requires format level 12.
+    Touch { stop: ActionId },
 }
 
 impl AddedEntry {
@@ -97,6 +99,7 @@ impl AddedEntry {
             }
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
+            Self::Touch { stop } => state.change(at, |running| running.touch(stop, at)),
             Self::Obstructed { id, outcome, output, code } => {
                 state.end_action(id, outcome, Some(code), output, at)
             }

@@ -15,7 +15,8 @@
 //! | 8 | 0.3.0 | storing a large cluster's state as a log in etcd; omitting a large cluster's offsets while their master is reachable ([`Topology::level_offsets`]) |
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
-//! | 11 | 0.5.0 | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
+//! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
+//! | 12 | 0.6.0 | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`]) |
 //!
 //! A release adds at most one level.
 //!
@@ -34,7 +35,7 @@ use super::{
 /// The level assumed for a state that doesn't specify one.
 pub const FIRST: u32 = 1;
 /// The highest format level that this sidecar supports.
-pub const NEWEST: u32 = 11;
+pub const NEWEST: u32 = 12;
 
 /// First level at which [`Entry::Observe`] replaces [`Entry::Seen`].
 pub const OBSERVE: u32 = 2;
@@ -102,6 +103,9 @@ pub const FACTS: u32 = 11;
 /// The error message for a waiver below [`FACTS`].
 pub const TOO_OLD_FOR_WAIVERS: &str =
     "a check can be waived only if all sidecars run Segue 0.5 or later when the upgrade starts";
+
+/// First level at which a stop that its node refuses leaves that node untouched.
+pub const REFUSALS: u32 = 12;
 
 const SUFFIX: &str = "+format.";
 

@@ -42,6 +42,10 @@ pub(super) struct Observed {
     /// Present from format level 11 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     facts: Option<Facts>,
+    /// Whether a node counts as changed only once it has announced that, rather than when it is told to stop. True from format
+    /// level 12 on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_touch: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub turn: Option<Turn>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is

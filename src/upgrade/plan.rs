@@ -11,9 +11,9 @@
 //!
 //! The reasons that this module records are part of the agreed state, so their wording must be identical in every release.
 //!
-//! Each node in the current batch runs its steps in sequence. A failed step is retried. After the last attempt, the node is
-//! rolled back to the old release and the transaction pauses. A gate that times out also pauses the transaction. Elapsed time
-//! alone never advances the upgrade, except at the end of a soak and with `finalize = "after …"`.
+//! Each node in the current batch runs its steps in sequence. A failed step is retried. After the last attempt, the
+//! transaction pauses, and the node is rolled back to the old release if it was changed. A gate that times out also pauses the
+//! transaction. Elapsed time alone never advances the upgrade, except at the end of a soak and with `finalize = "after …"`.
 
 use std::collections::BTreeMap;
 
@@ -424,7 +424,9 @@ impl Transaction {
                 self.pause(Some(name.clone()), PauseCause::Failed, why);
             }
             Generation::New => {
-                node.progress = Some(NodeProgress::new(Generation::Old));
+                // A stop that was refused has left nothing to undo.
+                node.progress = node.touched.then_some(NodeProgress::new(Generation::Old));
+                let cause = if node.touched { PauseCause::TakenBack } else { PauseCause::Failed };
                 let losses = self.topology.losses_total();
                 // Going back keeps these losses, which only the operator can accept.
                 let obstacle = self.no_return().or_else(|| (losses > 0).then_some(Rejected::Losses(losses)));
@@ -435,7 +437,7 @@ impl Transaction {
                     }
                     (OnFailure::Pause, _) => why,
                 };
-                self.pause(Some(name.clone()), PauseCause::TakenBack, why);
+                self.pause(Some(name.clone()), cause, why);
             }
             Generation::Old => {
                 node.blocked = Some(why.clone());

@@ -6,6 +6,7 @@ use segue_core::PeerName;
 
 use super::{
     index::Index,
+    state::EntryResponse,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     transaction::{NodeProgress, NodeState, Pending, Phase, Transaction},
 };
@@ -91,6 +92,7 @@ impl Transaction {
         let must_stop = moves_role && self.must_stop(name);
         // Below format level 11, the wait for a successor can still time out during the switchover to it.
         let resets_wait = self.facts().is_some();
+        let awaits_touch = self.observed.as_ref().is_some_and(|observed| observed.awaits_touch);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
         // During a pause, nodes that are disturbed already go on to their end, and a single node may still return to the
@@ -139,8 +141,21 @@ impl Transaction {
             return None;
         }
         let generation = step.names_generation().then_some(progress.to);
-        node.touched |= !matches!(step, Step::GateBefore | Step::MoveMaster);
+        node.touched |= match step {
+            Step::GateBefore | Step::MoveMaster => false,
+            Step::Stop => !awaits_touch,
+            _ => true,
+        };
         Some(Some(NextStep { step, generation, new_master }))
+    }
+
+    /// Marks the node of the pending action `stop` as changed. If the action is stale, the node must not act.
+    pub(super) fn touch(&mut self, stop: ActionId, now: Timestamp) -> EntryResponse {
+        let action = self.unfinished().find(|action| action.id == stop && action.deadline > now);
+        let name = action.map(|action| action.node.clone());
+        let Some(node) = name.and_then(|name| self.nodes.get_mut(&name)) else { return EntryResponse::Stale };
+        node.touched = true;
+        EntryResponse::Done
     }
 
     /// Returns whether `action` is a stop step whose preceding health gate must be repeated, because another node has become

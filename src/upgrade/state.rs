@@ -361,6 +361,9 @@ impl State {
                 if self.format >= format::FACTS {
                     transaction.begin_facts();
                 }
+                if let Some(observed) = &mut transaction.observed {
+                    observed.awaits_touch = self.format >= format::REFUSALS;
+                }
                 // A server stays held after its transaction.
                 let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());
                 let is_fenced = self.format >= format::FENCING && !transaction.topology.has_shards();

@@ -67,6 +67,9 @@ checks! {
     KEY_RIGHTS = "rights", THOROUGH, on_server!(key_rights) =>
         "The sidecar may read the keys that the gates compare.",
         waiver CauseCode::KEY_RIGHTS => "The gates compare no keys.";
+    ONLY_COPY = "only-copy", EVERY_STAGE, on_server!(only_copy) =>
+        "A master that restarts in place can be made to [save every write](hosts.md#the-only-copy) before it stops. Without `--to`, only warns.",
+        waiver CauseCode::ONLY_COPY => "The server is stopped even without that proof, and may lose any write that it hasn't saved.";
     START = "start", THOROUGH, Method::OfStage =>
         "Both releases are available, and start with the server's settings.";
     CONTENT = "content", THOROUGH, on_server!(content) =>

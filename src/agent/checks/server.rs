@@ -6,14 +6,14 @@ use segue_core::{PeerName, Release};
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{Store, WriteQuorum},
-    upkeep::{Obstacle, Readiness, Roles, Source},
+    upkeep::{Obstacle, Readiness, Restart, Roles, Source},
 };
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
-use super::{Checked, NO_ACTION, Server, Stage, Subject, Verdict};
+use super::{CORRECT_IT, Checked, NO_ACTION, Server, Stage, Subject, Verdict};
 use crate::{
     guard::{self, Quorum},
-    routes,
+    only_copy, routes,
 };
 
 pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -140,6 +140,29 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
         (Some(_), Ok(_)) => Verdict::failed(&cause, &remedy),
         (Some(_), Err(_)) => Verdict::Unknown(cause),
     }])
+}
+
+/// Runs the check that the stop step will repeat.
+pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let &Subject { upgrade, to, .. } = subject;
+    let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
+    let Some(upkeep) = server.driver.setup().upkeep().filter(|_| is_only_copy) else { return Ok(Vec::new()) };
+    let adapts_files = upgrade.hooks.set_aside.is_built_in();
+    let restart = Restart { to, adapts_files, accepts_losses: false, is_waived: false };
+    let remedy = format!("or accept that with segue upgrade start --waive {}", CauseCode::ONLY_COPY);
+    let verdict = match only_copy::check(upgrade, upkeep, &restart).await {
+        Ok(()) if adapts_files => Verdict::Passed("the server can be made to save every write".to_owned()),
+        Ok(()) => Verdict::warning(
+            "the hook set_aside gets the only copy of the data, and a rollback may be refused for that",
+            "remove it and use [upgrade.host], unless it converts every file that the next release can't read",
+        ),
+        // Segue can still be deployed.
+        Err(why) if to.is_none() => Verdict::warning(why, "correct that before an upgrade"),
+        Err(why) => {
+            Verdict::failed(&Cause::Coded(CauseCode::ONLY_COPY, format!("{why}; {remedy}")), CORRECT_IT)
+        }
+    };
+    Ok(vec![verdict])
 }
 
 pub(super) async fn key_rights(subject: &Subject<'_>, server: &Server<'_>) -> Checked {

@@ -50,6 +50,12 @@ impl StoreError {
         matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
     }
 
+    /// Returns whether the server can't begin a save, because another one or a rewrite is in progress.
+    pub fn is_busy_saving(&self) -> bool {
+        let Self::Redis(error) = self else { return false };
+        ["in progress", "is active"].iter().any(|phrase| error.to_string().contains(phrase))
+    }
+
     /// Returns whether the credentials are missing or wrong, or the user lacks a required permission.
     pub fn is_refused_login(&self) -> bool {
         let Self::Redis(error) = self else { return matches!(self, Self::Login(_)) };

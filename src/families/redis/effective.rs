@@ -13,6 +13,7 @@ use segue_store::upkeep::Settings;
 use crate::{
     connection::{Connection, StoreError},
     files::{ConfigFiles, Word},
+    info::Info,
     settings::without_hold,
 };
 
@@ -121,11 +122,15 @@ pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError>
     if answered(server.setting("hz").await)?.is_some() {
         return Ok("CONFIG".into());
     }
-    let info = server.info().await?;
-    let main = Path::new(info.get("config_file").unwrap_or_default());
+    Ok(config_files(&server.info().await?).map_or_else(|| "CONFIG".into(), |files| files.command("CONFIG")))
+}
+
+/// Reads the config files of a server on this host, if this process may.
+pub fn config_files(info: &Info) -> Option<ConfigFiles> {
+    let main = Path::new(info.get("config_file")?);
     let process = info.get("process_id").and_then(|pid| Process::of(pid.parse().ok()?));
     let dir = process.and_then(|process| process.link("cwd")).unwrap_or_else(|| "/".into());
-    Ok(ConfigFiles::locate(main, &dir).map_or_else(|_| "CONFIG".into(), |(files, _)| files.command("CONFIG")))
+    ConfigFiles::locate(main, &dir).ok().map(|(files, _)| files)
 }
 
 /// Changes a setting with `CONFIG SET`. `config` is the name of the `CONFIG` command, which may have been renamed.

@@ -23,6 +23,7 @@ pub mod leave;
 #[doc(hidden)]
 pub mod legacy;
 pub mod node;
+mod only_copy;
 mod origin;
 mod pool;
 mod probe;

@@ -23,6 +23,7 @@ pub const RIGHTS: &[Rights] = &[
     rights("6.0", "+publish +subscribe +psubscribe +pubsub", "Discover Sentinels, and announce a new master to them and to other sidecars."),
     rights("6.0", "+script", "Copy the scripts of carried clients to a new master."),
     rights("6.0", "+bgsave +acl|list", "Save a snapshot before the upgrade, and compare users afterwards."),
+    rights("6.0", "+shutdown +save", "Have a master that restarts in place save every write before it stops."),
     rights("6.0", "+replconf +psync", "Replicate for `segue rehearse`, and with hooks for an assessment."),
     rights("6.2", "resetchannels &__sentinel__:hello &__segue__:*", "Use the channels of Sentinel and of the sidecars."),
     rights("6.2", "+failover", "Move the master role if clients can't be paused."),

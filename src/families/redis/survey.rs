@@ -157,6 +157,18 @@ pub async fn missing_to_run(
     }
 }
 
+/// Returns why the sidecar can't run `SHUTDOWN`, which the server knows as `command`. That can't be queued in a transaction, so
+/// it is sent with an option that every release rejects.
+pub async fn missing_to_shut_down(
+    options: &ConnectOptions,
+    command: &str,
+) -> Result<Option<Missing>, StoreError> {
+    match Connection::open(options).await?.ask::<()>(redis::cmd(command).arg(NAME)).await {
+        Err(StoreError::Redis(error)) if error.code().is_some() => Ok(missing_right(&["SHUTDOWN"], &error)),
+        answer => answer.map(|()| None),
+    }
+}
+
 pub fn listed(missing: &[Missing]) -> String {
     missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }

@@ -41,7 +41,9 @@ const RUNTIME: &str = "/run/systemd/system";
 const RELEASE: &str = "zz-release.conf";
 /// The temporary drop-in that exists only while Segue is stopping or starting the unit.
 const TRANSIENT: &str = "zzz-segue.conf";
-const NO_TIMEOUTS: &str = "[Service]\nTimeoutStartSec=infinity\nTimeoutStopSec=infinity\n";
+/// Keeps systemd from killing a server that is saving or loading, and from restarting one that was told to shut down.
+const RELAXED: &str =
+    "[Service]\nTimeoutStartSec=infinity\nTimeoutStopSec=infinity\nRestartPreventExitStatus=0\n";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unit(pub String);
@@ -249,8 +251,8 @@ impl Unit {
         )
     }
 
-    /// Temporarily disables the unit's start and stop timeouts, so that systemd doesn't kill a server that is saving or loading,
-    /// and appends `more` to its command line. [`Self::restore`] undoes both changes.
+    /// Temporarily disables the unit's timeouts and its restart after a clean exit, and appends `more` to its command line.
+    /// [`Self::restore`] undoes those changes.
     ///
     /// # Errors
     /// The drop-in can't be written.
@@ -259,7 +261,7 @@ impl Unit {
             return self.set_staged_arguments(more);
         }
         self.unstage()?;
-        let mut text = NO_TIMEOUTS.to_owned();
+        let mut text = RELAXED.to_owned();
         if !more.is_empty() {
             let Start { prefixes, program, arguments } = self.start(&[TRANSIENT])?;
             text +=

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result};
 use segue_base::atomic_file::write_public;
 
-use super::{NO_TIMEOUTS, PERSISTENT, RELEASE, RUNTIME, Start, TRANSIENT, Unit, escaped, libraries_of};
+use super::{PERSISTENT, RELAXED, RELEASE, RUNTIME, Start, TRANSIENT, Unit, escaped, libraries_of};
 
 const STAGES: &str = "/run/segue-stages";
 /// A link to the next binary. It exists once systemd has loaded the drop-in.
@@ -45,8 +45,7 @@ impl Unit {
         // With `@`, the server learns its real path.
         let command =
             format!("\"{prefixes}@{}\" \"{}\" {arguments} $SEGUE_ARGUMENTS", escaped(&link), escaped(next));
-        let mut text =
-            format!("{NO_TIMEOUTS}ExecStart=\nExecStart={command}\nEnvironment=SEGUE_ARGUMENTS=\n");
+        let mut text = format!("{RELAXED}ExecStart=\nExecStart={command}\nEnvironment=SEGUE_ARGUMENTS=\n");
         for file in [ARGUMENTS, LIBRARIES] {
             text += &format!("EnvironmentFile=-{}\n", stage.join(file).display());
         }

@@ -126,16 +126,32 @@ impl DataFiles {
         parts.chain(dir.join(&self.append_file).exists().then(|| self.append_file.clone())).collect()
     }
 
+    /// Returns whether there is a snapshot or an append-only file.
+    pub(crate) fn exist(&self, dir: &Path) -> bool {
+        dir.join(&self.snapshot).exists() || !self.append_only(dir).is_empty()
+    }
+
     /// Returns whether the snapshot is at least as new as the append-only files. This matters because a replica can only do a
     /// partial resync after loading a snapshot.
     #[must_use]
     pub fn has_fresh_snapshot(&self, dir: &Path) -> bool {
+        let saved_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.modified());
+        saved_at.is_ok_and(|saved_at| saved_at >= self.appended_at(dir))
+    }
+
+    /// Returns whether the snapshot was begun after the last write to the append-only files. One that was merely finished later
+    /// lacks the writes that arrived while it was being saved, which only a replica can get back.
+    pub(crate) fn has_complete_snapshot(&self, dir: &Path) -> bool {
+        let begun_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.created());
+        self.has_fresh_snapshot(dir) && begun_at.ok().is_none_or(|begun_at| begun_at >= self.appended_at(dir))
+    }
+
+    pub(super) fn appended_at(&self, dir: &Path) -> SystemTime {
         let modified = |name: &PathBuf| fs::metadata(dir.join(name)).and_then(|file| file.modified()).ok();
         // From Redis 8.0 on, a server that exits rewrites its manifest after it has saved the snapshot.
         let mut commands = self.append_only(dir);
         commands.retain(|name| !is_manifest(name));
-        let appended = commands.iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH);
-        modified(&self.snapshot).is_some_and(|saved| saved >= appended)
+        commands.iter().filter_map(modified).max().unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
     /// Predicts whether a running server needs a snapshot to keep its data when it switches from the release `writer` to the release

@@ -83,13 +83,13 @@ impl Refit<'_> {
             let Some(conversion) = self.plan_log()?.conversions.pop() else {
                 return self.convert_or_drop_snapshot().map(drop);
             };
-            if skipped_save || !files.has_fresh_snapshot(dir) {
+            if skipped_save || !files.has_complete_snapshot(dir) {
                 return self.convert_log(&conversion).context("its append-only files can't be converted");
             }
         }
         let snapshot = dir.join(&files.snapshot);
         ensure!(
-            if files.appends { files.has_fresh_snapshot(dir) } else { snapshot.exists() },
+            if files.appends { files.has_complete_snapshot(dir) } else { snapshot.exists() },
             "the server has not saved a snapshot when it stopped, and {release} has nothing else to load"
         );
         for conversion in self.plan_snapshot()?.conversions {
@@ -100,9 +100,9 @@ impl Refit<'_> {
         }
         let copy = dir.join(format!("temp-{}", files.append_file.display()));
         fs::copy(&snapshot, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
-        // The snapshot stays fresh, so that this can be repeated.
+        // The snapshot stays complete, so that this can be repeated.
         let file = fs::File::open(&copy)?;
-        file.set_modified(fs::metadata(&snapshot)?.modified()?)?;
+        file.set_modified(files.appended_at(dir))?;
         file.sync_all()?;
         files.set_aside(dir, &log)?;
         Ok(fs::rename(&copy, dir.join(&files.append_file))?)

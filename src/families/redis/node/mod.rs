@@ -9,7 +9,7 @@
 //! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
 //! | `carry` | computes the edits that preserve settings, users and modules across releases |
 //! | `assessment` | tries the next build, and reads the server's data for it |
-//! | `restart` | snapshots, stops and starts the server |
+//! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
 //! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
@@ -32,6 +32,7 @@ pub mod scripts;
 mod sentinel_host;
 mod sentinels;
 mod server;
+mod stop;
 mod supervised;
 mod trial;
 
@@ -100,7 +101,8 @@ pub async fn run(
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     // An abandoned installation runs to its end, and the next task waits for it.
-    let lock = File::open(dir).ok().filter(|_| request.task != Task::ShareKeys);
+    let is_query = matches!(request.task, Task::ShareKeys | Task::CheckOnlyCopy);
+    let lock = if is_query { None } else { File::open(dir).ok() };
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         reporter.pause().await?;
     }
@@ -112,7 +114,13 @@ pub async fn run(
         Task::Snapshot => node.snapshot().await,
         Task::CheckBuild => node.try_target(&node.observe().await?).await.map(drop),
         Task::ReadData => node.read_data(lock).await,
-        Task::Prepare => node.prepare().await,
+        Task::CheckOnlyCopy => node.check_only_copy().await,
+        Task::Examine => node.examine().await,
+        Task::Provide => node.provide().await,
+        Task::Prepare => {
+            node.examine().await?;
+            node.provide().await
+        }
         Task::Stop => node.stop().await,
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
@@ -292,7 +300,8 @@ impl Node<'_> {
         }
     }
 
-    async fn prepare(&self) -> Result<()> {
+    /// Records the running server, and checks that the next build can take over its files. Changes nothing else.
+    async fn examine(&self) -> Result<()> {
         let mut record = self.record().await?;
         let mut running = self.observe().await?;
         if record.moving.is_some() {
@@ -300,19 +309,31 @@ impl Node<'_> {
             return Ok(());
         }
         self.plan_target(&mut record, &running).await?;
-        let target = record.target(self.request);
-        record.skips_save = self.has_only_copy(&record) && self.can_skip_save(&running, target)?;
+        record.skips_save =
+            self.has_only_copy(&record) && self.can_skip_save(&running, record.target(self.request))?;
         if self.has_only_copy(&record) && !record.skips_save {
-            self.check_survival(&mut running, record.target(self.request)).await?;
+            let target = record.target(self.request);
+            if running.data().needs_snapshot(&builds::release_of(&running.info)?, &target.build.release()?) {
+                self.check_content(&mut running, target).await?;
+            }
+            record.expect_snapshot(&running);
         }
         if record.server()?.service.unit != running.server.service.unit {
             record.servers.splice(1.., self.sentinels(&running, !record.neighbours.is_empty()).await);
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
         record.servers[0].update(running.server.clone());
-        self.save(&record)?;
+        self.save(&record)
+    }
+
+    /// Does what it can of the switch while the server, which has just been examined, is still running.
+    async fn provide(&self) -> Result<()> {
+        let mut record = self.record().await?;
+        if record.moving.is_some() {
+            return Ok(());
+        }
         if self.switches_build() {
-            self.provide_early(&mut record, &running)?;
+            self.provide_early(&mut record, &self.observe().await?)?;
         }
         if !self.upgrade.hooks.stop.is_built_in() {
             self.installer().note_dependents(&mut record, 0)?;
@@ -432,6 +453,13 @@ impl Node<'_> {
         let Server { dir, service, .. } = record.server()?;
         let refit = self.refit(dir, record.data.clone(), record.writer()?, record.target(self.request))?;
         if self.has_only_copy(record) {
+            // An upgrade fails at this, so that the operator learns of it. Taking the node back must still start the server.
+            let may_start_empty =
+                self.request.waives_proof || !record.has_new_data && self.request.is_rollback;
+            if may_start_empty && !record.data.exist(dir) {
+                self.reporter.note("the server starts empty, because it has left no data files");
+                return Ok(());
+            }
             if self.request.needs_room && record.has_new_data && !record.is_prepared {
                 self.check_room_for_files(record)?;
             }
@@ -489,6 +517,7 @@ impl Node<'_> {
         let installer = self.installer();
         installer.complete_move(&mut record)?;
         installer.settle(&mut record, 0)?;
+        self.remove_stray_snapshot(&mut record).await?;
         if !record.awaits_sentinels {
             return Ok(());
         }

@@ -131,6 +131,12 @@ impl Record {
         atomic_file::write_json(dir, file, self).with_context(|| format!("cannot write {}", file.display()))
     }
 
+    /// Notes whether a snapshot that the server saves for its restart has to be removed afterwards.
+    pub fn expect_snapshot(&mut self, running: &Running) {
+        let is_stray = running.keeps_no_snapshot() || self.has_stray_snapshot && running.never_saves();
+        self.has_stray_snapshot = is_stray && !running.data().appends;
+    }
+
     /// Returns whether the entry of `servers` at `index` is a Sentinel.
     pub const fn is_sentinel(&self, index: usize) -> bool {
         index > 0 || self.lacks_server

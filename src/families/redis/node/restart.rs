@@ -1,4 +1,4 @@
-//! Snapshots, stops and starts the server and the Sentinels on its host.
+//! Snapshots and starts the server, and restarts the Sentinels on its host.
 
 use std::{
     fs,
@@ -9,10 +9,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
 use segue_hosts::{
-    account::Account,
+    account::{Account, Revision},
     helper::Reporter,
     process::{Process, is_listened_on},
-    service::{Launch, LaunchState, Service},
+    service::{Launch, LaunchState},
 };
 use segue_store::upkeep::{Activity, Work};
 
@@ -25,15 +25,11 @@ use super::{
 use crate::{
     assess,
     connection::{Connection, StoreError},
-    effective::{SAVE_AT_EXIT, is_ignored, set},
+    effective::{is_ignored, set},
     files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
     survey,
 };
 
-/// Interval between shutdown requests to a server that is still running. A server may first wait up to 10 s for its replicas.
-const STOP_PERIOD: Duration = Duration::from_secs(15);
-/// Maximum number of shutdown requests before giving up.
-const STOP_REQUESTS_MAX: u32 = 3;
 /// Timeout for stopping or starting a Sentinel.
 const SENTINEL_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -45,7 +41,9 @@ pub async fn save_snapshot(
     dir: &Path,
     reporter: &Reporter,
 ) -> Result<()> {
-    let total_bytes = fs::metadata(dir.join(&data.snapshot)).ok().map(|file| file.len());
+    let snapshot = dir.join(&data.snapshot);
+    let total_bytes = fs::metadata(&snapshot).ok().map(|file| file.len());
+    let before = Revision::of(&snapshot);
     let mut has_begun = false;
     loop {
         let info = server.info().await?;
@@ -53,16 +51,15 @@ pub async fn save_snapshot(
             info.is_set("rdb_bgsave_in_progress") || !has_begun && info.is_set("aof_rewrite_in_progress");
         if has_begun && !is_busy {
             ensure!(info.get("rdb_last_bgsave_status") == Some("ok"), "the server could not save a snapshot");
+            ensure!(
+                Revision::of(&snapshot) != before,
+                "the server has saved its snapshot elsewhere than in {}: put its dbfilename into its config file",
+                snapshot.display()
+            );
             return Ok(());
         } else if !is_busy {
             has_begun = match server.ask::<String>(redis::Cmd::new().arg(bgsave)).await {
-                Err(StoreError::Redis(error))
-                    if ["in progress", "is active"]
-                        .iter()
-                        .any(|phrase| error.to_string().contains(phrase)) =>
-                {
-                    false
-                }
+                Err(error) if error.is_busy_saving() => false,
                 answer => {
                     answer.map(|_| true).map_err(|error| anyhow!("the server refuses BGSAVE: {error}"))?
                 }
@@ -136,11 +133,10 @@ impl Node<'_> {
         let data = running.data();
         let writer = release_of(&running.info)?;
         let reader = target.build.release()?;
-        let never_saves = running.effective.has_config && running.effective.text("save").is_empty();
         // Replayed commands can take more memory than the snapshot by which the need was assessed.
         let is_near_limit =
             running.info.is_set("maxmemory") && !assess::local_usage(&running.info).is_far_below_limits();
-        if !never_saves
+        if !running.never_saves()
             || is_near_limit
             || !data.needs_snapshot(&writer, &reader)
             || !self.upgrade.hooks.set_aside.is_built_in()
@@ -150,114 +146,6 @@ impl Node<'_> {
         let Server { dir, service, .. } = &running.server;
         let refit = self.refit(dir, data, writer, target)?;
         service.account.run(|| Ok(refit.can_use_log()))
-    }
-
-    /// Checks that a server with no master to sync from will keep its data when it restarts on `target`.
-    pub(super) async fn check_survival(&self, running: &mut Running, target: &Side) -> Result<()> {
-        let data = running.data();
-        let writer = release_of(&running.info)?;
-        let reader = target.build.release()?;
-        if !data.needs_snapshot(&writer, &reader) {
-            return Ok(());
-        }
-        let has_config = running.effective.has_config;
-        let saves_at_exit = if has_config {
-            !running.effective.text("save").is_empty()
-        } else {
-            running.files.config.value("save").is_none_or(|points| !points.is_empty())
-        };
-        let can_add_save_point = has_config && self.upgrade.hooks.stop.is_built_in();
-        let other_remedy = if has_config { "remove the hook stop" } else { "allow CONFIG" };
-        ensure!(
-            can_add_save_point || saves_at_exit,
-            "the server saves no snapshot when it stops, so {reader} would start empty: {other_remedy}, or add a save point to {}",
-            running.server.config.display()
-        );
-        self.check_content(running, target).await
-    }
-
-    /// Records the server's current release and, if its next start needs a snapshot, ensures that it saves one on shutdown.
-    async fn prepare_exit(&self, record: &mut Record, server: &mut Connection) -> Result<()> {
-        let Ok(info) = server.info().await else { return Ok(()) };
-        let writer = release_of(&info)?;
-        record.stopped = Some(writer.to_string());
-        let has_snapshot = record.server()?.dir.join(&record.data.snapshot).exists();
-        // A replica resumes only from a snapshot. One that keeps nothing on disk gets none.
-        let needs_snapshot = if self.has_only_copy(record) {
-            !record.skips_save
-                && record.data.needs_snapshot(&writer, &record.target(self.request).build.release()?)
-        } else {
-            self.request.master.is_some() && (record.data.appends || has_snapshot)
-        };
-        let Some(command) = record.config_command.clone().filter(|_| needs_snapshot) else {
-            return self.save(record);
-        };
-        let points =
-            server.ask::<(String, String)>(redis::Cmd::new().arg(&command).arg("GET").arg("save")).await;
-        let never_saves = points.is_ok_and(|(_, points)| points.is_empty());
-        record.has_stray_snapshot |= never_saves && !has_snapshot && !record.data.appends;
-        self.save(record)?;
-        if never_saves
-            && let Err(error) = set(server, &command, "save", SAVE_AT_EXIT.as_bytes()).await
-            && self.has_only_copy(record)
-        {
-            bail!("the server would lose its data when it stops, because it refuses a save point: {error}");
-        }
-        Ok(())
-    }
-
-    pub(super) async fn stop(&self) -> Result<()> {
-        let mut record = self.record().await?;
-        self.installer().note_dependents(&mut record, 0)?;
-        if record.is_prepared && self.switches_build() {
-            let build = record.target(self.request).build.clone();
-            self.installer().stage(&mut record, &build)?;
-        }
-        if let Ok(mut connection) = Connection::open(&self.options).await {
-            self.prepare_exit(&mut record, &mut connection).await?;
-        }
-        let server = record.server()?;
-        let snapshot = &record.data.snapshot;
-        let total_bytes = fs::metadata(server.dir.join(snapshot)).ok().map(|file| file.len());
-        let process = Process::listening(server.service.port, None);
-        // Something else may have started the server, under another unit.
-        let observed = process.and_then(|process| Service::of(process, server.service.port).ok());
-        let service = observed.as_ref().filter(|running| running.unit.is_some()).unwrap_or(&server.service);
-        if service.unit != server.service.unit {
-            server.service.unit.as_ref().map(|unit| unit.control(&["stop"])).transpose()?;
-        }
-        service.request_stop(process)?;
-        if service.unit.is_some() && observed.as_ref().is_some_and(|running| running.unit.is_none()) {
-            process.map(Process::terminate).transpose()?;
-        }
-        let mut asked_at = Instant::now();
-        let mut requests = 1;
-        while !service.has_stopped(process)? {
-            let saving = |done_bytes| Activity { work: Work::Saving, done_bytes, total_bytes };
-            self.reporter.activity(written_bytes(&server.dir).map(saving));
-            self.reporter.pause().await?;
-            if asked_at.elapsed() >= STOP_PERIOD {
-                if async { Connection::open(&self.options).await?.info().await }
-                    .await
-                    .is_ok_and(|info| !info.is_saving())
-                {
-                    ensure!(
-                        requests < STOP_REQUESTS_MAX,
-                        "the server refuses to stop{}",
-                        server.log_tail("")
-                    );
-                    requests += 1;
-                }
-                process.map(Process::terminate).transpose()?;
-                asked_at = Instant::now();
-            }
-        }
-        // The server's own unit is restored after its start.
-        service
-            .unit
-            .as_ref()
-            .filter(|_| service.unit != server.service.unit)
-            .map_or(Ok(()), |unit| unit.restore())
     }
 
     /// Returns whether the server may be started with AOF temporarily disabled. It then loads the snapshot, which, unlike the
@@ -330,14 +218,28 @@ impl Node<'_> {
                 self.reporter.pause().await?;
             }
         }
-        if record.has_stray_snapshot {
-            let snapshot = server.dir.join(&record.data.snapshot);
-            server.service.account.run(|| Ok(atomic_file::remove(&snapshot)?))?;
-            record.has_stray_snapshot = false;
-            self.save(&record)?;
-        }
+        self.remove_stray_snapshot(&mut record).await?;
         self.check_old_socket(&record)?;
         self.installer().settle(&mut record, 0)
+    }
+
+    /// Removes the snapshot that has only carried the data across the restart, once the server has loaded it. A server without
+    /// persistence would otherwise return to that state after a crash.
+    pub(super) async fn remove_stray_snapshot(&self, record: &mut Record) -> Result<()> {
+        if !record.has_stray_snapshot {
+            return Ok(());
+        }
+        let mut connection = Connection::open(&self.options).await?;
+        while connection.info().await?.is_set("loading") {
+            self.reporter.pause().await?;
+        }
+        let running = self.observe().await?;
+        if running.never_saves() {
+            let snapshot = running.server.dir.join(&record.data.snapshot);
+            running.server.service.account.run(|| Ok(atomic_file::remove(&snapshot)?))?;
+        }
+        record.has_stray_snapshot = false;
+        self.save(record)
     }
 
     /// Fails an upgrade that has cut off the clients of a Unix socket. A rollback only notes that.

@@ -370,7 +370,20 @@ impl Running {
     /// Returns whether the server has no snapshot and no save points. A snapshot must not be left behind for such a server,
     /// because it would load that stale data on a later restart.
     pub fn keeps_no_snapshot(&self) -> bool {
-        !self.server.dir.join(self.data().snapshot).exists() && self.effective.text("save").is_empty()
+        !self.server.dir.join(self.data().snapshot).exists() && self.never_saves()
+    }
+
+    /// Returns whether the server has no save points. Without `CONFIG`, that is inferred from its unit and its config files.
+    pub fn never_saves(&self) -> bool {
+        if self.effective.has_config {
+            return self.effective.text("save").is_empty();
+        }
+        let given = self.given.iter().rfind(|(name, _)| name == "save").map(|(_, words)| words.concat());
+        match given.or_else(|| self.files.config.value("save")) {
+            Some(points) => points.is_empty(),
+            // Before 6.2, any config file replaces the default save points.
+            None => !self.info.is_since(6, 2),
+        }
     }
 
     pub fn data(&self) -> DataFiles {

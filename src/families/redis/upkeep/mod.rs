@@ -1,6 +1,7 @@
 //! Maintenance that the sidecar performs on its server before and after a restart, regardless of whether hooks or
 //! `[upgrade.host]` do the restart.
 
+mod hooked_stop;
 mod outside_replicas;
 mod readiness;
 
@@ -11,16 +12,18 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use segue_api::assessment::{Reading, Signs, Usage};
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
 use segue_core::Release;
 use segue_hosts::process::available_bytes;
 use segue_store::{
+    cause::StepError,
     control::StartRole,
     driver::{ConnectOptions, DriverError},
     switchover::parking_address,
-    upkeep::{Activity, Readiness, Restored, Roles, Settings, Upkeep, Work},
+    upkeep::{Activity, Readiness, Restart, Restored, Roles, Settings, Upkeep, Work},
 };
 use serde::{Deserialize, Serialize};
 
@@ -266,6 +269,19 @@ impl Upkeep for RedisDriver {
             own.ask::<()>(&role_file::rewrite()).await.map_err(failed)?;
         }
         Ok(())
+    }
+
+    async fn check_only_copy(&self, restart: &Restart<'_>) -> Result<(), String> {
+        let options = self.directory.own_options().await.map_err(|error| error.to_string())?;
+        hooked_stop::plan(&options, restart).await.map(drop).map_err(|refusal| refusal.to_string())
+    }
+
+    async fn stop_only_copy(
+        &self,
+        restart: &Restart<'_>,
+        stop: BoxFuture<'_, Result<(), StepError>>,
+    ) -> Result<(), StepError> {
+        hooked_stop::run(&self.directory.own_options().await?, restart, stop).await
     }
 }
 

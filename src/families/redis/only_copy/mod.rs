@@ -1,0 +1,207 @@
+//! Proves that the files of a master that restarts in place have every acknowledged write, before it is stopped.
+//!
+//! What a signal saves depends on settings that may be unreadable, and a hook or a supervisor may kill the server halfway. The copy
+//! is therefore made in one of two ways, during both of which no write can be acknowledged:
+//!
+//! * `SHUTDOWN` saves and exits in one command, and leaves the server running if it can't save. A supervisor would start the
+//!   server again, so only the built-in stop uses it.
+//! * Otherwise, Segue [pauses](pause) the writes and has the server save. It then doesn't matter how the server is stopped.
+
+mod pause;
+
+use std::{io::ErrorKind, time::Duration};
+
+use segue_core::Verdict;
+use segue_redis::releases;
+use segue_store::{driver::ConnectOptions, upkeep::Restart};
+
+use crate::{
+    connection::{Connection, StoreError},
+    files::ConfigFiles,
+    info::Info,
+    survey::{self, Missing},
+};
+pub use pause::Pause;
+
+/// Why a server can't be stopped without risking its data. Each message ends with a remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error(
+        "the server can't be queried ({0}), and may hold writes that it hasn't saved: let it answer, or stop it yourself"
+    )]
+    Silent(#[from] StoreError),
+    #[error(
+        "the server can't be made to save every write before it stops, because Segue lacks {missing}: {remedy}"
+    )]
+    Denied { missing: String, remedy: String },
+    #[error(
+        "the server can't write its append-only file, and would lose the writes that it holds back: see its log, and make room"
+    )]
+    LogFails,
+    #[error(
+        "appendonly is off, but on in the server's config file, so its next start would load an outdated or empty append-only \
+         file: correct one of the two"
+    )]
+    LoadsOtherFile,
+    #[error(
+        "the next release can't read the server's files as they are, and the hook set_aside may leave it with none: remove that \
+         hook, so that [upgrade.host] converts them"
+    )]
+    FilesMoved,
+}
+
+/// How a server's files get every write.
+pub enum Method {
+    Shutdown(Shutdown),
+    Pause(Pause),
+}
+
+pub struct Shutdown {
+    command: String,
+    pub saves_snapshot: bool,
+}
+
+impl Shutdown {
+    /// Returns once the server has closed the connection, which it does by exiting.
+    pub async fn run(&self, options: &ConnectOptions) -> Result<(), StoreError> {
+        let mut shutdown = redis::pipe();
+        shutdown.cmd(&self.command).arg(self.saves_snapshot.then_some("SAVE"));
+        match Connection::open(options).await?.ask_all_within::<()>(&shutdown, Duration::MAX).await {
+            Err(StoreError::Redis(error)) if error.code().is_none() => Ok(()),
+            answer => answer,
+        }
+    }
+}
+
+/// A running server that is to be stopped.
+pub struct OnlyCopy<'a> {
+    options: &'a ConnectOptions,
+    info: Info,
+    /// Its config files, if they can be read.
+    files: Option<&'a ConfigFiles>,
+}
+
+impl<'a> OnlyCopy<'a> {
+    /// Returns `None` if nothing listens at the server's address.
+    pub async fn observe(
+        options: &'a ConnectOptions,
+        files: Option<&'a ConfigFiles>,
+    ) -> Result<Option<Self>, Refusal> {
+        match Connection::open(options).await {
+            Err(error) if is_down(&error) => Ok(None),
+            opened => Ok(Some(Self { options, info: opened?.info().await?, files })),
+        }
+    }
+
+    pub const fn info(&self) -> &Info {
+        &self.info
+    }
+
+    /// Chooses how the built-in stop proceeds. With `converts_log`, the append-only files are known to be convertible.
+    pub async fn method(&self, restart: &Restart<'_>, converts_log: bool) -> Result<Method, Refusal> {
+        let saves_snapshot = needs_snapshot(&self.info, self.files, restart, converts_log)?;
+        let command = self.command("SHUTDOWN");
+        let Some(no_shutdown) = survey::missing_to_shut_down(self.options, &command).await? else {
+            return Ok(Method::Shutdown(Shutdown { command, saves_snapshot }));
+        };
+        let pause = self.pause_for(saves_snapshot);
+        if pause.missing(self.options).await?.is_empty() {
+            return Ok(Method::Pause(pause));
+        }
+        Err(self.denied(&[no_shutdown]))
+    }
+
+    /// Prepares the pause during which a hook can stop the server.
+    pub async fn pause(&self, restart: &Restart<'_>) -> Result<Pause, Refusal> {
+        let pause = self.pause_for(needs_snapshot(&self.info, self.files, restart, false)?);
+        let missing = pause.missing(self.options).await?;
+        if missing.is_empty() { Ok(pause) } else { Err(self.denied(&missing)) }
+    }
+
+    fn pause_for(&self, saves_snapshot: bool) -> Pause {
+        Pause::new(&self.info, saves_snapshot, |name| self.command(name))
+    }
+
+    fn command(&self, name: &str) -> String {
+        let renamed = self.files.map(|files| files.command(name));
+        renamed.map_or_else(|| name.to_owned(), |word| String::from_utf8_lossy(&word).into_owned())
+    }
+
+    fn denied(&self, missing: &[Missing]) -> Refusal {
+        Refusal::Denied { missing: survey::listed(missing), remedy: survey::remedy(self.options, missing) }
+    }
+}
+
+fn is_down(error: &StoreError) -> bool {
+    matches!(error, StoreError::Dial(error) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// Decides whether the next start needs a snapshot, or can do with the append-only files.
+fn needs_snapshot(
+    info: &Info,
+    files: Option<&ConfigFiles>,
+    restart: &Restart<'_>,
+    converts_log: bool,
+) -> Result<bool, Refusal> {
+    // A server that is loading has acknowledged nothing yet, and doesn't report its append-only file.
+    if info.is_set("loading") {
+        return Ok(true);
+    }
+    let appends = info.is_set("aof_enabled");
+    if appends && info.get("aof_last_write_status") != Some("ok") {
+        return Err(Refusal::LogFails);
+    }
+    let is_readable = match (info.release(), restart.to) {
+        (Some(writer), Some(reader)) => releases::verdict(&writer, reader) == Verdict::Same,
+        (None, Some(_)) => false,
+        (_, None) => true,
+    };
+    if restart.adapts_files {
+        return Ok(!(appends && (is_readable || converts_log)));
+    }
+    // A hook is told to move unreadable files aside. The sample hook converts a snapshot instead, but only without loss.
+    if !is_readable && (appends || restart.accepts_losses) {
+        return Err(Refusal::FilesMoved);
+    }
+    let will_append = files.is_some_and(|files| files.is_on("appendonly"));
+    if will_append && !appends {
+        return Err(Refusal::LoadsOtherFile);
+    }
+    Ok(!will_append)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    const APPENDS: &str = "aof_enabled:1\naof_last_write_status:ok\n";
+
+    /// Judges the restart of a Redis 8.0 with the given `INFO` fields and config file.
+    fn judge(fields: &str, config: &str, to: &str, adapts_files: bool) -> Result<bool, Refusal> {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("redis.conf"), config).unwrap();
+        let files = ConfigFiles::read("redis.conf".as_ref(), dir.path()).unwrap();
+        let to = to.parse().unwrap();
+        let restart = Restart { to: Some(&to), adapts_files, accepts_losses: false, is_waived: false };
+        needs_snapshot(&format!("redis_version:8.0.6\n{fields}").into(), Some(&files), &restart, false)
+    }
+
+    #[test]
+    fn only_an_append_only_file_that_the_next_start_loads_spares_the_snapshot() {
+        assert!(!judge(APPENDS, "", "redis-8.2", true).unwrap());
+        assert!(!judge(APPENDS, "appendonly yes", "redis-8.2", false).unwrap());
+        assert!(judge("", "", "redis-8.2", true).unwrap());
+        assert!(judge(APPENDS, "", "redis-7.0", true).unwrap());
+        assert!(judge(APPENDS, "", "redis-8.2", false).unwrap(), "nothing saves the setting");
+    }
+
+    #[test]
+    fn files_that_would_lack_writes_or_be_ignored_are_refused() {
+        let failing = "aof_enabled:1\naof_last_write_status:err\n";
+        assert!(matches!(judge(failing, "", "redis-8.2", true), Err(Refusal::LogFails)));
+        assert!(matches!(judge("", "appendonly yes", "redis-8.2", false), Err(Refusal::LoadsOtherFile)));
+        assert!(matches!(judge(APPENDS, "appendonly yes", "redis-7.0", false), Err(Refusal::FilesMoved)));
+    }
+}

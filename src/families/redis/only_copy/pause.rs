@@ -1,0 +1,260 @@
+//! Keeps a server from acknowledging writes from its last save until its exit.
+//!
+//! The pause is renewed continuously, and expires by itself if Segue dies. From 6.2 on, only writes are paused, and the server saves
+//! in the background. An older server can only pause all clients, including Segue, so one transaction both saves and pauses, and
+//! the next is always queued behind it. When a pause expires, the server runs every waiting command before it sends any reply, so
+//! that next transaction saves whatever has slipped in before it is acknowledged.
+
+use std::{pin::pin, sync::OnceLock, time::Duration};
+
+use futures_util::future::{Either, select};
+use redis::Pipeline;
+use segue_store::driver::ConnectOptions;
+use tokio::time::{Instant, sleep};
+
+use super::is_down;
+use crate::{
+    connection::{Connection, StoreError},
+    info::Info,
+    survey::{self, Missing},
+};
+
+/// How long writes stay paused without a renewal.
+const WRITE_PAUSE_TIME: Duration = Duration::from_secs(30);
+/// The same for a server before 6.2. It is shorter, because that pause can't be lifted.
+const FULL_PAUSE_TIME: Duration = Duration::from_secs(10);
+/// Interval between renewals, each of which also checks the files.
+const RENEWAL_PERIOD: Duration = Duration::from_millis(10);
+/// Maximum time by which a server delays a write to its append-only file while the disk is busy, with a margin.
+const FLUSH_DELAY_MAX: Duration = Duration::from_millis(2500);
+/// How long a server may still run once the command that stops it has finished.
+const EXIT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Why the files aren't known to have every write.
+#[derive(Debug, thiserror::Error)]
+pub enum Unproven {
+    #[error("the server was not stopped, because it can't be made to save every write: {0}")]
+    Refused(#[from] StoreError),
+    #[error("the server was not stopped, because it can't write its data files: see its log, and make room")]
+    Unsaved,
+    #[error("somebody lifted the pause of writes, and the server was stopped before it had saved again")]
+    Lifted,
+    #[error("the server is still running {} s after it was told to stop", EXIT_TIME_MAX.as_secs())]
+    StillRuns,
+}
+
+pub struct Pause {
+    /// Whether the server can pause only its writes.
+    is_partial: bool,
+    client: String,
+    /// The command that saves a snapshot, if one is needed.
+    save: Option<String>,
+}
+
+/// The state of a server's files during the pause.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Files {
+    Behind,
+    Saving,
+    Complete,
+}
+
+impl Pause {
+    /// `command` looks up the name that a command has on this server.
+    pub(super) fn new(info: &Info, saves_snapshot: bool, command: impl Fn(&str) -> String) -> Self {
+        let is_partial = info.can_pause_writes_only();
+        let save = saves_snapshot.then(|| command(if is_partial { "BGSAVE" } else { "SAVE" }));
+        Self { is_partial, client: command("CLIENT"), save }
+    }
+
+    /// Returns the commands and rights that are lacking for this pause.
+    pub(super) async fn missing(&self, options: &ConnectOptions) -> Result<Vec<Missing>, StoreError> {
+        let mut commands = vec![vec![&*self.client, "PAUSE", "no-time"]];
+        commands.extend(self.is_partial.then(|| vec![&*self.client, "UNPAUSE"]));
+        commands.extend(self.save.as_deref().map(|save| vec![save]));
+        let commands: Vec<_> = commands.iter().map(Vec::as_slice).collect();
+        if self.is_partial {
+            survey::missing_to_run(options, &commands).await
+        } else {
+            survey::missing_rights(Connection::open(options).await?, &commands).await
+        }
+    }
+
+    /// Pauses the writes until the files have all of them.
+    pub async fn begin<'a>(&'a self, options: &'a ConnectOptions) -> Result<Paused<'a>, Unproven> {
+        let mut server = Connection::open(options).await?;
+        let info = await_idle(&mut server).await?;
+        let run_id = info.get("run_id").map(str::to_owned);
+        let mut paused = Paused { pause: self, options, server, run_id, files: Files::Behind };
+        while paused.files != Files::Complete {
+            if let Err(why) = paused.renew().await {
+                paused.lift().await;
+                return Err(why);
+            }
+        }
+        Ok(paused)
+    }
+}
+
+/// Waits for work that would otherwise prolong the pause, or keep the server from saving.
+async fn await_idle(server: &mut Connection) -> Result<Info, StoreError> {
+    loop {
+        let info = server.info().await?;
+        if !info.is_saving() && !info.is_set("rdb_bgsave_in_progress") {
+            return Ok(info);
+        }
+        sleep(RENEWAL_PERIOD).await;
+    }
+}
+
+/// A server whose files have every write, and that can therefore be stopped in any way.
+pub struct Paused<'a> {
+    pause: &'a Pause,
+    options: &'a ConnectOptions,
+    server: Connection,
+    run_id: Option<String>,
+    files: Files,
+}
+
+impl Paused<'_> {
+    /// Awaits `stop`, and keeps the pause until the server has exited. The pause is lifted if `stop` fails or has no effect.
+    pub async fn stop<E>(
+        mut self,
+        stop: impl Future<Output = Result<(), E>>,
+    ) -> Result<Result<(), E>, Unproven> {
+        let stopped_at = OnceLock::new();
+        let (stopped, has_exited) = {
+            let exit = pin!(self.keep_until_exit(&stopped_at));
+            match select(exit, pin!(stop)).await {
+                Either::Left((has_exited, stop)) => (stop.await, has_exited),
+                Either::Right((Ok(()), exit)) => {
+                    stopped_at.get_or_init(Instant::now);
+                    (Ok(()), exit.await)
+                }
+                Either::Right((failed, _)) => (failed, false),
+            }
+        };
+        if has_exited {
+            return if self.files == Files::Complete { Ok(stopped) } else { Err(Unproven::Lifted) };
+        }
+        self.lift().await;
+        if stopped.is_ok() { Err(Unproven::StillRuns) } else { Ok(stopped) }
+    }
+
+    /// Returns false if the server still answers long after `stopped_at`. It doesn't answer during a final save of its own.
+    async fn keep_until_exit(&mut self, stopped_at: &OnceLock<Instant>) -> bool {
+        loop {
+            if self.renew().await.is_err() && self.has_exited().await {
+                return true;
+            }
+            if stopped_at.get().is_some_and(|at| at.elapsed() > EXIT_TIME_MAX) {
+                return self.has_exited().await;
+            }
+            sleep(RENEWAL_PERIOD).await;
+        }
+    }
+
+    /// Finds out whether the process is gone, or only the connection, which is then replaced.
+    async fn has_exited(&mut self) -> bool {
+        let mut server = match Connection::open(self.options).await {
+            Ok(server) => server,
+            Err(error) => return is_down(&error),
+        };
+        let Ok(info) = server.info().await else { return false };
+        self.server = server;
+        info.get("run_id") != self.run_id.as_deref()
+    }
+
+    async fn renew(&mut self) -> Result<(), Unproven> {
+        if self.pause.is_partial { self.renew_write_pause().await } else { self.renew_full_pause().await }
+    }
+
+    async fn renew_write_pause(&mut self) -> Result<(), Unproven> {
+        let mut renewal = redis::pipe();
+        renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(WRITE_PAUSE_TIME)).arg("WRITE").ignore();
+        let info = self.info_after(renewal).await?;
+        if info.number("aof_buffer_length") > 0 {
+            // The snapshot comes last, so that it is seen to be the newer file.
+            self.files = Files::Behind;
+        } else if let Some(save) = &self.pause.save {
+            self.advance_snapshot(save, &info).await?;
+        } else {
+            self.files = Files::Complete;
+        }
+        if self.files != Files::Complete {
+            sleep(RENEWAL_PERIOD).await;
+        }
+        Ok(())
+    }
+
+    async fn advance_snapshot(&mut self, save: &str, info: &Info) -> Result<(), Unproven> {
+        let has_changes = info.number("rdb_changes_since_last_save") > 0;
+        let is_saving = info.is_set("rdb_bgsave_in_progress");
+        self.files = match self.files {
+            Files::Behind if is_saving || info.is_saving() => Files::Behind,
+            Files::Behind => {
+                // A save point may have been reached just now.
+                match self.server.ask::<()>(&redis::cmd(save)).await {
+                    Ok(()) => Files::Saving,
+                    Err(error) if error.is_busy_saving() => Files::Behind,
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            Files::Saving if is_saving => Files::Saving,
+            Files::Saving if info.get("rdb_last_bgsave_status") != Some("ok") => {
+                self.files = Files::Behind;
+                return Err(Unproven::Unsaved);
+            }
+            Files::Saving | Files::Complete if has_changes => Files::Behind,
+            Files::Saving | Files::Complete => Files::Complete,
+        };
+        Ok(())
+    }
+
+    /// Returns only when the previous pause has expired, if there is one.
+    async fn renew_full_pause(&mut self) -> Result<(), Unproven> {
+        let mut renewal = redis::pipe();
+        renewal.atomic();
+        if let Some(save) = &self.pause.save {
+            renewal.cmd(save).ignore();
+        }
+        renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(FULL_PAUSE_TIME)).ignore();
+        let info = self.info_after(renewal).await?;
+        // The append-only file is written before the reply, unless the disk is busy.
+        if info.number("aof_buffer_length") > 0 && info.number("aof_pending_bio_fsync") > 0 {
+            self.files = Files::Behind;
+            sleep(FLUSH_DELAY_MAX).await;
+        }
+        self.files = Files::Complete;
+        Ok(())
+    }
+
+    /// There is no timeout, because a server doesn't answer while it saves in the foreground.
+    async fn info_after(&mut self, mut commands: Pipeline) -> Result<Info, Unproven> {
+        let (info,): (String,) = self.server.ask_all_within(commands.cmd("INFO"), Duration::MAX).await?;
+        let info = Info::from(info);
+        if info.is_set("aof_enabled") && info.get("aof_last_write_status") != Some("ok") {
+            self.files = Files::Behind;
+            return Err(Unproven::Unsaved);
+        }
+        Ok(info)
+    }
+
+    /// Closing the connection discards a renewal that is queued.
+    async fn lift(self) {
+        let Self { pause, options, mut server, .. } = self;
+        if !pause.is_partial {
+            return;
+        }
+        let unpause = redis::cmd(&pause.client).arg("UNPAUSE").take();
+        if server.ask::<()>(&unpause).await.is_err()
+            && let Ok(mut server) = Connection::open(options).await
+        {
+            let _expires = server.ask::<()>(&unpause).await;
+        }
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_secs() * 1000
+}

@@ -1,0 +1,46 @@
+//! Lets a hook stop a server that has the only copy of its data.
+
+use std::fmt::Display;
+
+use segue_api::cause_code::CauseCode;
+use segue_store::{cause::StepError, driver::ConnectOptions, upkeep::Restart};
+
+use crate::{
+    effective::config_files,
+    only_copy::{OnlyCopy, Pause, Refusal},
+    pool,
+};
+
+/// Returns `None` if the server is down.
+pub async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Option<Pause>, Refusal> {
+    let files = pool::info(options, "server").await.ok().and_then(|info| config_files(&info));
+    match OnlyCopy::observe(options, files.as_ref()).await? {
+        Some(server) => server.pause(restart).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// See [`Upkeep::stop_only_copy`](segue_store::upkeep::Upkeep::stop_only_copy).
+pub async fn run(
+    options: &ConnectOptions,
+    restart: &Restart<'_>,
+    hook: impl Future<Output = Result<(), StepError>>,
+) -> Result<(), StepError> {
+    let refusal = match plan(options, restart).await {
+        Ok(None) => return hook.await,
+        Ok(Some(pause)) => match pause.begin(options).await {
+            Ok(paused) => return paused.stop(hook).await.map_err(failure)?,
+            Err(why) => failure(why),
+        },
+        Err(why) => failure(why),
+    };
+    if !restart.is_waived {
+        return Err(refusal);
+    }
+    tracing::warn!(%refusal, "stopping the server without proof that it has saved every write");
+    hook.await
+}
+
+fn failure(why: impl Display) -> StepError {
+    StepError::fails(CauseCode::ONLY_COPY, why.to_string())
+}
