@@ -11,7 +11,7 @@ use crate::{
     request::{RequestError, UpgradeRequest},
     state::{Entry, EntryResponse, NodeRecord, State},
     steps::{ActionId, Generation, Outcome, Step, Timestamp},
-    strategy::UpgradeStrategy,
+    strategy::{OnFailure, UpgradeStrategy},
     topology::{Topology, TopologyChanges},
     transaction::Transaction,
 };
@@ -114,6 +114,15 @@ impl Cluster {
 
     fn repeat_gate(&mut self, stop: ActionId) -> EntryResponse {
         self.state.apply(AddedEntry::RepeatGate { stop }.wrap(self.now).unwrap())
+    }
+
+    fn touch(&mut self, stop: ActionId) -> EntryResponse {
+        self.state.apply(AddedEntry::Touch { stop }.wrap(self.now).unwrap())
+    }
+
+    fn fail(&mut self, id: ActionId) {
+        let outcome = Outcome::Failed("refused".to_owned());
+        self.state.apply(Entry::Ended { at: self.now, id, outcome, output: vec![] });
     }
 
     fn command(&mut self, command: Command) -> EntryResponse {
@@ -338,5 +347,46 @@ fn waivers_and_repeating_any_gate_need_format_level_11() {
             serde_json::from_str::<State>(&stored).unwrap().running().unwrap().waives(check),
             is_supported
         );
+    }
+}
+
+#[test]
+fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
+    for (level, is_announced, is_undone) in
+        [(format::REFUSALS, false, false), (format::REFUSALS, true, true), (format::FACTS, false, true)]
+    {
+        let mut cluster = Cluster::running(&[OLD; 3]);
+        cluster.state.format = level;
+        cluster.start(NEW, UpgradeStrategy { attempts_max: 1, ..UpgradeStrategy::default() }).unwrap();
+        let stop = cluster.run_until_stop();
+        if is_announced {
+            assert_eq!(cluster.touch(stop), EntryResponse::Done);
+        }
+        cluster.fail(stop);
+        assert!(cluster.transaction().paused.is_some());
+        assert_eq!(cluster.transaction().unfinished().count(), usize::from(is_undone));
+        assert_eq!(cluster.command(Command::Abort) == EntryResponse::Done, !is_undone);
+    }
+}
+
+#[test]
+fn a_rollback_skips_a_node_that_has_not_begun_its_stop_and_keeps_it_from_beginning() {
+    for is_refused in [false, true] {
+        let mut cluster = Cluster::running(&[OLD; 3]);
+        let strategy = UpgradeStrategy {
+            attempts_max: 1,
+            on_failure: OnFailure::Rollback,
+            ..UpgradeStrategy::default()
+        };
+        cluster.start(NEW, strategy).unwrap();
+        let stop = cluster.run_until_stop();
+        if is_refused {
+            cluster.fail(stop);
+        } else {
+            cluster.command(ROLLBACK);
+        }
+        assert_ne!(cluster.touch(stop), EntryResponse::Done);
+        assert_eq!(cluster.restarted_nodes(), [""; 0]);
+        assert_eq!(cluster.transaction().phase.label(), "rolled-back");
     }
 }

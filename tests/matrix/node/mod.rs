@@ -2,6 +2,7 @@
 //! and nothing may be left behind.
 
 mod assessment;
+mod only_copy;
 mod outside;
 mod probe;
 mod reader;

@@ -211,3 +211,28 @@ pub fn written_bytes(dir: &Path) -> Option<u64> {
     let newest = files.filter_map(|entry| entry.metadata().ok()).max_by_key(|file| file.modified().ok())?;
     Some(newest.len())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{fs::File, time::Duration};
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_was_begun_before_the_last_write_is_fresh_but_not_complete() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = DataFiles::of(&Settings::new());
+        let snapshot = File::create(dir.path().join(&files.snapshot)).unwrap();
+        let log = File::create(dir.path().join(&files.append_file)).unwrap();
+        let Ok(begun_at) = snapshot.metadata().unwrap().created() else {
+            return eprintln!("skipped: the file system doesn't record when a file was created");
+        };
+        let second = Duration::from_secs(1);
+        snapshot.set_modified(begun_at + 2 * second).unwrap();
+        for (appended_at, is_complete) in [(begun_at - second, true), (begun_at + second, false)] {
+            log.set_modified(appended_at).unwrap();
+            assert!(files.has_fresh_snapshot(dir.path()));
+            assert_eq!(files.has_complete_snapshot(dir.path()), is_complete);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Takes a server that has the only copy of its data up and back under writes. Either no acknowledged write is lost, or the
+//! stop is refused with the server untouched.
+
+use segue_lab::acked_writes::Writers;
+
+use super::*;
+
+const NEW: &str = "redis-8.0";
+const WRITES_PER_S: u32 = 400;
+/// The number of writes that must be acknowledged before and after each restart.
+const WRITES_PER_PHASE: u64 = 40;
+
+const NO_PERSISTENCE: &str = "save \"\"\n";
+const SAVE_POINTS: &str = "save 3600 1\n";
+const LOG: &str = "appendonly yes\nsave \"\"\n";
+const BOTH: &str = "appendonly yes\nsave 3600 1\n";
+const NO_FINAL_SAVE: &str = "save 3600 1\nshutdown-on-sigterm nosave\n";
+
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    BuiltIn,
+    /// A hook that sends SIGTERM, and waits.
+    Patient,
+    Killing,
+    /// A hook that takes longer than one pause of an old server before it kills.
+    SlowlyKilling,
+    /// A hook that fails without stopping the server.
+    Failing,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    old: &'static str,
+    persistence: &'static str,
+    disabled: &'static [&'static str],
+    stop: Stop,
+}
+
+impl Case {
+    const fn new(
+        old: &'static str,
+        persistence: &'static str,
+        disabled: &'static [&'static str],
+        stop: Stop,
+    ) -> Self {
+        Self { old, persistence, disabled, stop }
+    }
+
+    fn start(&self, options: &[&str]) -> Result<Site> {
+        let renames: String =
+            self.disabled.iter().map(|name| format!("rename-command {name} \"\"\n")).collect();
+        let mut site = site(&[self.old, NEW], 1, &format!("{}{renames}", self.persistence))?;
+        site.start(self.old, &[])?;
+        let script = match self.stop {
+            Stop::BuiltIn => None,
+            Stop::Patient => Some("kill $pid; while grep -qs . /proc/$pid/cmdline; do sleep 0.02; done"),
+            Stop::Killing => Some("kill -9 $pid; true"),
+            Stop::SlowlyKilling => Some("sleep 12; kill -9 $pid; true"),
+            Stop::Failing => Some("false"),
+        };
+        let dir = &site.nodes[0].dir;
+        let hook = script
+            .map(|script| format!(r#"stop=["sh","-c","pid=$(cat $0/pid) || exit 0; {script}",{dir:?}]"#));
+        let hook = hook.iter().flat_map(|hook| ["--hook", hook]);
+        site.init(&hook.chain(options.iter().copied()).collect::<Vec<_>>(), "")?;
+        Ok(site)
+    }
+
+    fn round_trip(&self, options: &[&str]) -> Result<()> {
+        let site = self.start(options)?;
+        let server = &site.nodes[0];
+        let writers = write_to(server)?;
+        for (command, release) in [("start --to redis-8.0", NEW), ("rollback", self.old)] {
+            site.upgrade(command)?;
+            assert_all_run(&site, release)?;
+            await_writes(&writers)?;
+        }
+        assert_nothing_lost(writers, server)?;
+        let is_left = self.persistence == NO_PERSISTENCE && server.dir.join("dump.rdb").exists();
+        ensure!(!is_left, "a crash would bring back the data of the restart");
+        Ok(())
+    }
+}
+
+fn write_to(server: &Node) -> Result<Writers> {
+    let writers = Writers::start(vec![SocketAddr::from(([127, 0, 0, 1], server.port))], WRITES_PER_S);
+    await_writes(&writers)?;
+    Ok(writers)
+}
+
+fn await_writes(writers: &Writers) -> Result<()> {
+    let goal = writers.acknowledged() + WRITES_PER_PHASE;
+    wait_for(SYNC_TIME_MAX, || Ok((writers.acknowledged() >= goal).then_some(())))?
+        .context("nobody can write")
+}
+
+fn assert_nothing_lost(writers: Writers, server: &Node) -> Result<()> {
+    let history = writers.stop()?;
+    let lost = history.lost(server.port)?;
+    ensure!(lost.is_empty(), "{} of {} writes are lost, first {}", lost.len(), history.writes.len(), lost[0]);
+    Ok(())
+}
+
+fn run_id(server: &Node) -> Result<String> {
+    Ok(server.info()?.get("run_id").context("no run ID")?.to_owned())
+}
+
+fn run_all(cases: impl IntoIterator<Item = Case>) -> Result<()> {
+    cases.into_iter().try_for_each(|case| case.round_trip(&[]).with_context(|| format!("{case:?}")))
+}
+
+/// Returns every kind of persistence, with and without `CONFIG`, on a release that can pause only writes and on one that can't.
+fn table(stop: Stop) -> Vec<Case> {
+    let mut servers = vec![("redis-7.0", NO_FINAL_SAVE)];
+    for persistence in [NO_PERSISTENCE, SAVE_POINTS, LOG, BOTH] {
+        servers.extend([("redis-7.0", persistence), ("redis-6.0", persistence)]);
+    }
+    let cases = |(old, persistence)| {
+        [&[][..], &["CONFIG"]].map(|disabled| Case::new(old, persistence, disabled, stop))
+    };
+    servers.into_iter().flat_map(cases).collect()
+}
+
+#[test]
+fn a_sample_of_setups_loses_no_write() -> Result<()> {
+    run_all([
+        Case::new("redis-7.0", NO_PERSISTENCE, &["CONFIG"], Stop::BuiltIn),
+        Case::new("redis-7.0", NO_FINAL_SAVE, &["SHUTDOWN"], Stop::BuiltIn),
+        Case::new("redis-6.0", SAVE_POINTS, &["CONFIG"], Stop::Killing),
+    ])
+}
+
+#[test]
+fn no_setup_loses_a_write_with_the_built_in_stop() -> Result<()> {
+    run_all(table(Stop::BuiltIn))
+}
+
+#[test]
+fn no_setup_loses_a_write_with_a_patient_hook() -> Result<()> {
+    run_all(table(Stop::Patient))
+}
+
+#[test]
+fn no_setup_loses_a_write_with_a_hook_that_kills() -> Result<()> {
+    run_all(table(Stop::Killing))
+}
+
+#[test]
+fn the_pause_outlasts_a_slow_hook() -> Result<()> {
+    run_all([Case::new("redis-6.0", NO_PERSISTENCE, &[], Stop::SlowlyKilling)])
+}
+
+#[test]
+fn a_master_with_replicas_that_restarts_in_place_loses_no_write() -> Result<()> {
+    let mut site = trio(&["redis-7.0", NEW], NO_FINAL_SAVE)?;
+    site.init(&[], "restart_master_within = \"60s\"")?;
+    let writers = write_to(&site.nodes[0])?;
+    for command in ["start --to redis-8.0", "rollback"] {
+        site.upgrade(command)?;
+        await_writes(&writers)?;
+    }
+    assert_nothing_lost(writers, &site.nodes[0])
+}
+
+#[test]
+fn a_server_that_cannot_be_made_to_save_is_refused_until_that_is_waived() -> Result<()> {
+    for (stop, lacking) in [(Stop::BuiltIn, "SHUTDOWN"), (Stop::Patient, "BGSAVE")] {
+        let case = Case::new("redis-7.0", SAVE_POINTS, &["SHUTDOWN", "BGSAVE"], stop);
+        let site = case.start(&["--hook", "save_snapshot=true"])?;
+        let before = run_id(&site.nodes[0])?;
+        let parts = [&*format!("remove rename-command for {lacking}"), "--waive only-copy"];
+        for command in ["check --live --to redis-8.0", "upgrade start --to redis-8.0 --wait"] {
+            assert_fails_with(site.segue(0, command), &parts)?;
+        }
+        assert_eq!(run_id(&site.nodes[0])?, before);
+        site.upgrade("start --to redis-8.0 --waive only-copy")?;
+        assert_all_run(&site, NEW)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_stop_that_is_refused_after_the_preflight_changes_nothing() -> Result<()> {
+    let site = Case::new("redis-7.0", NO_PERSISTENCE, &[], Stop::BuiltIn).start(&[])?;
+    let server = &site.nodes[0];
+    let (before, writers) = (run_id(server)?, write_to(server)?);
+    assert_fails_with(site.upgrade("start --to redis-8.0 --hold-before-master"), &["the master is next"])?;
+    server.ask::<()>("ACL SETUSER default -shutdown -bgsave")?;
+    assert_fails_with(site.upgrade("resume"), &["ACL SETUSER default +shutdown"])?;
+    assert_eq!(run_id(server)?, before);
+    site.segue(0, "upgrade abort")?;
+
+    server.ask::<()>("ACL SETUSER default +shutdown +bgsave")?;
+    site.upgrade("start --to redis-8.0")?;
+    assert_all_run(&site, NEW)?;
+    assert_nothing_lost(writers, server)
+}
+
+#[test]
+fn a_server_whose_last_save_fails_keeps_running_also_when_it_is_taken_back() -> Result<()> {
+    for stop in [Stop::BuiltIn, Stop::Killing] {
+        let site = Case::new("redis-7.0", NO_PERSISTENCE, &[], stop).start(&[])?;
+        let server = &site.nodes[0];
+        let (before, writers) = (run_id(server)?, write_to(server)?);
+        assert_fails_with(
+            site.upgrade("start --to redis-8.0 --hold-before-master"),
+            &["the master is next"],
+        )?;
+        // No snapshot can be renamed to this.
+        let obstacle = server.dir.join("dump.rdb");
+        fs::create_dir(&obstacle)?;
+        assert_fails_with(site.upgrade("resume"), &["stop"])?;
+        let has_given_up = || Ok(site.status()?["transaction"]["pending"][0].is_null().then_some(()));
+        wait_for(SYNC_TIME_MAX, has_given_up)?.context("the recovery doesn't finish")?;
+        assert_eq!(run_id(server)?, before, "{stop:?}");
+        await_writes(&writers)?;
+
+        fs::remove_dir(&obstacle)?;
+        site.upgrade("resume")?;
+        assert_all_run(&site, NEW)?;
+        assert_nothing_lost(writers, server)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn writes_resume_when_the_hook_fails() -> Result<()> {
+    let site = Case::new("redis-7.0", SAVE_POINTS, &[], Stop::Failing).start(&[])?;
+    let server = &site.nodes[0];
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["stop"])?;
+    let has_given_up = || Ok(site.status()?["transaction"]["pending"][0].is_null().then_some(()));
+    wait_for(SYNC_TIME_MAX, has_given_up)?.context("the recovery doesn't finish")?;
+    let statistics: String = server.ask("INFO commandstats")?;
+    ensure!(statistics.contains("cmdstat_client|unpause:calls="), "{statistics}");
+    server.ask("SET key 1")
+}
