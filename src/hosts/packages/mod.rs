@@ -1,6 +1,7 @@
 //! Finds, downloads and unpacks the packages of a release, with apt or dnf.
 
 pub mod copies;
+mod foreign_data;
 mod install;
 
 use std::{
@@ -16,6 +17,7 @@ use crate::{
     command::{run, tool},
     systemd::Unit,
 };
+pub use foreign_data::DataDirectory;
 use install::apt_install;
 
 /// The package cache, with one subdirectory of package files per version.

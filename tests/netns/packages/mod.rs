@@ -12,6 +12,7 @@ mod moved;
 mod previous;
 mod routes;
 mod supervisors;
+mod volume;
 
 use std::{
     collections::BTreeMap,

@@ -85,7 +85,13 @@ impl Installer<'_> {
                 self.open_crossing(record, index, &destination, build)?;
                 destination.control(&["stop"])?;
             }
-            let moved = migrate::copy_config(&record.servers[index], destination, &build.product)?;
+            let moved = migrate::copy_config(
+                &record.servers[index],
+                destination,
+                build,
+                &mut record.left_files,
+                self.reporter,
+            )?;
             record.moving = Some((index, std::mem::replace(&mut record.servers[index], moved)));
             record.save(self.record_file)?;
             self.complete_move(record)?;

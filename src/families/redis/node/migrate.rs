@@ -19,7 +19,8 @@ use segue_hosts::{
 };
 
 use super::{
-    builds::{Build, renamed},
+    builds::{Build, PRODUCTS, renamed},
+    left_files::LeftFiles,
     server::Server,
 };
 use crate::files::{DataFiles, Edit, Word, path_of};
@@ -152,8 +153,15 @@ fn copy_drop_ins(old_unit: &Unit, from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-/// Copies a stopped server's config files to the paths of the product `to`, and returns its description under `unit`.
-pub fn copy_config(server: &Server, unit: Unit, to: &str) -> Result<Server> {
+/// Copies a stopped server's config files to the paths of the product of `build`, and returns its description under `unit`.
+pub fn copy_config(
+    server: &Server,
+    unit: Unit,
+    build: &Build,
+    left: &mut LeftFiles,
+    reporter: &Reporter,
+) -> Result<Server> {
+    let to = &*build.product;
     let old = &server.service.account;
     let place = |path: &Path| moved(path, &server.product, to);
     let new = unit.account()?;
@@ -183,10 +191,21 @@ pub fn copy_config(server: &Server, unit: Unit, to: &str) -> Result<Server> {
         let copy = place(&file);
         if copy == file {
             old.replace(&file, &content, false)?;
-        } else {
-            copy.parent().map(|dir| create_dir(dir, to, &new)).transpose()?;
-            new.replace(&copy, &content, false)?;
+            continue;
         }
+        copy.parent().map(|dir| create_dir(dir, to, &new)).transpose()?;
+        // A directory of includes might be read as a whole.
+        let directory = Path::new("/etc").join(to);
+        if let Some(kept) = left.keep_edited((&copy, &content), &directory, build.packages.as_ref(), &new)? {
+            reporter.note(format!(
+                "{} has edits that the server wasn't using; it is replaced by {}, and kept as {}",
+                copy.display(),
+                file.display(),
+                kept.display()
+            ));
+        }
+        new.replace(&copy, &content, false)?;
+        left.add(&file, &old.run(|| Ok(fs::read(&file)?))?);
     }
     let mut moved = server.clone();
     (moved.service.unit, moved.service.account, moved.product) = (Some(unit), new, to.to_owned());
@@ -228,6 +247,30 @@ pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Re
     let stayed = server.named.iter().map(PathBuf::as_path).chain(is_in_place.then_some(&*server.dir));
     stayed.flat_map(Path::ancestors).try_for_each(|path| give(path, old, new))?;
     unit.release()
+}
+
+/// Keeps other products' packages away from the data of a server that runs `build`, if that has stayed in their directory. The
+/// product's own packages get their directory back.
+pub fn guard_data(server: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+    let Some(packages) = &build.packages else { return Ok(()) };
+    for product in PRODUCTS {
+        let directory = packages.data_directory(product);
+        if !directory.contains(&server.dir) {
+            continue;
+        }
+        if product != build.product {
+            directory.guard()?;
+            reporter.note(format!(
+                "the data stays in {}, so {} keeps the packages of {product} from changing its owner or deleting it",
+                directory.path.display(),
+                directory.guard_file().display()
+            ));
+        } else if !server.keeps_place {
+            // Otherwise, another server of the host may still need the guard.
+            directory.release()?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates a directory owned by the product's user, if it doesn't exist yet.

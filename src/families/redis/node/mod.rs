@@ -14,7 +14,7 @@
 //! | `install` | switches the server and its Sentinels to a build |
 //! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
 //! | `supervised` | hooks for supervisord and runit |
-//! | `migrate` | migrates a server between the units, users and paths of two products' packages |
+//! | `migrate`, `left_files` | migrate a server between the units, users and paths of two products' packages |
 //! | [`scripts`] | the same steps, as used by the sample hooks |
 //!
 //! Any task may be interrupted and rerun, and the node may be changed externally between tasks.
@@ -23,6 +23,7 @@ mod assessment;
 mod builds;
 mod carry;
 mod install;
+mod left_files;
 mod migrate;
 mod neighbours;
 mod placement;
@@ -517,11 +518,12 @@ impl Node<'_> {
         let installer = self.installer();
         installer.complete_move(&mut record)?;
         installer.settle(&mut record, 0)?;
+        let build = record.target(self.request).build.clone();
+        migrate::guard_data(record.server()?, &build, self.reporter)?;
         self.remove_stray_snapshot(&mut record).await?;
         if !record.awaits_sentinels {
             return Ok(());
         }
-        let build = record.target(self.request).build.clone();
         installer.switch_sentinels(&mut record, &build).await?;
         record.server()?.service.unit.iter().for_each(Unit::relink_old_socket);
         record.awaits_sentinels = false;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     builds::Build,
     carry::Changes,
+    left_files::LeftFiles,
     server::{Running, Server},
 };
 use crate::files::{DataFiles, LineEdit};
@@ -68,6 +69,9 @@ pub struct Record {
     /// The moves to another product's unit that are not complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub crossings: Vec<Crossing>,
+    /// The config files that such moves have left behind.
+    #[serde(default, skip_serializing_if = "LeftFiles::is_empty")]
+    pub left_files: LeftFiles,
     /// Whether the server has changed its build, and the Sentinels have yet to follow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_sentinels: bool,
@@ -121,6 +125,7 @@ impl Record {
             neighbours: Vec::new(),
             dependents: Vec::new(),
             crossings: Vec::new(),
+            left_files: LeftFiles::default(),
             awaits_sentinels: false,
             lacks_server: false,
         }
