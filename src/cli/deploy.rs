@@ -173,7 +173,8 @@ pub(crate) async fn install(
             "dry run: nothing was changed\n".to_owned()
         });
     }
-    let next = if deployment.upgrade.is_some() { "explain" } else { "start --to RELEASE --watch" };
+    let next =
+        if deployment.upgrade.is_some() { "segue upgrade explain".to_owned() } else { next_step(&nodes) };
     let state = "the servers keep running, and some hosts may have a sidecar: run the command again, or undo it with segue remove";
     let findings = interruptible(move || Ok(deployment.apply(&progress::on_stderr())?), state).await?;
     let is_ready = findings.iter().all(|finding| finding.result != Outcome::Failed);
@@ -184,13 +185,23 @@ pub(crate) async fn install(
         ))?;
         if is_ready { Ok(()) } else { Err(Failure::failed("a check has failed")) }
     } else {
-        print_findings(&findings, nodes.len(), false)
-            .and_then(|()| print(&format!("next: segue upgrade {next}\n")))
+        print_findings(&findings, nodes.len(), false).and_then(|()| print(&format!("next: {next}\n")))
     };
     checked.map_err(|failure| Failure {
         message: failure.message + "\nsegue: the sidecars are installed; fix that, and run the command again",
         ..failure
     })
+}
+
+/// A replica of another release than its master is either the destination of a move, or part of a half-finished upgrade.
+fn next_step(nodes: &[Planned]) -> String {
+    const UPGRADE: &str = "segue upgrade start --to RELEASE --watch";
+    let mut masters = nodes.iter().filter(|node| node.is_master == Some(true));
+    let (Some(master), None) = (masters.next(), masters.next()) else { return UPGRADE.to_owned() };
+    match nodes.iter().find(|node| node.release.is_some() && node.release != master.release) {
+        Some(other) => format!("segue hand-over --to {} to move there, or {UPGRADE}", other.id),
+        None => UPGRADE.to_owned(),
+    }
 }
 
 fn attachment_text(cluster: &Cluster, reason: &str, is_dry_run: bool, as_json: bool) -> String {

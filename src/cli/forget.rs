@@ -3,7 +3,10 @@
 use std::time::{Duration, Instant};
 
 use hyper::Method;
-use segue_api::{facts::FullStatus, upgrade::UpgradeStatus};
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{UpgradeNode, UpgradeStatus},
+};
 use segue_ops::{
     client::{self, Sidecar},
     deploy::{self, Inventory},
@@ -34,11 +37,14 @@ pub async fn run(
     operator: &Operator,
 ) -> Result<(), Failure> {
     let Some(Target { cluster, node: through }) = target else {
-        let status = post(&args.admin.sidecar()?, &args.name, who).await?;
+        let sidecar = args.admin.sidecar()?;
+        let before = fetch_status(&sidecar).await?;
+        let status = post(&sidecar, &args.name, who).await?;
         let mut steps = vec![format!(
             "remove [[peer]] {} from the config of every node, and restart their sidecars one at a time",
             args.name
         )];
+        steps.extend(orphan_steps(&before, &[&args.name]));
         steps.extend(remaining_steps(&status));
         return report(&[&args.name], &steps, args.json);
     };
@@ -50,6 +56,7 @@ pub async fn run(
     let connection = Connection::open(&remaining, through.as_deref(), Access::Control, operator).await?;
     let sidecar = connection.sidecar();
     let mut status = await_silence(&sidecar, &nodes).await?;
+    let mut steps = orphan_steps(&status, &nodes);
     for node in &nodes {
         // Another operator may have dropped it already.
         if lost.is_empty() || status.mesh.members.iter().any(|member| member.id == *node) {
@@ -57,7 +64,7 @@ pub async fn run(
         }
     }
     drop(connection);
-    let mut steps = remaining_steps(&status);
+    steps.extend(remaining_steps(&status));
     if let Some(first) = lost.first() {
         let instances: Vec<_> = lost.iter().map(|host| host.instance).collect();
         steps.push(format!(
@@ -106,6 +113,19 @@ async fn post(sidecar: &Sidecar, node: &str, who: Option<String>) -> Result<Full
     fetch_status(sidecar).await
 }
 
+/// Lists a step for each remaining server that replicates from one of the `dropped` nodes.
+fn orphan_steps(status: &UpgradeStatus, dropped: &[&str]) -> Vec<String> {
+    let remaining = status.nodes.iter().filter(|node| !dropped.contains(&&*node.id));
+    let step = |node: &UpgradeNode| {
+        let source = node.follows.as_deref().filter(|source| dropped.contains(source))?;
+        Some(format!(
+            "{} still replicates from {source}: point it at the master, also in its config file",
+            node.id
+        ))
+    };
+    remaining.filter_map(step).collect()
+}
+
 /// Lists the manual steps that remain after a node is forgotten, such as resetting Sentinels or running `CLUSTER FORGET`.
 fn remaining_steps(status: &UpgradeStatus) -> Vec<String> {
     let mut steps = Vec::new();
@@ -140,4 +160,18 @@ fn report(nodes: &[&str], steps: &[String], as_json: bool) -> Result<(), Failure
     }
     let steps: String = steps.iter().map(|step| format!("next: {}\n", escape_control(step))).collect();
     print_prose(&format!("{} {verb} dropped\n{steps}", escape_control(&node))).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::upgrade::tests::upgrading;
+
+    #[test]
+    fn a_replica_of_a_dropped_node_is_pointed_out() {
+        let mut status = upgrading();
+        status.nodes[1].follows = Some("n3".to_owned());
+        assert!(orphan_steps(&status, &["n3"])[0].starts_with("n2 still replicates from n3"));
+        assert_eq!(orphan_steps(&status, &["n2", "n3"]), [""; 0]);
+    }
 }

@@ -60,6 +60,10 @@ pub(super) fn of_cluster(cluster: &FullStatus, own: &Status, now_unix_s: u64) ->
         };
         text += &format!("\"{}\": {explanation}\n", bypass_label(is_mixed));
     }
+    // Links go down in the course of an upgrade's steps.
+    if cluster.transaction.as_ref().is_none_or(|upgrade| upgrade.pending.is_empty()) {
+        text.extend(nodes.iter().filter_map(advice_on_link).take(NOTICES_MAX));
+    }
     let notices = nodes.iter().flat_map(|node| &node.problems).filter(|problem| problem.is_notice());
     text.extend(notices.take(NOTICES_MAX).map(|notice| format!("{}\n", escape_control(&notice.detail))));
     if let Some(rollback) = &cluster.rollback {
@@ -126,6 +130,23 @@ fn link(node: &UpgradeNode) -> Option<LinkState> {
     node.replication.as_ref()?.link
 }
 
+/// Returns a line on what to do about a replica whose link is down.
+fn advice_on_link(node: &UpgradeNode) -> Option<String> {
+    if !node.reachable || link(node) != Some(LinkState::Down) {
+        return None;
+    }
+    let id = escape_control(&node.id);
+    Some(match source(node) {
+        Some(_) => format!("{id} is unlinked: segue check --live tries its login and its route\n"),
+        None => format!("{id} replicates from a server that is not a node: point it at the master\n"),
+    })
+}
+
+/// Returns the node from which this one replicates.
+fn source(node: &UpgradeNode) -> Option<&str> {
+    node.replication.as_ref().and_then(|state| state.source.as_deref()).or(node.follows.as_deref())
+}
+
 /// Describes a link that bypasses the sidecars. That is only a risk if the cluster runs mixed releases (`is_mixed`).
 const fn bypass_label(is_mixed: bool) -> &'static str {
     if is_mixed { "bypasses Segue" } else { "direct" }
@@ -134,8 +155,7 @@ const fn bypass_label(is_mixed: bool) -> &'static str {
 fn row(node: &UpgradeNode, role: NodeRole, is_mixed: bool) -> [String; 6] {
     let known = |text: Option<&str>| text.map_or_else(|| "-".to_owned(), escape_control);
     let replication = node.replication.as_ref();
-    let source = replication.and_then(|state| state.source.as_deref()).or(node.follows.as_deref());
-    let source = source.map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
+    let source = source(node).map(|source| format!("{}, ", escape_control(source))).unwrap_or_default();
     let state = match link(node) {
         _ if !node.reachable && problems::rejects_login(node) => "rejects password".to_owned(),
         _ if !node.reachable => "doesn't answer".to_owned(),
@@ -196,6 +216,22 @@ mod tests {
             text.lines().any(|line| line.starts_with("n777") && line.ends_with("n1, bypasses Segue")),
             "{text}"
         );
+    }
+
+    #[test]
+    fn a_link_that_is_down_gets_a_next_step() {
+        for (source, hint) in
+            [(Some("n1"), "n2 is unlinked: segue check --live"), (None, "that is not a node")]
+        {
+            let mut cluster = upgrade::tests::upgrading();
+            let (source, link) = (source.map(str::to_owned), Some(LinkState::Down));
+            cluster.transaction = None;
+            let replica = &mut cluster.nodes[1];
+            (replica.reachable, replica.follows) = (true, None);
+            replica.replication = Some(Replication { at_ms: 0, offset: 0, lag_bytes: None, source, link });
+            let text = of_cluster(&cluster, &render::tests::idle(), 0);
+            assert!(text.contains(hint), "{text}");
+        }
     }
 
     #[test]

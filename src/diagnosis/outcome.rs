@@ -44,7 +44,13 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
         let left = since(status.at_ms, until);
         format!("; without a command, it is finalized in {left}")
     });
-    let rollback = rollback_command(status);
+    let is_against =
+        |topic| status.rollback.as_ref().is_some_and(|found| found.answer_on(topic) == Answer::No);
+    let rollback = if is_against(Topic::Means) || is_against(Topic::Memory) {
+        "fix what prevents a rollback, and then run segue upgrade assess"
+    } else {
+        rollback_command(status)
+    };
     let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
     Some((state, choice + &automatic.unwrap_or_default()))
 }

@@ -16,7 +16,7 @@ fn the_guide_moves_to_valkey_and_back_without_losing_a_write() -> Result<()> {
     db1.await_secondaries()?;
     let writers = site.write()?;
 
-    site.expect(deploy, 0, &["db3 admin@db3 replica valkey-8.1", "ready:"])?;
+    site.expect(deploy, 0, &["db3 admin@db3 replica valkey-8.1", "ready:", "segue hand-over --to db3"])?;
     site.expect("segue hand-over --to db9", 2, &["no node db9"])?;
     site.expect("segue hand-over --to db1", 1, &["db1 is already the master"])?;
     site.expect(hand_over, 0, &["no Sentinel leads clients", "is master"])?;
