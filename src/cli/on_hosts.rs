@@ -1,14 +1,15 @@
 //! Runs `check --live`, `rehearse` and `hand-over` on the hosts of a deployed cluster.
 
 use segue_container::Environment;
+use segue_family_redis::hand_over::SaveRoles;
 use segue_ops::{
     Error,
-    deploy::{Fleet, Output},
+    deploy::{Fleet, HandOverOrder, Output},
 };
 
 use super::{
     CheckArgs, Exit, Failure,
-    container::{HandOver, server::ServerArgs},
+    container::{HandOver, save_roles, server::ServerArgs},
     findings::print_findings,
     init::questions::Prompts,
     operator::Operator,
@@ -49,9 +50,14 @@ pub(crate) fn hand_over(
     let to = args.to.as_ref().map(|to| to.in_cluster(&target.cluster)).transpose()?;
     words.extend(to.as_ref().map(|to| format!("--to={to}")));
     words.extend(args.json.then(|| "--json".to_owned()));
-    let save_roles = environment("SEGUE_SAVE_ROLES").unwrap_or_default();
-    let output =
-        open(target, operator)?.hand_over(to.as_ref(), &words, &save_roles, &progress::on_stderr())?;
+    let variables = ["SEGUE_SAVE_ROLES", "SEGUE_LOSS", "SEGUE_LOGIN_CHECK"];
+    let order = HandOverOrder {
+        to,
+        arguments: words,
+        variables: variables.into_iter().filter_map(|name| Some((name, environment(name)?))).collect(),
+        saves_roles: save_roles(environment) != SaveRoles::Off,
+    };
+    let output = open(target, operator)?.hand_over(&order, &progress::on_stderr())?;
     if output.code == 0 {
         output.stderr.lines().for_each(progress::notify);
     }

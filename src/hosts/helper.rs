@@ -92,7 +92,7 @@ pub enum Task {
     WriteRole,
     /// Makes the config files of a running master start it as a replica of [`Request::master`].
     WriteDemotion,
-    /// Persists the server's current role to its config files. Only sidecars before 0.5 request this.
+    /// Persists the server's current role to its config files, after a hand-over.
     PersistRole,
     /// Persists the server's role, and deletes the files that were kept for a rollback.
     Finish,

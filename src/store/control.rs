@@ -46,7 +46,7 @@ pub trait Store: Send + Sync {
         Ok(())
     }
 
-    /// Has the server write its current role and settings to its config file.
+    /// Has the server write its current role and settings to its config file, unless it might then be unable to load that.
     #[doc(hidden)]
     async fn rewrite_config(&self) -> Result<(), DriverError> {
         Ok(())

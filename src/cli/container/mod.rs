@@ -37,8 +37,8 @@ use segue_container::{
     ready::{self, Readiness},
 };
 use segue_core::Protocol;
-use segue_family_redis::hand_over::{self, Outcome};
-use segue_ops::{Error, Event, Progress, client};
+use segue_family_redis::hand_over::{self, Outcome, SaveRoles};
+use segue_ops::{Error, Event, Progress, client, deploy::SAVED_BY_CALLER};
 use segue_redis::Redis;
 use segue_store::directory::{DriverOptions, NodeDirectory};
 use serde_json::json;
@@ -82,8 +82,10 @@ Examples:
 Without a node's name, --cluster or --node, it acts on the server of --store or --config, which defaults to this machine's. \
 A replica, or a master that has no replica, is left as it is.
 
-The servers save their new roles with CONFIG REWRITE, which also writes their other settings and passwords to their config files. \
-SEGUE_SAVE_ROLES=off leaves the files to you.";
+The new roles are saved in the servers' config files. Where Segue can't edit a file, the server runs CONFIG REWRITE, unless that \
+could duplicate a user or a module. SEGUE_SAVE_ROLES=rewrite skips that check, and SEGUE_SAVE_ROLES=off leaves the files to you.
+
+With --to, it refuses if the old master couldn't log in to the new one. SEGUE_LOGIN_CHECK=off overrides that.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HAND_OVER_HELP)]
@@ -119,6 +121,14 @@ pub struct SetUpPodArgs {
 /// Returns whether an environment variable turns a feature off. YAML reads an unquoted `off` as false.
 fn is_off(variable: &str, environment: Environment<'_>) -> bool {
     environment(variable).is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
+}
+
+pub(super) fn save_roles(environment: Environment<'_>) -> SaveRoles {
+    match environment("SEGUE_SAVE_ROLES") {
+        _ if is_off("SEGUE_SAVE_ROLES", environment) => SaveRoles::Off,
+        Some(value) if value.eq_ignore_ascii_case("rewrite") => SaveRoles::Rewrite,
+        _ => SaveRoles::RewriteIfSafe,
+    }
 }
 
 fn accepts_losses(environment: Environment<'_>) -> bool {
@@ -236,16 +246,19 @@ pub(crate) async fn move_role(
             state_dir: config.state.dir,
             program: std::env::current_exe().ok(),
         };
+        // After its preStop hook, a pod stops in any case, and a failover would promote the same replica less gently.
+        let is_pre_stop = environment("KUBERNETES_SERVICE_HOST").is_some() && args.log.is_some();
+        let saved_by_caller = environment(SAVED_BY_CALLER).unwrap_or_default();
         let options = hand_over::HandOverOptions {
             to,
             time_max: args.timeout,
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
             dials: config.peers.into_iter().filter_map(|peer| Some((peer.store, peer.dial?))).collect(),
-            // After its preStop hook, a pod stops in any case, and a failover would promote the same replica less gently.
-            accepts_overflow: accepts_losses(environment)
-                || environment("KUBERNETES_SERVICE_HOST").is_some() && args.log.is_some(),
-            saves_roles: !is_off("SEGUE_SAVE_ROLES", environment),
+            accepts_overflow: is_pre_stop || accepts_losses(environment),
+            accepts_unlinked: is_pre_stop || is_off("SEGUE_LOGIN_CHECK", environment),
+            save_roles: save_roles(environment),
+            saved_by_caller: saved_by_caller.split(',').filter_map(|server| server.parse().ok()).collect(),
         };
         let await_signal = async {
             if shutdown_signal().await.is_ok() {

@@ -35,7 +35,7 @@ use super::{
     connection::{Connection, connect, not_yet, status},
     foreign_orders::ForeignOrders,
     info::Info,
-    origin, pool, role_file, role_notice,
+    origin, pool, role_notice,
     sentinels::{OldPriority, SentinelWatch},
     settings::TemporarySettings,
     survey,
@@ -93,7 +93,12 @@ impl RedisDriver {
             sentinels: SentinelWatch::default(),
             foreign_orders: ForeignOrders::default(),
             full_syncs: FullSyncs::default(),
-            tools: Tools { settings: TemporarySettings::new(state_dir), program },
+            tools: Tools {
+                settings: TemporarySettings::new(state_dir),
+                program,
+                forces_rewrite: false,
+                saved_by_caller: Vec::new(),
+            },
             switching: Mutex::default(),
         }
     }
@@ -232,8 +237,7 @@ impl Store for RedisDriver {
     }
 
     async fn rewrite_config(&self) -> Result<(), DriverError> {
-        let options = self.directory.own_options().await?;
-        connect(&options).await?.ask(&role_file::rewrite()).await.map_err(not_yet(&options))
+        self.rewrite_if_safe().await
     }
 
     async fn follow(&self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {

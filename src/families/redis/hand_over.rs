@@ -26,7 +26,7 @@ use segue_store::{
 use tokio::time::Instant;
 
 use crate::{
-    RedisDriver, assess, cluster,
+    RedisDriver, assess, cluster, config_rewrite,
     connection::{Connection, StoreError, same_address},
     info::Info,
     replica_login, role_file,
@@ -46,12 +46,24 @@ pub struct HandOverOptions {
     /// master.
     pub is_interrupted: AtomicBool,
     pub sentinel_login: Option<Credentials>,
-    /// Whether the servers rewrite their config files with their new roles.
-    pub saves_roles: bool,
+    pub save_roles: SaveRoles,
+    /// The servers whose roles the caller will save on their own hosts.
+    pub saved_by_caller: Vec<StoreAddress>,
+    /// Whether the role moves although the old master couldn't log in to its successor.
+    pub accepts_unlinked: bool,
     /// Whether a successor of another release may evict keys or refuse writes for lack of memory.
     pub accepts_overflow: bool,
     /// For each server that has one, the address at which its sidecar accepts replicas.
     pub dials: HashMap<StoreAddress, StoreAddress>,
+}
+
+/// How the new roles get into the config files that Segue can't edit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveRoles {
+    /// No file is changed, not even one that Segue could edit.
+    Off,
+    RewriteIfSafe,
+    Rewrite,
 }
 
 pub enum Outcome {
@@ -72,7 +84,9 @@ pub async fn run(
     options: &HandOverOptions,
     progress: &Progress,
 ) -> Result<Outcome, Error> {
-    let driver = RedisDriver::new(driver);
+    let mut driver = RedisDriver::new(driver);
+    driver.tools.forces_rewrite = options.save_roles == SaveRoles::Rewrite;
+    driver.tools.saved_by_caller.clone_from(&options.saved_by_caller);
     driver.sentinels.set_login(options.sentinel_login.as_ref());
     let own = driver.directory.own_options().await.map_err(Error::failed)?;
     let until = Instant::now() + options.time_max;
@@ -120,8 +134,7 @@ impl HandOver<'_> {
         }
         self.warn_of_floating_addresses();
         if let Some(to) = &self.options.to {
-            self.warn_of_rejected_login(&self.own.address, to).await;
-            self.warn_of_rejected_login(to, &self.own.address).await;
+            self.check_logins(to, info).await?;
         }
         let mut reported = String::new();
         loop {
@@ -163,17 +176,36 @@ impl HandOver<'_> {
         }
     }
 
-    /// Tries the login with which `replica` would replicate from `master`. A server that has always been the master has never
-    /// needed its own, so that is often missing or outdated.
-    async fn warn_of_rejected_login(&self, replica: &StoreAddress, master: &StoreAddress) {
-        let Ok(login) = replica_login::read(&self.options_of(replica)).await else { return };
-        let tried = replica_login::try_at(master.clone(), &self.options_of(master), &login).await;
-        if tried.is_err_and(|error| error.is_refused_login()) {
-            (self.progress)(Event::Warning(format!(
-                "{replica} can't log in to {master}, so it can't sync from there or take the role from it: correct its masterauth and \
-                 masteruser with CONFIG SET and CONFIG REWRITE"
+    /// Refuses a hand-over after which the old master couldn't replicate. A server that has always been the master has never
+    /// needed its own login, so that is often missing or outdated.
+    async fn check_logins(&self, to: &StoreAddress, own: &Info) -> Result<(), Error> {
+        let old = &self.own.address;
+        let (of_old, of_successor) = tokio::join!(self.rejected_login(old, to), self.rejected_login(to, old));
+        // An interrupted hand-over has to be finished.
+        if let Some(why) = &of_old
+            && own.is_master()
+            && !self.options.accepts_unlinked
+        {
+            return Err(Error::failed(format_args!(
+                "{why}, or accept that with SEGUE_LOGIN_CHECK=off; {old} is still the master"
             )));
         }
+        for why in of_old.into_iter().chain(of_successor) {
+            (self.progress)(Event::Warning(why));
+        }
+        Ok(())
+    }
+
+    /// Tries the login with which `replica` would replicate from `master`, and describes a rejection.
+    async fn rejected_login(&self, replica: &StoreAddress, master: &StoreAddress) -> Option<String> {
+        let login = replica_login::read(&self.options_of(replica)).await.ok()?;
+        let tried = replica_login::try_at(master.clone(), &self.options_of(master), &login).await;
+        tried.is_err_and(|error| error.is_refused_login()).then(|| {
+            format!(
+                "{replica} can't log in to {master}, so it can't sync from there or take the role from it: correct its masterauth and \
+                 masteruser, with CONFIG SET and in its config file"
+            )
+        })
     }
 
     async fn has_sentinels(&self) -> Result<bool, Error> {
@@ -231,7 +263,7 @@ impl HandOver<'_> {
             tokio::join!(moving, self.redirect_replicas(replicas, &switchover, &is_over))
         };
         moved?.notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
-        if self.options.saves_roles {
+        if self.options.save_roles != SaveRoles::Off {
             self.save_replicas(replicas, &to).await;
         } else {
             (self.progress)(Event::Warning(
@@ -285,18 +317,24 @@ impl HandOver<'_> {
     async fn save_replicas(&self, replicas: &[(StoreAddress, Info)], master: &StoreAddress) {
         for (address, info) in replicas {
             if same_address(address, master).await {
-                if info.get("config_file").is_some_and(|file| !file.is_empty()) {
+                let has_file = info.get("config_file").is_some_and(|file| !file.is_empty());
+                if has_file && !self.options.saved_by_caller.contains(master) {
                     (self.progress)(Event::Step(format!(
-                        "CONFIG REWRITE changes only the main config file: if {master} gets a fixed replicaof from its command line or \
-                         an include, remove it, or that server will start as a replica again"
+                        "if {master} gets a fixed replicaof from its command line or an include, remove it, or that server will \
+                         start as a replica again"
                     )));
                 }
                 continue;
             }
-            let rewritten = async {
-                Connection::open(&self.options_of(address)).await?.ask::<()>(&role_file::rewrite()).await
+            let saved = async {
+                let mut replica = Connection::open(&self.options_of(address)).await?;
+                let mut rewrite = redis::pipe();
+                rewrite.add_command(config_rewrite::command());
+                role_file::save(&mut replica, address, &rewrite, self.driver.tools.forces_rewrite).await
             };
-            if let Err(error) = rewritten.await {
+            if let Err(error) = saved.await
+                && !self.options.saved_by_caller.contains(address)
+            {
                 (self.progress)(Event::Warning(role_file::describe_unsaved(address, None, &error)));
             }
         }
@@ -422,7 +460,7 @@ impl SwitchoverControl for HandOver<'_> {
 
     /// Without a mesh, no sidecar would correct a file that was edited for an attempt that then failed.
     fn needs_rewrite(&self, _: Party) -> bool {
-        self.options.saves_roles
+        self.options.save_roles != SaveRoles::Off
     }
 
     fn writes_paused(&self, time: Duration) {

@@ -8,6 +8,7 @@ mod bounded;
 mod clients;
 mod cluster;
 mod compare;
+mod config_rewrite;
 pub mod connection;
 pub mod convert;
 mod describe;

@@ -3,35 +3,94 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use redis::Cmd;
+use redis::Pipeline;
+use segue_base::net::is_own_ip;
 use segue_config::StoreAddress;
 use segue_hosts::{account::Account, process::Process};
 use segue_store::{switchover::Party, upkeep::Settings};
 
 use crate::{
+    config_rewrite::{self, NotRewritten},
     connection::{Connection, StoreError},
+    effective::read_settings,
     files::{ConfigFiles, path_of},
+    info::Info,
 };
 
-/// Applies `change` to the config files of a server on this host, on the conditions of [`write`]. Unlike [`rewrite`], this
-/// leaves all other lines as they are.
+/// Saves the role that any server has now. Only the role is edited if the files are on this host and can be written. Otherwise
+/// the server gets `rewrite`, which contains `CONFIG REWRITE`, provided that this is safe or `is_forced`.
+pub async fn save(
+    server: &mut Connection,
+    address: &StoreAddress,
+    rewrite: &Pipeline,
+    is_forced: bool,
+) -> Result<(), NotRewritten> {
+    let local = read_if_local(server, address).await?;
+    if let Some(Local { info, settings, files, account }) = &local {
+        let mut files = files.clone();
+        files.set_role(info.follows().filter(|_| !info.is_master()).as_ref());
+        align_login(&mut files, settings);
+        if write(server, info.is_master(), &files, account, false).await.is_ok() {
+            return Ok(());
+        }
+    }
+    if !is_forced {
+        config_rewrite::check(server, local.as_ref().map(|local| &local.files)).await?;
+    }
+    Ok(server.ask_all(rewrite).await?)
+}
+
+/// A server on this host whose config files can be read.
+struct Local {
+    info: Info,
+    settings: Settings,
+    files: ConfigFiles,
+    /// The server's user, as which root accesses those files.
+    account: Account,
+}
+
+async fn read_if_local(server: &mut Connection, address: &StoreAddress) -> Result<Option<Local>, StoreError> {
+    let mut resolved = tokio::net::lookup_host(address.to_string()).await.into_iter().flatten();
+    if !resolved.any(|found| found.ip().is_loopback() || is_own_ip(found.ip())) {
+        return Ok(None);
+    }
+    let info = server.info().await?;
+    let Some(account) = process_of(&info).and_then(|process| process.account().ok()) else { return Ok(None) };
+    let (settings, _) = read_settings(server, b"CONFIG").await?;
+    let files = account.run(|| read(&info, &settings));
+    Ok(files.ok().map(|files| Local { info, settings, files, account }))
+}
+
+/// Applies `change` to the config files of this node's server, on the conditions of [`write`]. Unlike `CONFIG REWRITE`, this leaves
+/// all other lines as they are.
 pub async fn edit(
     server: &mut Connection,
     expects_master: bool,
     settings: &Settings,
     change: impl FnOnce(&mut ConfigFiles),
 ) -> Result<()> {
-    let info = server.info().await?;
-    let main =
-        info.get("config_file").filter(|file| !file.is_empty()).context("the server has no config file")?;
-    // A file of that name on this host may belong to another server.
-    let process = info.get("process_id").and_then(|pid| pid.parse().ok()).and_then(Process::of);
-    ensure!(process.is_some(), "the sidecar can't see the server's process");
-
-    let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
-    let (mut files, _) = ConfigFiles::locate(Path::new(main), dir)?;
+    let mut files = read(&server.info().await?, settings)?;
     change(&mut files);
     write(server, expects_master, &files, &Account::own(), false).await
+}
+
+/// Reads the config files of a server that is known to be on this host.
+pub fn read(info: &Info, settings: &Settings) -> Result<ConfigFiles> {
+    let main =
+        info.get("config_file").filter(|file| !file.is_empty()).context("the server has no config file")?;
+    // In a container, the server has other files under the same names.
+    ensure!(process_of(info).is_some(), "the sidecar can't see the server's process");
+    let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
+    Ok(ConfigFiles::locate(Path::new(main), dir)?.0)
+}
+
+/// Returns the process with the ID that a server reports, unless that is another one, because the server is in a container.
+fn process_of(info: &Info) -> Option<Process> {
+    let process = Process::of(info.get("process_id")?.parse().ok()?)?;
+    let port: u16 = info.get("tcp_port")?.parse().ok()?;
+    let is_server = process.title().contains(&format!(":{port}"))
+        || process.addresses().iter().any(|address| address.port() == port);
+    is_server.then_some(process)
 }
 
 /// Writes edited config files, unless that could undo a change of role that Sentinel or an operator has saved. A change from
@@ -64,12 +123,8 @@ pub fn align_login(files: &mut ConfigFiles, settings: &Settings) {
     }
 }
 
-pub fn rewrite() -> Cmd {
-    redis::cmd("CONFIG").arg("REWRITE").take()
-}
-
 /// Explains what a restart would do to a server that couldn't save its role. `party` is `None` for any other replica.
-pub fn describe_unsaved(server: &StoreAddress, party: Option<Party>, error: &StoreError) -> String {
+pub fn describe_unsaved(server: &StoreAddress, party: Option<Party>, error: &NotRewritten) -> String {
     let consequence = match party {
         Some(Party::OldMaster) => "as a second master, with outdated data",
         Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",

@@ -12,8 +12,11 @@ use segue_base::atomic_file;
 use segue_store::{config_file, switchover::parking_address, upkeep::Settings};
 
 use super::{
+    config_rewrite::{self, NotRewritten},
     connection::{Connection, StoreError},
+    effective::read_settings,
     info::Info,
+    role_file,
 };
 
 const FILE: &str = "store-settings.json";
@@ -120,16 +123,19 @@ impl TemporarySettings {
         }
         // Somebody, such as a Sentinel, may have saved the temporary values meanwhile.
         match ConfigFile::of(&info) {
-            ConfigFile::Read(text) if is_temporary(&text, &temporary) => rewrite(store).await?,
-            ConfigFile::Unreadable(file) if !temporary.is_empty() => match rewrite(store).await {
-                Err(StoreError::Redis(error)) if error.code().is_some() => {
+            // Only a rewrite can have stored those values, so another one does no new harm.
+            ConfigFile::Read(text) if has_any(&text, &temporary) => {
+                store.ask(&config_rewrite::command()).await?
+            }
+            ConfigFile::Read(text) if is_parked(&text) => remove_parking(store, &info).await?,
+            ConfigFile::Unreadable(file) if !temporary.is_empty() => {
+                if let Some(error) = refusal(config_rewrite::run(store, None).await)? {
                     let names: Vec<_> = temporary.iter().map(|(name, _)| *name).collect();
                     tracing::warn!(%error, file,
-                        "the server can't write its config file, and the sidecar can't read it: if others write it, check {} there",
+                        "the server's config file is not rewritten, and the sidecar can't read it: if others write it, check {} there",
                         names.join(" and "));
                 }
-                rewritten => rewritten?,
-            },
+            }
             _ => {}
         }
         Ok(atomic_file::remove(&self.file())?)
@@ -153,16 +159,42 @@ impl ConfigFile {
     }
 }
 
-/// Returns whether the config file `text` has leftovers from a switchover: one of the `temporary` setting values, or a
-/// `replicaof` with the unreachable address that a demoted master is given.
-fn is_temporary(text: &str, temporary: &[(&str, String)]) -> bool {
-    let unreachable = parking_address();
+/// Returns whether the config file `text` has one of a switchover's `temporary` values.
+fn has_any(text: &str, temporary: &[(&str, String)]) -> bool {
     temporary.iter().any(|(name, value)| has_setting(text, name, &[value]))
-        || has_setting(text, "replicaof", &[unreachable.host(), &unreachable.port().to_string()])
 }
 
-async fn rewrite(store: &mut Connection) -> Result<(), StoreError> {
-    store.ask(&crate::role_file::rewrite()).await
+/// Returns whether the config file `text` has the unreachable address that a demoted master is given.
+fn is_parked(text: &str) -> bool {
+    let unreachable = parking_address();
+    has_setting(text, "replicaof", &[unreachable.host(), &unreachable.port().to_string()])
+}
+
+/// Replaces that address with the role that the server has now.
+async fn remove_parking(store: &mut Connection, info: &Info) -> Result<(), StoreError> {
+    let (settings, _) = read_settings(store, b"CONFIG").await?;
+    let master = info.follows().filter(|_| !info.is_master());
+    if role_file::edit(store, info.is_master(), &settings, |files| files.set_role(master.as_ref()))
+        .await
+        .is_ok()
+    {
+        return Ok(());
+    }
+    let files = role_file::read(info, &settings).ok();
+    if let Some(error) = refusal(config_rewrite::run(store, files.as_ref()).await)? {
+        tracing::warn!(%error, "the server's config file has the replicaof of a switchover: correct it before a restart");
+    }
+    Ok(())
+}
+
+/// Separates a rewrite that is unsafe or was refused from one that is worth retrying.
+fn refusal(rewritten: Result<(), NotRewritten>) -> Result<Option<NotRewritten>, StoreError> {
+    match rewritten {
+        Err(NotRewritten::Store(error)) if !matches!(&error, StoreError::Redis(reply) if reply.code().is_some()) => {
+            Err(error)
+        }
+        rewritten => Ok(rewritten.err()),
+    }
 }
 
 /// Removes a switchover's temporary settings from `settings`, if `min-replicas-to-write` shows that one is blocking writes.
@@ -227,8 +259,8 @@ mod tests {
 
     #[test]
     fn a_file_that_names_the_unreachable_master_is_temporary() {
-        assert!(is_temporary("slaveof 127.0.0.1 1\n", &[]));
-        assert!(!is_temporary("replicaof 127.0.0.1 6379\n", &[(REPLICAS, "1000".to_owned())]));
+        assert!(is_parked("slaveof 127.0.0.1 1\n"));
+        assert!(!is_parked("replicaof 127.0.0.1 6379\n"));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{
 
 use segue_agent::checks::list::ACCESS;
 use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
-use segue_config::{ADMIN_DEFAULT, StoreAddress, admin};
+use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use serde::{Deserialize, Serialize};
 
@@ -192,73 +192,5 @@ impl Fleet {
         progress(Event::Step(format!("rehearsing on {id}")));
         let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
         shell.run(&format!("{PROGRAM} rehearse --config {} {}", shell.instance.config(), arguments.join(" ")))
-    }
-
-    /// Runs `segue hand-over` on the only master among the nodes. `to` is the successor that the `arguments` specify,
-    /// and `save_roles` is the value of `SEGUE_SAVE_ROLES`.
-    ///
-    /// # Errors
-    /// There is no single master, an upgrade is moving the roles, or the connection is lost.
-    pub fn hand_over(
-        &mut self,
-        to: Option<&StoreAddress>,
-        arguments: &[String],
-        save_roles: &str,
-        progress: &Progress,
-    ) -> Result<Output, Error> {
-        let status = self
-            .status()
-            .ok_or_else(|| Error::failed("no sidecar answers, so the master is unknown: see segue status"))?;
-        if status.transaction.is_some_and(|upgrade| !upgrade.over && !upgrade.pending.is_empty()) {
-            return Err(Error::failed(
-                "an upgrade is changing the nodes: wait for it, or run segue upgrade pause",
-            ));
-        }
-        let is_master = |id: &str| {
-            status.nodes.iter().any(|node| node.id == id && node.role == NodeRole::Master && node.reachable)
-        };
-        let mut masters: Vec<_> = self.0.iter_mut().filter(|(id, _)| is_master(id)).collect();
-        let (id, shell) = match &mut *masters {
-            [only] => &mut **only,
-            [] => {
-                return Err(Error::failed(
-                    "none of the selected nodes is a master that answers: see segue status",
-                ));
-            }
-            _ => return Err(Error::invalid("the cluster has several masters: select one with --node")),
-        };
-        // A sidecar that answers reports no role for a server that doesn't.
-        let is_silent = |node: &UpgradeNode| !node.reachable || node.role == NodeRole::Unknown;
-        let successor = to.and_then(|to| status.nodes.iter().find(|node| node.store == Some(to.to_string())));
-        match successor {
-            Some(node) if node.id == *id => {
-                return Err(Error::failed(format_args!("{id} is already the master")));
-            }
-            Some(node) if is_silent(node) => progress(Event::Warning(format!(
-                "the server or the sidecar of {} doesn't answer: start it, or choose another replica",
-                node.id
-            ))),
-            _ => {}
-        }
-        if status.managers.is_empty() && status.nodes.iter().all(|node| node.shard.is_none()) {
-            progress(Event::Warning(format!(
-                "no Sentinel leads clients to the new master: those that dial the server of {id} can't write until you point them there"
-            )));
-            let silent = status.nodes.iter().filter(|node| node.store.is_some() && is_silent(node));
-            for node in silent.filter(|node| successor.is_none_or(|successor| successor.id != node.id)) {
-                progress(Event::Warning(format!(
-                    "{} doesn't answer, and may go on replicating from {id}: once it is back, point it at the new master with \
-                     REPLICAOF and CONFIG REWRITE",
-                    node.id
-                )));
-            }
-        }
-        progress(Event::Step(format!("handing over the role of {id}")));
-        let arguments: Vec<_> = arguments.iter().map(|argument| quote(argument)).collect();
-        let (save_roles, config) = (quote(save_roles), shell.instance.config());
-        shell.run(&format!(
-            "SEGUE_SAVE_ROLES={save_roles} {PROGRAM} hand-over --config {config} {}",
-            arguments.join(" ")
-        ))
     }
 }

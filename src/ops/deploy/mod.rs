@@ -18,6 +18,7 @@
 //! | `attach` | attaches to a cluster that was deployed from another machine |
 //! | `rules` | installs the interception rules once the checks pass |
 //! | `fleet` | runs checks and rehearsals across all hosts |
+//! | `hand_over` | moves the master role, and saves the roles on every host |
 //! | `sentinels` | upgrades the Sentinels on witness hosts |
 //! | `removal` | drops a lost host, or uninstalls Segue from all hosts |
 
@@ -26,6 +27,7 @@ mod apply;
 mod attach;
 mod discover;
 mod fleet;
+mod hand_over;
 mod identity;
 mod inventory;
 mod members;
@@ -51,6 +53,7 @@ use crate::init;
 use access::Token;
 pub use access::fetch_token;
 pub use fleet::{Finding, Fleet};
+pub use hand_over::{HandOverOrder, SAVED_BY_CALLER};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
 pub use naming::is_numbered;
 pub use planning::plan;

@@ -318,3 +318,29 @@ fn the_roles_after_a_hand_over_survive_a_restart() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_hand_over_leaves_configs_with_an_included_user_loadable() -> Result<()> {
+    let site = site(&RELEASES, 3, "include users.conf\n")?;
+    for node in &site.nodes {
+        fs::write(node.dir.join("users.conf"), "user shop on >secret ~* +@all\n")?;
+    }
+    site.replicate()?;
+    site.start(RELEASES[0], &[])?;
+    // Segue can't read this server's files, just as if it were on another host.
+    let included = site.nodes[2].dir.join("users.conf");
+    let hidden = included.with_extension("hidden");
+    fs::rename(&included, &hidden)?;
+    let [from, to, other] = [0, 1, 2].map(|at| format!("127.0.0.1:{}", site.nodes[at].port));
+    let mut hand_over = Command::new(env!("CARGO_BIN_EXE_segue"));
+    let output = hand_over.args(["hand-over", "--store", &from, "--to", &to]).output()?;
+    let said = String::from_utf8(output.stderr)?.split_whitespace().collect::<Vec<_>>().join(" ");
+    ensure!(output.status.success() && said.matches("can't save its new role").count() == 1, "{said}");
+    ensure!(said.contains(&format!("{other} can't save")) && said.contains("the user shop"), "{said}");
+    fs::rename(&hidden, &included)?;
+
+    site.nodes.iter().try_for_each(Node::stop)?;
+    site.start(RELEASES[0], &[])?;
+    assert_eq!(site.masters(), [1]);
+    Ok(())
+}

@@ -49,7 +49,7 @@ impl OldPriority {
                 "{PRIORITY} stays 1 until the next start of this sidecar; before, it was {old}");
             return;
         }
-        if let Err(error) = store.ask::<()>(&crate::role_file::rewrite()).await {
+        if let Err(error) = crate::config_rewrite::run(store, None).await {
             tracing::debug!(%error, "the new master's config file is not written");
         }
         if let Err(error) = atomic_file::remove(&self.dir.join(FILE)) {

@@ -27,6 +27,7 @@ use segue_store::{
 use tokio::time::{Instant, sleep_until};
 
 use super::{
+    config_rewrite::{self, NotRewritten},
     connection::{StoreError, not_yet, same_address},
     info::Info,
     role_file, role_notice, sentinels, served, survey,
@@ -217,17 +218,25 @@ impl Pair for StorePair<'_> {
             Party::OldMaster => &mut self.own,
             Party::Successor => &mut self.secondary,
         };
-        let rewritten = if party == Party::OldMaster && self.postponement.is_some() {
-            Postponement::rewrite_config(&mut server.connection).await
+        let mut rewrite = redis::pipe();
+        if party == Party::OldMaster && self.postponement.is_some() {
+            Postponement::rewrite_config(&mut rewrite);
         } else {
-            server.connection.ask(&role_file::rewrite()).await
-        };
+            rewrite.add_command(config_rewrite::command());
+        }
+        let is_forced = self.shared.tools.forces_rewrite;
+        let saved =
+            role_file::save(&mut server.connection, &server.options.address, &rewrite, is_forced).await;
         self.unsaved.retain(|(earlier, _)| *earlier != party);
-        let Err(error) = rewritten else { return Ok(()) };
-        self.unsaved.push((party, role_file::describe_unsaved(&server.options.address, Some(party), &error)));
+        let Err(error) = saved else { return Ok(()) };
+        let address = &server.options.address;
+        if !self.shared.tools.saved_by_caller.contains(address) {
+            self.unsaved.push((party, role_file::describe_unsaved(address, Some(party), &error)));
+        }
         match error {
-            StoreError::Redis(refusal) if !refusal.is_io_error() => Ok(()),
-            error => Err(not_yet(&server.options)(error).into()),
+            NotRewritten::Unsafe(_) => Ok(()),
+            NotRewritten::Store(StoreError::Redis(refusal)) if !refusal.is_io_error() => Ok(()),
+            NotRewritten::Store(error) => Err(not_yet(&server.options)(error).into()),
         }
     }
 

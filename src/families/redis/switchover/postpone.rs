@@ -12,10 +12,10 @@ use tokio::process::Child;
 
 use super::{HOLD_MS, RedisSession, session, write_block::start_guard};
 use crate::{
-    acl,
+    acl, config_rewrite,
     connection::{Connection, StoreError},
     info::Info,
-    role_file, settings, survey,
+    settings, survey,
 };
 
 const READ_ONLY: &str = "replica-read-only";
@@ -68,13 +68,11 @@ impl Postponement {
         commands.add_command(settings::set(READ_ONLY, "no")).ignore();
     }
 
-    /// Has the demoted master rewrite its config file, without saving that it is writable. It executes the whole pipeline before
-    /// it serves another client.
-    pub async fn rewrite_config(server: &mut Connection) -> Result<(), StoreError> {
-        let mut commands = redis::pipe();
-        commands.add_command(read_only()).add_command(role_file::rewrite());
-        Self::begin(&mut commands);
-        server.ask_all(&commands).await
+    /// Appends the commands that have the demoted master rewrite its config file, without saving that it is writable. It executes
+    /// the whole pipeline before it serves another client.
+    pub fn rewrite_config(commands: &mut Pipeline) {
+        commands.add_command(read_only()).add_command(config_rewrite::command());
+        Self::begin(commands);
     }
 
     /// Appends the commands that make the server read-only again and lift the pause.

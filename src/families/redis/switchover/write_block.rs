@@ -1,8 +1,8 @@
 //! Blocks writes on a server older than 6.2, whose `CLIENT PAUSE` can only pause all commands.
 //!
 //! Raising `min-replicas-to-write` makes such a server reject writes while it still responds to the sidecar. That setting never
-//! expires, so a guard process watches over it. If the sidecar exits or takes too long, the guard restores the settings and
-//! rewrites the server's config file, using a connection that was authenticated in advance.
+//! expires, so a guard process watches over it. If the sidecar exits or takes too long, the guard restores the settings and,
+//! if that is safe, rewrites the server's config file, using a connection that was authenticated in advance.
 
 use std::{
     io,
@@ -12,6 +12,7 @@ use std::{
 };
 
 use segue_base::{net, tls::TlsOptions};
+use segue_config::StoreAddress;
 use segue_store::driver::ConnectOptions;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -19,6 +20,7 @@ use tokio::{
 };
 
 use super::super::{
+    config_rewrite,
     connection::{Connection, StoreError},
     settings::{LAG, REPLICAS, SettingsError, TemporarySettings, set_temporarily},
 };
@@ -28,12 +30,16 @@ const OK: &[u8] = b"+OK\r\n";
 /// Maximum number of bytes of an unexpected reply to include in an error.
 const ANSWER_BYTES_MAX: usize = 512;
 
-/// The resources needed to block writes on a server older than 6.2: storage for the server's original settings, and the binary of
-/// the guard process that restores them if the sidecar dies.
+/// What a switchover needs in order to change a server's settings and files.
 pub struct Tools {
+    /// Holds the original settings of a server older than 6.2 while its writes are blocked.
     pub settings: TemporarySettings,
     /// The path of the `segue` binary, which runs the guard process. Without it, writes are never blocked this way.
     pub program: Option<PathBuf>,
+    /// Whether the operator vouches that `CONFIG REWRITE` is safe.
+    pub forces_rewrite: bool,
+    /// The servers whose roles somebody else will save on their hosts, so that failing to do so here is not worth a warning.
+    pub saved_by_caller: Vec<StoreAddress>,
 }
 
 /// A handle to a server that has been configured to reject writes. If it is dropped, a guard process restores the settings.
@@ -53,7 +59,8 @@ impl WriteBlock {
         let old = tools.settings.save(store, &[REPLICAS, LAG]).await?;
         let restored = old.iter().map(|(name, value)| format!("CONFIG SET {name} {value}\r\n"));
         // The server, or a Sentinel, may write its config file meanwhile.
-        let restore: String = restored.chain(["CONFIG REWRITE\r\n".to_owned()]).collect();
+        let may_rewrite = config_rewrite::check(store, None).await.is_ok();
+        let restore: String = restored.chain(may_rewrite.then(|| "CONFIG REWRITE\r\n".to_owned())).collect();
         let begun = async {
             let guard = start_guard(program, options, time_max, &restore).await?;
             let mut block = redis::pipe();

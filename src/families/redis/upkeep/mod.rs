@@ -28,7 +28,7 @@ use segue_store::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    RedisDriver, assess,
+    RedisDriver, assess, config_rewrite,
     connection::{Connection, StoreError, connect, not_yet},
     effective::{self, config_command, differences, read_settings},
     files::{ConfigFiles, bytes_of, path_of, written_bytes},
@@ -91,6 +91,15 @@ impl RedisDriver {
             }
         });
         edited.await.map_err(|error| DriverError::Failed(format!("{error:#}")))
+    }
+
+    /// See [`Store::rewrite_config`](segue_store::control::Store::rewrite_config).
+    pub(crate) async fn rewrite_if_safe(&self) -> Result<(), DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let info = own.info().await.map_err(not_yet(&options))?;
+        let files = role_file::read(&info, &self.settings().await?).ok();
+        config_rewrite::run(&mut own, files.as_ref()).await.map_err(not_yet(&options))
     }
 
     /// Opens a connection to this node's server and runs `queries` on it.
@@ -261,12 +270,11 @@ impl Upkeep for RedisDriver {
         if role_file::edit(&mut own, info.is_master(), &settings, align).await.is_err()
             && !info.is_of_cluster()
         {
-            let failed = |error| {
+            self.rewrite_if_safe().await.map_err(|error| {
                 DriverError::Failed(format!(
-                    "{main} may not have the server's role, because CONFIG REWRITE failed ({error}): check its replicaof"
+                    "{main} may not have the server's role ({error}): check its replicaof"
                 ))
-            };
-            own.ask::<()>(&role_file::rewrite()).await.map_err(failed)?;
+            })?;
         }
         Ok(())
     }
