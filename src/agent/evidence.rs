@@ -128,7 +128,7 @@ impl<'a> Witness<'a> {
         let shard = topology.shard_of(&self.agent.node);
         evidence.may_have_newer_content &=
             inquiry.readers.iter().all(|reader| topology.shard_of(reader) != shard);
-        evidence.build_problem = self.on_host(Task::CheckBuild, Generation::Old).await.err();
+        evidence.build_problem = self.obstacle_to_restart().await;
         evidence.content = None;
         evidence.unweighed = None;
         if inquiry.readers.contains(&self.agent.node) {
@@ -148,6 +148,17 @@ impl<'a> Witness<'a> {
             }
         }
         self.propose(Some(inquiry.number), evidence).await;
+    }
+
+    /// Returns why this node couldn't be restarted with the old release.
+    async fn obstacle_to_restart(&self) -> Option<String> {
+        if let Err(why) = self.on_host(Task::CheckBuild, Generation::Old).await {
+            return Some(why);
+        }
+        let config = self.agent.config();
+        let refusal =
+            self.agent.only_copy_refusal(config.upgrade.as_ref()?, self.transaction, Generation::Old);
+        Some(self.reason(&refusal.await?))
     }
 
     /// Waits until an inquiry needs no answer from this node any more.

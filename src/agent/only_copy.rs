@@ -10,6 +10,7 @@ use segue_store::{
     cause::{Cause, StepError},
     upkeep::{Restart, Upkeep},
 };
+use segue_upgrade::{steps::Generation, transaction::Transaction};
 
 use super::{
     Agent,
@@ -30,37 +31,46 @@ pub async fn check(upgrade: &Upgrade, upkeep: &dyn Upkeep, restart: &Restart<'_>
 
 impl Agent {
     /// Returns `None` unless this node's server has the only copy of its data, and its driver can protect that.
-    fn only_copy<'a>(&self, context: &'a StepContext) -> Option<(&'a dyn Upkeep, Restart<'a>)> {
-        let StepContext { driver, upgrade, transaction } = context;
+    fn only_copy<'a>(
+        &'a self,
+        upgrade: &Upgrade,
+        transaction: &'a Transaction,
+        generation: Generation,
+    ) -> Option<(&'a dyn Upkeep, Restart<'a>)> {
+        let is_in_place = transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node);
         // In a sharded cluster, only a master without data keeps its role.
-        if !self.keeps_role(context) || transaction.topology.has_shards() {
+        if !is_in_place || transaction.topology.has_shards() {
             return None;
         }
-        let generation = self.target_generation(transaction);
         let restart = Restart {
             to: Some(release_of(transaction, generation)),
             adapts_files: upgrade.hooks.set_aside.is_built_in(),
             accepts_losses: accepts_losses(transaction, generation),
             is_waived: transaction.waives(CauseCode::ONLY_COPY),
         };
-        Some((driver.setup().upkeep()?, restart))
+        Some((self.upkeep()?, restart))
+    }
+
+    /// Returns why the stop that switches this node to `generation` would be refused.
+    pub(super) async fn only_copy_refusal(
+        &self,
+        upgrade: &Upgrade,
+        transaction: &Transaction,
+        generation: Generation,
+    ) -> Option<String> {
+        let (upkeep, restart) = self.only_copy(upgrade, transaction, generation)?;
+        if restart.is_waived {
+            return None;
+        }
+        let why = check(upgrade, upkeep, &restart).await.err()?;
+        Some(format!("{why}; or accept that with segue upgrade waive {}", CauseCode::ONLY_COPY))
     }
 
     /// Refuses a stop that couldn't have its proof. That includes the stop with which a failed upgrade is undone.
-    pub(super) async fn check_only_copy(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), Cause> {
-        let Some((upkeep, restart)) = self.only_copy(context) else { return Ok(()) };
-        let Err(why) = check(&context.upgrade, upkeep, &restart).await else { return Ok(()) };
-        if restart.is_waived {
-            run.output.push(format!("waived: {why}"));
-            return Ok(());
-        }
-        let code = CauseCode::ONLY_COPY;
-        let why = format!("{why}; or accept that with segue upgrade waive {code}");
-        Err(Cause::Coded(code, why))
+    pub(super) async fn check_only_copy(&self, context: &StepContext) -> Result<(), Cause> {
+        let StepContext { upgrade, transaction, .. } = context;
+        let refusal = self.only_copy_refusal(upgrade, transaction, self.target_generation(transaction)).await;
+        refusal.map_or(Ok(()), |why| Err(Cause::Coded(CauseCode::ONLY_COPY, why)))
     }
 
     /// Runs the built-in stop or the `stop` hook.
@@ -69,9 +79,10 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let hook = &context.upgrade.hooks.stop;
+        let StepContext { upgrade, transaction, .. } = context;
+        let hook = &upgrade.hooks.stop;
         let stop = self.run_once(hook, context, run);
-        match self.only_copy(context) {
+        match self.only_copy(upgrade, transaction, self.target_generation(transaction)) {
             Some((upkeep, restart)) if !hook.is_built_in() => {
                 upkeep.stop_only_copy(&restart, Box::pin(stop)).await
             }

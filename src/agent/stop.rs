@@ -111,7 +111,7 @@ impl Agent {
             self.await_probes().await;
             // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
             self.consult_guard(context, run).await?;
-            self.check_only_copy(context, run).await.map_err(StepError::Failed)?;
+            self.check_only_copy(context).await.map_err(StepError::Failed)?;
             self.prepare_stop(context, &own, run).await?;
             run.stop_prepared = true;
             run.stopped_run = own.run_id;
@@ -144,7 +144,7 @@ impl Agent {
             self.await_return(context).await?;
         }
         let silent_for = self.duration_of(true, &mut run.silent_since);
-        self.check_only_copy(context, run).await.map_err(StepError::NotYet)?;
+        self.check_only_copy(context).await.map_err(StepError::NotYet)?;
         self.touch(run).await?;
         if guard::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
             return Ok(Vec::new());

@@ -10,7 +10,7 @@ use segue_store::{
 };
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
-use super::{CORRECT_IT, Checked, NO_ACTION, Server, Stage, Subject, Verdict};
+use super::{Checked, NO_ACTION, Server, Stage, Subject, Verdict};
 use crate::{
     guard::{self, Quorum},
     only_copy, routes,
@@ -149,7 +149,8 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     let Some(upkeep) = server.driver.setup().upkeep().filter(|_| is_only_copy) else { return Ok(Vec::new()) };
     let adapts_files = upgrade.hooks.set_aside.is_built_in();
     let restart = Restart { to, adapts_files, accepts_losses: false, is_waived: false };
-    let remedy = format!("or accept that with segue upgrade start --waive {}", CauseCode::ONLY_COPY);
+    let code = CauseCode::ONLY_COPY;
+    let remedy = format!("correct that, or accept the risk with segue upgrade start --waive {code}");
     let verdict = match only_copy::check(upgrade, upkeep, &restart).await {
         Ok(()) if adapts_files => Verdict::Passed("the server can be made to save every write".to_owned()),
         Ok(()) => Verdict::warning(
@@ -158,9 +159,7 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
         ),
         // Segue can still be deployed.
         Err(why) if to.is_none() => Verdict::warning(why, "correct that before an upgrade"),
-        Err(why) => {
-            Verdict::failed(&Cause::Coded(CauseCode::ONLY_COPY, format!("{why}; {remedy}")), CORRECT_IT)
-        }
+        Err(problem) => Verdict::Failed(code, Obstacle { problem, remedy }),
     };
     Ok(vec![verdict])
 }

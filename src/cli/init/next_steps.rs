@@ -63,7 +63,8 @@ pub fn text(plan: &Plan, out: &Path) -> String {
         ),
         ("Point every replica at the master's sidecar", follow),
         (
-            "Let every server announce its sidecar, also after a restart. Clients are then led there too",
+            "Let every server announce its sidecar, also after a restart. Clients are then led there too. If users or modules \
+             come from an include or the command line, edit the config file instead of running CONFIG REWRITE",
             redis::announce_commands(plan),
         ),
         ("Check that each node is ready for an upgrade", on_node("check --live --to RELEASE")),

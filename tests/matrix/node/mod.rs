@@ -55,7 +55,8 @@ fn assert_all_run(site: &Site, release: &str) -> Result<()> {
 fn assert_fails_with(result: Result<String>, parts: &[&str]) -> Result<()> {
     let said =
         format!("{:#}", result.err().with_context(|| format!("nothing is refused; expected {parts:?}"))?);
-    ensure!(parts.iter().all(|part| said.contains(part)), "{parts:?} are not all in: {said}");
+    let unwrapped = said.split_whitespace().collect::<Vec<_>>().join(" ");
+    ensure!(parts.iter().all(|part| unwrapped.contains(part)), "{parts:?} are not all in: {said}");
     Ok(())
 }
 

@@ -317,6 +317,10 @@ impl Node<'_> {
             if running.data().needs_snapshot(&builds::release_of(&running.info)?, &target.build.release()?) {
                 self.check_content(&mut running, target).await?;
             }
+            if self.request.accepts_losses {
+                // The original snapshot will be kept beside the converted one, and the server still has to save.
+                check_room(&running)?;
+            }
             record.expect_snapshot(&running);
         }
         if record.server()?.service.unit != running.server.service.unit {
