@@ -1,12 +1,14 @@
-//! Decides, without any I/O, whether the cluster will still serve after a stop or a promotion.
+//! Decides whether the cluster will still serve after a stop or a promotion. The decision itself needs no I/O.
 
 use std::time::Duration;
 
 use segue_api::{cause_code::CauseCode, code::Code};
+use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
-    control::WriteQuorum,
+    control::{Store, WriteQuorum},
+    driver::StoreStatus,
 };
 use segue_upgrade::transaction::Transaction;
 
@@ -82,6 +84,22 @@ impl Quorum {
     pub fn of_successor(needed: usize, old_master: WriteQuorum, replicas: usize) -> Self {
         if needed <= old_master.needed { Self::default() } else { Self { needed, staying: replicas } }
     }
+}
+
+/// Queries the quorum that a successor would have in place of `own`, the driver's server.
+///
+/// # Errors
+/// The setting of either server can't be read.
+pub async fn quorum_of_successor(
+    driver: &dyn Store,
+    successor: &StoreAddress,
+    own: &StoreStatus,
+) -> Result<Quorum, DriverError> {
+    let needed = driver.write_quorum(Some(successor)).await?.needed;
+    if needed == 0 {
+        return Ok(Quorum::default());
+    }
+    Ok(Quorum::of_successor(needed, driver.write_quorum(None).await?, own.followers.unwrap_or_default()))
 }
 
 /// Describes why `master` would refuse writes, or why that can't be ruled out.

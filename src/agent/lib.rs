@@ -57,7 +57,7 @@ mod executor;
 mod finalize;
 pub mod fixed_address;
 pub mod gates;
-mod guard;
+pub mod guard;
 mod leader;
 mod legacy;
 pub mod loss_counter;

@@ -20,7 +20,7 @@ use segue_upgrade::{
 use super::{
     Agent,
     fixed_address::ClientRoute,
-    guard::{self, Act, Promotion, Quorum},
+    guard::{self, Act, Promotion},
     room, shards,
     steps::{StepContext, StepRun},
 };
@@ -170,9 +170,7 @@ impl Mover<'_> {
             // A role that has moved already may leave the cluster unsettled for a moment.
             if own.is_master {
                 agent.check_shards(self.context, self.action.step).await?;
-                if let Some(cause) = agent.overflow_of(self.context, self.target, &switchover.to).await? {
-                    return Err(StepError::NotYet(cause));
-                }
+                self.consult_guard(switchover).await?;
             }
             return Ok(shards::cluster(&**driver)?
                 .fail_over(&switchover.to, self)
@@ -186,13 +184,18 @@ impl Mover<'_> {
             ));
         }
         if own.is_master {
-            let promotion = Act::Promotion(self.observe_successor(switchover).await?);
-            guard::permit(promotion, transaction, agent.time_waited(self.action, self.context))?;
+            self.consult_guard(switchover).await?;
             // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
             agent.yield_leadership().await;
         }
         let _switching_over = agent.switching_over.lock().await;
         driver.switch_over(switchover, self).await
+    }
+
+    async fn consult_guard(&self, switchover: &Switchover) -> Result<(), StepError> {
+        let promotion = Act::Promotion(self.observe_successor(switchover).await?);
+        let waited = self.agent.time_waited(self.action, self.context);
+        guard::permit(promotion, &self.context.transaction, waited).map(drop)
     }
 
     async fn observe_successor(
@@ -201,17 +204,6 @@ impl Mover<'_> {
     ) -> Result<Promotion, StepError> {
         let &Self { agent, target, ref own, .. } = self;
         let driver = &self.context.driver;
-        let quorum = async {
-            let needed = driver.write_quorum(Some(to)).await?.needed;
-            if needed == 0 {
-                return Ok(Quorum::default());
-            }
-            Ok(Quorum::of_successor(
-                needed,
-                driver.write_quorum(None).await?,
-                own.followers.unwrap_or_default(),
-            ))
-        };
         let lacks_rules = match agent.report_of(target).await.map_err(StepError::NotYet)? {
             Some(report) => {
                 Some(report.problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()))
@@ -220,13 +212,15 @@ impl Mover<'_> {
             None if agent.state().format < format::FACTS || agent.config().intercept.is_none() => Some(false),
             None => None,
         };
+        // In a sharded cluster, the old master replicates from whatever address its successor announces.
+        let is_dialled = !self.context.transaction.topology.has_shards();
         Ok(Promotion {
             successor: target.clone(),
             is_saving: driver.status_of(to).await?.is_saving,
             lacks_rules,
-            unreachable: agent.check_dial(target, dial).await.err(),
+            unreachable: if is_dialled { agent.check_dial(target, dial).await.err() } else { None },
             overflow: agent.overflow_of(self.context, target, to).await?,
-            quorum: quorum.await,
+            quorum: guard::quorum_of_successor(&**driver, to, own).await,
         })
     }
 
@@ -353,6 +347,9 @@ impl SwitchoverControl for Mover<'_> {
         let mut ignored = upgrade.ignore_settings.clone();
         if transaction.waives(room::memory_code(transaction)) {
             ignored.push("maxmemory".to_owned());
+        }
+        if transaction.waives(Code::RoleUnfit) {
+            ignored.extend(["maxclients", "maxmemory-policy", "replica-read-only"].map(str::to_owned));
         }
         ignored
     }

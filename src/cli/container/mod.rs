@@ -255,7 +255,7 @@ pub(crate) async fn move_role(
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
             dials: config.peers.into_iter().filter_map(|peer| Some((peer.store, peer.dial?))).collect(),
-            accepts_overflow: is_pre_stop || accepts_losses(environment),
+            accepts_harm: is_pre_stop || accepts_losses(environment),
             accepts_unlinked: is_pre_stop || is_off("SEGUE_LOGIN_CHECK", environment),
             save_roles: save_roles(environment),
             saved_by_caller: saved_by_caller.split(',').filter_map(|server| server.parse().ok()).collect(),

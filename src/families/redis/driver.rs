@@ -96,6 +96,7 @@ impl RedisDriver {
             tools: Tools {
                 settings: TemporarySettings::new(state_dir),
                 program,
+                accepts_harm: false,
                 forces_rewrite: false,
                 saved_by_caller: Vec::new(),
             },

@@ -12,6 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use segue_agent::guard;
 use segue_base::{boot_time, net};
 use segue_config::{Credentials, StoreAddress};
 use segue_ops::{Error, Event, Progress};
@@ -29,6 +30,7 @@ use crate::{
     RedisDriver, assess, cluster, config_rewrite,
     connection::{Connection, StoreError, same_address},
     info::Info,
+    promotion::Occasion,
     replica_login, role_file,
 };
 
@@ -51,8 +53,8 @@ pub struct HandOverOptions {
     pub saved_by_caller: Vec<StoreAddress>,
     /// Whether the role moves although the old master couldn't log in to its successor.
     pub accepts_unlinked: bool,
-    /// Whether a successor of another release may evict keys or refuse writes for lack of memory.
-    pub accepts_overflow: bool,
+    /// Whether the role moves even if that evicts keys, or has writes refused or lost.
+    pub accepts_harm: bool,
     /// For each server that has one, the address at which its sidecar accepts replicas.
     pub dials: HashMap<StoreAddress, StoreAddress>,
 }
@@ -85,6 +87,7 @@ pub async fn run(
     progress: &Progress,
 ) -> Result<Outcome, Error> {
     let mut driver = RedisDriver::new(driver);
+    driver.tools.accepts_harm = options.accepts_harm;
     driver.tools.forces_rewrite = options.save_roles == SaveRoles::Rewrite;
     driver.tools.saved_by_caller.clone_from(&options.saved_by_caller);
     driver.sentinels.set_login(options.sentinel_login.as_ref());
@@ -242,9 +245,11 @@ impl HandOver<'_> {
         }
         if !self.state.lock().has_paused && before.is_master() {
             self.check_room(before, &to).await?;
+            self.check_quorum(&to).await?;
         }
         if before.is_of_cluster() {
-            cluster::fail_over([own, &self.options_of(&to)], self).await?;
+            let notes = cluster::fail_over([own, &self.options_of(&to)], self, Occasion::HandOver).await?;
+            notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
             return Ok(to);
         }
         let others: Vec<_> = replicas.iter().map(|(_, info)| info).chain([before]).collect();
@@ -277,12 +282,27 @@ impl HandOver<'_> {
     async fn check_room(&self, master: &Info, to: &StoreAddress) -> Result<(), StepError> {
         let Ok(successor) = read(&self.options_of(to)).await else { return Ok(()) };
         let Some(harm) = assess::overflow_by_release(&successor, master) else { return Ok(()) };
-        if !self.options.accepts_overflow {
+        self.refuse_unless_accepted(format!("{to} {harm}"), "raise its maxmemory")
+    }
+
+    /// Refuses a successor that would lack the replicas for its `min-replicas-to-write`.
+    async fn check_quorum(&self, to: &StoreAddress) -> Result<(), StepError> {
+        let own = self.driver.status().await?;
+        let quorum = guard::quorum_of_successor(self.driver, to, &own).await;
+        let Some(harm) = guard::shortfall(&to.to_string().into(), &quorum) else { return Ok(()) };
+        if quorum.is_err() && !self.options.accepts_harm {
+            return Err(StepError::NotYet(harm));
+        }
+        self.refuse_unless_accepted(harm.to_string(), "lower that setting")
+    }
+
+    fn refuse_unless_accepted(&self, harm: String, remedy: &str) -> Result<(), StepError> {
+        if !self.options.accepts_harm {
             return Err(StepError::failed(format!(
-                "{to} {harm}: raise its maxmemory, or accept that with SEGUE_LOSS=degrade"
+                "{harm}: {remedy}, or accept that with SEGUE_LOSS=degrade"
             )));
         }
-        (self.progress)(Event::Warning(format!("{to} {harm}")));
+        (self.progress)(Event::Warning(harm));
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use segue_store::{
     driver::{ServerVersion, StoreStatus},
 };
 
+#[derive(Clone, Debug)]
 pub struct Info {
     text: String,
 }

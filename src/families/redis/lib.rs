@@ -28,6 +28,7 @@ mod only_copy;
 mod origin;
 mod pool;
 mod probe;
+mod promotion;
 pub mod rehearse;
 mod replica_login;
 mod replicas;

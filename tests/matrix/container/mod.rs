@@ -98,3 +98,22 @@ fn a_mistyped_masterauth_is_reported_in_both_directions() -> Result<()> {
     ensure!(!is_done && output.contains(&warning), "{output}");
     Ok(())
 }
+
+#[test]
+fn a_hand_over_that_would_lose_or_refuse_writes_is_refused() -> Result<()> {
+    let servers = [start("redis-7.0")?, start("redis-7.0")?];
+    let [old, new] = &servers;
+    new.replicate_from(old.port()).and_then(|()| new.await_link_up())?;
+    for (server, setting, [harmful, harmless]) in
+        [(old, "replica-read-only", ["no", "yes"]), (new, "min-replicas-to-write", ["2", "0"])]
+    {
+        command!("CONFIG", "SET", setting, harmful).exec(&mut server.client()?)?;
+        let (is_done, output) = segue("hand-over", old, &["--to", &new.address(), "--timeout", "1s"])?;
+        ensure!(!is_done && output.contains(setting) && output.contains("SEGUE_LOSS=degrade"), "{output}");
+        command!("SET", "key", 1).exec(&mut old.client()?)?;
+        command!("CONFIG", "SET", setting, harmless).exec(&mut server.client()?)?;
+    }
+    let (is_done, output) = segue("hand-over", old, &["--to", &new.address()])?;
+    ensure!(is_done, "{output}");
+    Ok(())
+}

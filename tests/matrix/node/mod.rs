@@ -339,9 +339,13 @@ fn a_cluster_with_zones_and_an_empty_master_goes_to_valkey_9_1_and_back() -> Res
     site.init(&[], "")?;
     wait_for(SYNC_TIME_MAX, || Ok(site.segue(4, "check --live").ok()))?
         .context("the cluster does not settle")?;
+    site.masters().iter().try_for_each(|at| site.nodes[*at].ask::<()>("CONFIG SET timeout 900"))?;
     for (command, release) in [("start --to valkey-9.1", "valkey-9.1"), ("rollback", "valkey-8.1")] {
         site.upgrade(command)?;
         assert_all_run(&site, release)?;
+    }
+    for master in site.masters() {
+        ensure!(site.nodes[master].settings()?["timeout"] == "900", "a master has lost a setting");
     }
     ensure!(site.masters().len() == 3 && site.masters().contains(&4));
     Ok(())

@@ -16,6 +16,7 @@ use super::{
     super::{
         connection::{Connection, connect, not_yet},
         info::{Info, ReplicaLine},
+        promotion::{self, Observed, Occasion},
     },
     client, read_view,
 };
@@ -42,14 +43,16 @@ struct Pair<'a> {
     time_max: Duration,
 }
 
-/// Performs the switchover unless an earlier call already did, then checks that clients are redirected to the new master.
+/// Performs the switchover unless an earlier call already did, then checks that clients are redirected to the new master. Returns
+/// notes for the operator.
 ///
 /// # Errors
 /// Returns [`DriverError::NotYet`] with the reason that the switchover didn't happen, or the error that clients would see.
 pub async fn fail_over(
     [own_options, replica_options]: [&ConnectOptions; 2],
     control: &(dyn SwitchoverControl + '_),
-) -> Result<(), DriverError> {
+    occasion: Occasion,
+) -> Result<Vec<String>, DriverError> {
     let own = connect(own_options).await?;
     let mut replica = connect(replica_options).await?;
     let timeout_ms =
@@ -58,15 +61,29 @@ pub async fn fail_over(
         timeout_ms.map_or(FAILOVER_TIME_DEFAULT, |ms| Duration::from_millis(ms.into())) + FAILOVER_MARGIN;
     let mut pair =
         Pair { own_options, replica_options, own, replica, control, unmoved_at: Instant::now(), time_max };
+    let mut notes = Vec::new();
     if !pair.has_moved().await? {
+        notes = pair.prepare_successor(occasion).await?;
         pair.move_role().await?;
     }
     let slot = read_view(replica_options).await?.myself().and_then(|master| master.first_slot);
     let Some(slot) = slot else { return Err(pair.wait("it is master, but has no slots yet")) };
-    client::check_served(&mut pair.own, own_options, replica_options, slot).await
+    client::check_served(&mut pair.own, own_options, replica_options, slot).await?;
+    Ok(notes)
 }
 
 impl Pair<'_> {
+    async fn prepare_successor(&mut self, occasion: Occasion) -> Result<Vec<String>, DriverError> {
+        let master = Observed::read(&mut self.own).await.map_err(not_yet(self.own_options))?;
+        let successor = Observed::read(&mut self.replica).await.map_err(not_yet(self.replica_options))?;
+        let name = self.replica_options.address.to_string();
+        let mut notes = Vec::new();
+        for finding in promotion::judge(&master, &successor, &name, &self.control.ignored_settings()) {
+            notes.push(finding.settle(occasion, &mut self.replica).await.map_err(DriverError::NotYet)?);
+        }
+        Ok(notes)
+    }
+
     async fn move_role(&mut self) -> Result<(), DriverError> {
         let own_view = read_view(self.own_options).await?;
         let view = read_view(self.replica_options).await?;

@@ -137,7 +137,7 @@ impl ClusterDriver for RedisCluster {
     ) -> Result<(), DriverError> {
         let own = self.directory.own_options().await?;
         let replica = self.directory.connect_options(to).await;
-        failover::fail_over([&own, &replica], control).await
+        failover::fail_over([&own, &replica], control, crate::promotion::Occasion::Seamless).await.map(drop)
     }
 }
 

@@ -3,7 +3,6 @@
 //! The built-in `FAILOVER` command can't be fenced and pauses writes about a hundred times longer. It is only used if the
 //! sidecar's user isn't allowed to pause writes ([`failover`]).
 
-mod client_settings;
 mod clients;
 mod failover;
 pub mod links;
@@ -30,6 +29,7 @@ use super::{
     config_rewrite::{self, NotRewritten},
     connection::{StoreError, not_yet, same_address},
     info::Info,
+    promotion::{self, Finding, Kind, Observed, Occasion},
     role_file, role_notice, sentinels, served, survey,
     write_refusal::{self, Refusal},
 };
@@ -393,14 +393,45 @@ impl StorePair<'_> {
     /// Does the client-related work that precedes the write pause: checks the successor's limits, has the sidecars prepare their
     /// proxied connections, and copies client-visible settings to the successor.
     async fn prepare_clients(&mut self, successor_run: &str) -> Result<(), StepError> {
-        self.check_room().await?;
+        let (limits, settings): (Vec<_>, Vec<_>) =
+            self.judge_successor().await?.into_iter().partition(|finding| finding.kind == Kind::Room);
+        // The sidecars' connections count towards the limits.
+        let may_carry = !limits.is_empty() && links::are_listening(&mut self.own.connection).await;
+        self.settle(limits, may_carry).await?;
         let applications = clients::count_applications(&mut self.own.connection).await.unwrap_or_default();
         let pause_time_max = self.switchover.pause_time_max;
         self.links
             .prepare(&mut self.own.connection, &self.secondary.options, successor_run, pause_time_max)
             .await?;
         self.direct_clients = applications.saturating_sub(self.links.connections().unwrap_or_default());
-        self.align_settings().await
+        self.settle(settings, self.links.connections() > Some(0)).await
+    }
+
+    async fn judge_successor(&mut self) -> Result<Vec<Finding>, StepError> {
+        let Self { own, secondary, .. } = self;
+        let master = Observed::read(&mut own.connection).await.map_err(not_yet(&own.options))?;
+        let successor =
+            Observed::read(&mut secondary.connection).await.map_err(not_yet(&secondary.options))?;
+        Ok(promotion::judge(
+            &master,
+            &successor,
+            &self.switchover.to.to_string(),
+            &self.control.ignored_settings(),
+        ))
+    }
+
+    async fn settle(&mut self, findings: Vec<Finding>, carries_clients: bool) -> Result<(), StepError> {
+        let is_seamless = carries_clients || self.control.agreement().is_some();
+        let occasion = if is_seamless { Occasion::Seamless } else { Occasion::HandOver };
+        for finding in findings {
+            let note = if finding.kind == Kind::Writable && self.shared.tools.accepts_harm {
+                finding.problem
+            } else {
+                finding.settle(occasion, &mut self.secondary.connection).await.map_err(StepError::not_yet)?
+            };
+            self.notes.push(note);
+        }
+        Ok(())
     }
 
     /// Reports how long the switchover kept clients waiting. This is skipped if this sidecar is no longer allowed to change

@@ -36,6 +36,8 @@ pub struct Tools {
     pub settings: TemporarySettings,
     /// The path of the `segue` binary, which runs the guard process. Without it, writes are never blocked this way.
     pub program: Option<PathBuf>,
+    /// Whether the role moves even if the old master would go on accepting writes.
+    pub accepts_harm: bool,
     /// Whether the operator vouches that `CONFIG REWRITE` is safe.
     pub forces_rewrite: bool,
     /// The servers whose roles somebody else will save on their hosts, so that failing to do so here is not worth a warning.

@@ -13,6 +13,7 @@ use crate::{
     effective::{Effective, config_command, is_ignored},
     info::Info,
     probe::binds_remotely,
+    promotion::{self, Finding, Kind, Observed, Occasion, Response},
     replica_login::{self, Login},
     survey, write_refusal,
 };
@@ -34,6 +35,10 @@ impl Described {
             })
         };
         read.await.map_err(not_yet(options))
+    }
+
+    fn observed(&self) -> Observed {
+        Observed { info: self.info.clone(), settings: self.effective.settings.clone() }
     }
 
     fn login(&self) -> Login {
@@ -88,12 +93,11 @@ async fn check_switchover(
         refuse(problem, "fix that first".to_owned());
     }
     let may_lead = own.info.is_master() || own.info.get("slave_priority") != Some("0");
-    let is_writable = own.effective.text("replica-read-only") == "no" && !own.info.is_of_cluster();
-    if may_lead && is_writable && !is_ignored("replica-read-only", roles.ignored) {
-        refuse(
-            "once demoted, the server would accept writes and lose them".to_owned(),
-            "run CONFIG SET replica-read-only yes, or add \"replica-read-only\" to ignore_settings in [upgrade]".to_owned(),
-        );
+    if may_lead
+        && let Some(finding) = promotion::writable(&own.observed(), "the server")
+        && !is_ignored(finding.setting, roles.ignored)
+    {
+        found.obstacles.push(finding.obstacle());
     }
     Ok(())
 }
@@ -191,23 +195,6 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
             "add its loadmodule and restart the server".to_owned(),
         );
     }
-    let limit = own.info.number("maxmemory");
-    let needed = master.info.number("used_memory");
-    if limit > 0 && limit < needed && limit != master.info.number("maxmemory") {
-        let remedy = format!("run CONFIG SET maxmemory {}", there.text("maxmemory"));
-        refuse("maxmemory", format!("its maxmemory is {limit} bytes, and {name} uses {needed}"), remedy);
-    }
-    let policy = there.text("maxmemory-policy");
-    if limit > 0 && here.has_config && there.has_config && here.text("maxmemory-policy") != policy {
-        let problem = format!("its maxmemory-policy is {}, not {policy}", here.text("maxmemory-policy"));
-        refuse("maxmemory-policy", problem, format!("run CONFIG SET maxmemory-policy {policy}"));
-    }
-    let clients_max = here.text("maxclients");
-    let clients = master.info.number("connected_clients");
-    if clients_max != there.text("maxclients") && clients_max.parse().is_ok_and(|max: u64| max < clients) {
-        let problem = format!("its maxclients is {clients_max}, and {name} has {clients} clients");
-        refuse("maxclients", problem, format!("run CONFIG SET maxclients {}", there.text("maxclients")));
-    }
     let appends = |server: &Effective| server.text("appendonly") == "yes";
     if appends(there) && here.text("appendonly") == "no" {
         refuse(
@@ -226,6 +213,12 @@ fn compare(own: &Described, master: &Described, name: &str, ignored: &[String], 
             format!("run CONFIG SET save \"{}\"", there.text("save")),
         );
     }
+    let findings = promotion::judge(&master.observed(), &own.observed(), "this node", ignored);
+    // The master's own check reports whether it is writable.
+    let refuses = |finding: &&Finding| {
+        finding.response(Occasion::Preflight) == Response::Refuse && finding.kind != Kind::Writable
+    };
+    found.obstacles.extend(findings.iter().filter(refuses).map(Finding::obstacle));
     let visible = [
         "maxmemory",
         "maxmemory-policy",
