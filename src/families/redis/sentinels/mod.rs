@@ -6,6 +6,7 @@
 mod check;
 mod hello;
 mod inform;
+mod liveness;
 mod priority;
 mod processes;
 pub mod rulings;
@@ -26,6 +27,7 @@ use super::connection::{Connection, StoreError, subscribe_uncounted};
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
 pub use inform::{await_adoption, check_way, confirm, tell};
+use liveness::Liveness;
 pub use priority::OldPriority;
 pub use processes::{hosts, processes};
 pub use view::{address_of, check_at_rest};
@@ -53,7 +55,7 @@ pub struct SentinelWatch {
 pub struct ReceivedHello {
     hello: Hello,
     at: Instant,
-    /// When the Sentinel last sent a hello itself, ignoring those that a sidecar published on its behalf.
+    /// When the Sentinel last sent a hello itself, ignoring replays and those that a sidecar published on its behalf.
     spoke_at: Option<Instant>,
     names_own_store: bool,
     /// Whether the Sentinel runs on the same host as this node's server.
@@ -107,16 +109,28 @@ impl SentinelWatch {
     pub async fn listen(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let own = OwnAddresses::ask(options).await?;
         let mut messages = subscribe_uncounted(options, CHANNEL).await?;
+        let mut liveness = Liveness::default();
         while let Some(text) = messages.next().await {
             let Some(hello) = text.and_then(|text| text.parse::<Hello>().ok()) else { continue };
             let names_own_store = own.include(&hello.master).await;
             let is_on_own_host = own.share_host(&hello.sentinel).await;
-            self.remember(hello, names_own_store, is_on_own_host);
+            let is_spoken = !hello.is_told
+                && liveness
+                    .confirms(&hello.run_id, Instant::now(), liveness::is_connected(options, &hello.run_id))
+                    .await;
+            self.record(hello, is_spoken, names_own_store, is_on_own_host);
         }
         Ok(())
     }
 
+    /// Records a hello where only its content matters, which a replay doesn't falsify.
     fn remember(&self, hello: Hello, names_own_store: bool, is_on_own_host: bool) {
+        let is_spoken = !hello.is_told;
+        self.record(hello, is_spoken, names_own_store, is_on_own_host);
+    }
+
+    /// Records a hello. With `is_spoken`, its Sentinel has just sent it, as opposed to a sidecar or a replay.
+    fn record(&self, hello: Hello, is_spoken: bool, names_own_store: bool, is_on_own_host: bool) {
         let mut heard = self.heard.lock();
         heard.retain(|_, heard| heard.at.elapsed() <= SILENCE_MAX);
         let key = (hello.group.clone(), hello.run_id.clone());
@@ -128,7 +142,7 @@ impl SentinelWatch {
             is_known && last.at.elapsed() <= HELLO_AGE_MAX
         };
         if let Some(last) = heard.get_mut(&key).filter(|last| is_outdated(last)) {
-            if !hello.is_told {
+            if is_spoken {
                 last.spoke_at = Some(Instant::now());
             }
             return;
@@ -140,7 +154,7 @@ impl SentinelWatch {
         if heard.len() < SENTINELS_MAX || heard.contains_key(&key) {
             let at = Instant::now();
             let before = heard.get(&key).and_then(|last| last.spoke_at);
-            let spoke_at = if hello.is_told { before } else { Some(at) };
+            let spoke_at = if is_spoken { Some(at) } else { before };
             heard.insert(key, ReceivedHello { hello, at, spoke_at, names_own_store, is_on_own_host });
         }
     }
