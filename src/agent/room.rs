@@ -96,16 +96,26 @@ impl Agent {
         if !self.needs_room_in_place(context) {
             return Ok(());
         }
-        let Some(signs) = witness.signs(Generation::Old).await else { return Ok(()) };
-        let mut need = witness.recorded().and_then(|evidence| evidence.need?.updated(&signs.usage));
+        let Some(signs) = witness.signs(Generation::Old).await else {
+            return Err(StepError::waits(
+                CauseCode::SERVER_ERROR,
+                "the server's use of memory can't be read",
+            ));
+        };
+        let recorded = witness.recorded().and_then(|evidence| evidence.need?.updated(&signs.usage));
+        let mut need = recorded.ok_or_else(|| "that has not been measured; segue rehearse does".to_owned());
         let oldest_ms = self.clock.time_of_day().0.saturating_sub(SAMPLE_AGE_MS_MAX);
-        let is_recent = need.is_some_and(|need| need.method == Method::Sampled && need.at_ms >= oldest_ms);
+        let is_recent =
+            recorded.is_some_and(|need| need.method == Method::Sampled && need.at_ms >= oldest_ms);
         if !is_recent && context.upgrade.host.is_some() && !signs.usage.is_far_below_limits() {
-            need = witness.read_data(Generation::Old).await.need.ok().or(need);
+            need = witness.read_data(Generation::Old).await.need.or_else(|why| recorded.ok_or(why));
         }
-        let Some(need) = need else { return Ok(()) };
-        let finding = Finding::of_memory(&context.transaction.from.to_string(), &signs.usage, Ok(&need));
-        if finding.answer != Answer::No {
+        let release = context.transaction.from.to_string();
+        let finding = Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str));
+        // Nothing brings an evicted key back.
+        let may_evict =
+            need.is_err() && finding.answer == Answer::Unknown && signs.usage.limit_bytes.is_some();
+        if finding.answer != Answer::No && !may_evict {
             return Ok(());
         }
         let code = CauseCode::ROLLBACK_MEMORY;

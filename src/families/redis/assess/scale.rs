@@ -4,7 +4,6 @@
 //! are calculated, because they grow in steps.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File, Permissions},
     os::unix::fs::PermissionsExt,
     path::Path,
@@ -39,6 +38,7 @@ const HAS_BUCKETS: Since = valkey(8, 1);
 const HAS_SLOT_TABLES: Since = redis(7, 4).redict(7, 3).valkey(8, 0);
 /// The size of a slot's table of expiries.
 const SLOT_EXPIRIES_BYTES: u64 = 128;
+const DATABASES_DEFAULT: u64 = 16;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(300);
 const POLL_PERIOD: Duration = Duration::from_millis(2);
 
@@ -80,25 +80,22 @@ impl Scale<'_> {
         let level = self.build.level()?;
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
         let has_slot_tables = self.is_of_cluster() && HAS_SLOT_TABLES.has(level);
-        let load = |in_cluster| self.load(dir.path(), in_cluster, may_go_on);
+        let databases = sample.tables.last_key_value().map_or(1, |(db, _)| db.saturating_add(1));
+        let load = |in_cluster| self.load(dir.path(), databases, in_cluster, may_go_on);
         let mut total = SERVING_BYTES + load(self.is_of_cluster())?.empty_bytes as f64;
-        // Each database has one table for all keys, and one for those that expire.
-        let mut tables = BTreeMap::<u64, [u64; 2]>::new();
         for (shape, group) in &sample.groups {
             sample.write(*shape, group, &dir.path().join("dump.rdb")).context("cannot write a sample")?;
             let Weight { loaded_bytes, empty_bytes } = load(self.is_of_cluster() && !has_slot_tables)?;
             let mut weight = loaded_bytes.saturating_sub(empty_bytes) as f64;
-            for entries in tables.entry(shape.db).or_default().iter_mut().take(1 + usize::from(shape.expires))
-            {
-                *entries += group.keys;
-                weight -= table_bytes(level, group.picked_keys());
-            }
+            // Each database has one table for all keys, and one for those that expire.
+            let tables = if shape.expires { 2.0 } else { 1.0 };
+            weight -= tables * group.picked_keys().map(|keys| table_bytes(level, keys)).sum::<f64>();
             total += weight.max(0.0) * group.bytes as f64 / group.picked_bytes.max(1) as f64;
         }
-        total += tables.values().flatten().map(|entries| table_bytes(level, *entries)).sum::<f64>();
+        total += sample.tables.values().flatten().map(|entries| table_bytes(level, *entries)).sum::<f64>();
         if has_slot_tables {
             let slot_bytes = slots::weigh_one(&dir.path().join("dump.rdb"), || Ok(load(true)?.loaded_bytes))?;
-            for counts in tables.values() {
+            for counts in sample.tables.values() {
                 let [with_keys, with_expiries] =
                     counts.map(|keys| keys.min(self.used_slots.unwrap_or(slots::ALL)));
                 total += (with_keys * slot_bytes + with_expiries * SLOT_EXPIRIES_BYTES) as f64;
@@ -112,9 +109,15 @@ impl Scale<'_> {
     }
 
     /// Starts a server with the snapshot in `dir`, and flushes it.
-    fn load(&self, dir: &Path, in_cluster: bool, may_go_on: &dyn Fn() -> Result<()>) -> Result<Weight> {
+    fn load(
+        &self,
+        dir: &Path,
+        databases: u64,
+        in_cluster: bool,
+        may_go_on: &dyn Fn() -> Result<()>,
+    ) -> Result<Weight> {
         let password = secret::random()?;
-        fs::write(dir.join("conf"), self.config(password.reveal(), in_cluster)?)?;
+        fs::write(dir.join("conf"), self.config(password.reveal(), databases, in_cluster)?)?;
         let log = File::create(dir.join("log"))?;
         let mut command = self.build.command();
         command.arg("conf").current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -149,7 +152,7 @@ impl Scale<'_> {
         bail!("{} can't load a sample: {}", self.build.name(), log_tail(&dir.join("log")).unwrap_or_default())
     }
 
-    fn config(&self, password: &str, in_cluster: bool) -> Result<Vec<u8>> {
+    fn config(&self, password: &str, databases: u64, in_cluster: bool) -> Result<Vec<u8>> {
         let level = self.build.level()?;
         let mut options = vec![
             ("port", "0".to_owned()),
@@ -168,6 +171,8 @@ impl Scale<'_> {
         }
         if in_cluster {
             options.extend([("cluster-enabled", "yes".to_owned()), ("port", cluster_port()?.to_string())]);
+        } else if databases > DATABASES_DEFAULT {
+            options.push(("databases", databases.to_string()));
         }
         let shaping = self.settings.iter().filter(|(name, _)| shapes_memory(name));
         options.extend(shaping.map(|(name, value)| (&**name, String::from_utf8_lossy(value).into_owned())));
