@@ -6,12 +6,16 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
 };
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::account::Account;
+use crate::{
+    account::Account,
+    systemd::{Unit, running_services},
+};
 
 /// Identifies a process by its PID and start time, which guards against PID reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -230,9 +234,22 @@ pub fn available_bytes() -> Option<u64> {
 /// Returns how much more memory a process that has `resident_bytes` could get from its host and its control groups.
 #[must_use]
 pub fn spare_bytes(pid: u64, resident_bytes: u64) -> Option<u64> {
-    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_else(|_| groups_of_unit(pid));
     let limit = memory_limit(Path::new("/sys/fs/cgroup"), &groups);
     available_bytes().into_iter().chain(limit.map(|limit| limit.saturating_sub(resident_bytes))).min()
+}
+
+/// Queries systemd for the control groups of a process that `ProtectProc=` hides, in the form of `/proc/PID/cgroup`. The answer is
+/// cached, because the same server is examined every few seconds.
+fn groups_of_unit(pid: u64) -> String {
+    static KNOWN: Mutex<Option<(u64, String)>> = Mutex::new(None);
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    if known.as_ref().is_none_or(|(own, _)| *own != pid) {
+        let unit = Unit::with_main_process(pid, &running_services());
+        let group = unit.and_then(|unit| unit.property("ControlGroup").ok());
+        *known = group.map(|group| (pid, format!("0::{group}\n1:memory:{group}")));
+    }
+    known.as_ref().map(|(_, groups)| groups.clone()).unwrap_or_default()
 }
 
 /// Returns the lowest memory limit of the control groups in a `/proc/PID/cgroup`, and of their parents.
