@@ -18,6 +18,10 @@ const FULL_PERCENT: u64 = 95;
 /// Number of characters of a run ID that tell two processes apart.
 const RUN_CHARS: usize = 8;
 
+const SCRIPT_COMMANDS: [&str; 4] = ["eval", "eval_ro", "evalsha", "evalsha_ro"];
+const SCRIPT_CAVEAT: &str = "clients run Lua scripts, which Segue can't read from the server; any that use Valkey's `server` object \
+                             instead of `redis` will fail with another product";
+
 /// Queries a server on this host.
 ///
 /// # Errors
@@ -37,7 +41,7 @@ pub async fn signs(server: &ConnectOptions, to: &Release) -> Result<Signs, Store
     Ok(Signs {
         usage,
         newer_commands: newer_commands(&info, to),
-        caveat: caveat(&info, to).map(str::to_owned),
+        caveat: caveat(&info, to),
         newer_writes: writes.iter().fold(0, |sum, (_, calls)| sum.saturating_add(*calls)),
         run: info.get("run_id").unwrap_or_default().chars().take(RUN_CHARS).collect(),
     })
@@ -55,9 +59,17 @@ pub fn newer_commands(info: &Info, to: &Release) -> BTreeSet<String> {
     called.iter().map(|(name, _)| name.replace('|', " ").to_uppercase()).collect()
 }
 
-fn caveat(info: &Info, to: &Release) -> Option<&'static str> {
-    let increments = info.calls().iter().any(|(name, _)| name.eq_ignore_ascii_case(JSON_INCREMENT));
-    (increments && info.release()?.store() != to.store()).then_some(JSON_CAVEAT)
+/// Describes what clients have used, and may work differently with another product, although no reading of the data shows that.
+fn caveat(info: &Info, to: &Release) -> Option<String> {
+    let from = info.release().filter(|from| from.store() != to.store())?;
+    let has_called = |command: &str| info.calls().iter().any(|(name, _)| name.eq_ignore_ascii_case(command));
+    let runs_scripts = info.is_set("number_of_cached_scripts") || SCRIPT_COMMANDS.into_iter().any(has_called);
+    let caveats = [
+        has_called(JSON_INCREMENT).then_some(JSON_CAVEAT),
+        (runs_scripts && from.store() == "valkey").then_some(SCRIPT_CAVEAT),
+    ];
+    let caveats: Vec<_> = caveats.into_iter().flatten().collect();
+    (!caveats.is_empty()).then(|| caveats.join("; "))
 }
 
 #[must_use]
@@ -135,5 +147,16 @@ mod tests {
         };
         assert!(has_caveat("json.numincrby", "valkey-8.1"));
         assert!(!has_caveat("json.numincrby", "redis-7.4") && !has_caveat("json.set", "valkey-8.1"));
+    }
+
+    #[test]
+    fn scripts_have_a_caveat_only_on_the_way_out_of_valkey() {
+        let has_caveat = |version: &str, to: &str| {
+            let info = format!("redis_version:7.2.4\n{version}cmdstat_evalsha:calls=1\n").into();
+            caveat(&info, &to.parse().unwrap()).is_some()
+        };
+        let valkey = "server_name:valkey\nvalkey_version:8.1.1\n";
+        assert!(has_caveat(valkey, "redis-7.0"));
+        assert!(!has_caveat(valkey, "valkey-8.0") && !has_caveat("", "valkey-8.1"));
     }
 }
