@@ -18,10 +18,14 @@ use crate::{
 };
 
 const PROPOSE_TIME_MAX: Ms = 5000;
+/// Without a limit, chance alone could exceed any bound that a scenario puts on an outage.
+const SPLIT_VOTES_MAX: u32 = 4;
 
 pub struct Mesh {
     pub state: Arc<State>,
     pub leader: Option<usize>,
+    /// The ticks since the last election in which no leader has emerged.
+    split_votes: u32,
     members: Vec<Member>,
     /// Nodes whose gate timed out. They continue only when the operator intervenes.
     pub timed_out_gates: Vec<PeerName>,
@@ -50,7 +54,13 @@ impl Mesh {
             report: None,
             cut_until: 0,
         };
-        Self { members: names.iter().map(member).collect(), state, leader: None, timed_out_gates: Vec::new() }
+        Self {
+            members: names.iter().map(member).collect(),
+            state,
+            leader: None,
+            split_votes: 0,
+            timed_out_gates: Vec::new(),
+        }
     }
 
     pub fn cut(&mut self, node: usize, until: Ms) {
@@ -89,13 +99,15 @@ impl World {
         let able: Vec<_> =
             (0..self.names.len()).filter(|node| Some(*node) != except && self.has_majority(*node)).collect();
         self.mesh.leader = self.rng.choice(able).or(except);
+        self.mesh.split_votes = 0;
     }
 
     pub fn tick_mesh(&mut self) {
         match self.mesh.leader {
             Some(leader) if !self.has_majority(leader) => self.mesh.leader = None,
-            None if self.rng.bool() => self.elect(None),
-            _ => {}
+            None if self.rng.bool() || self.mesh.split_votes >= SPLIT_VOTES_MAX => self.elect(None),
+            None => self.mesh.split_votes += 1,
+            Some(_) => {}
         }
         self.update_members();
     }
