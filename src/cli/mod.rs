@@ -272,7 +272,7 @@ pub struct ConvertArgs {
     /// Handling of content that the release of --to can't represent.
     #[arg(long, default_value = "refuse")]
     pub loss: LossChoice,
-    /// Modules available on the server that will load OUT, such as `ReJSON,bf`, or `all`.
+    /// Modules available on the server that will load OUT, such as `ReJSON,bf`, or `all`. With its version from `MODULE LIST`, as in `ReJSON=80200`, a module's encodings are checked too.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub modules: Vec<String>,
     /// Number of databases on the server that will load OUT [default: as many as IN needs].

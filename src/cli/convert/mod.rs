@@ -26,7 +26,7 @@ pub async fn run(args: &ConvertArgs) -> Result<(), Failure> {
 async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Failure> {
     let ConvertArgs { to, from, loss, modules, databases, renamed, json, input, output } = args.clone();
     let options = Options {
-        shares_json: args.modules.iter().any(|name| name == "ReJSON"),
+        shares_json: convert::lists_redis_json(&args.modules),
         to,
         from,
         loss: loss.into(),

@@ -1,6 +1,7 @@
 //! Tests the container subcommands with real servers, but without Kubernetes.
 
 mod histories;
+mod modules;
 mod prepare;
 mod recorded;
 mod sidecar;

@@ -29,20 +29,20 @@ impl Volume {
         Ok(Self(tempfile::tempdir()?))
     }
 
-    fn segue(&self) -> Command {
+    pub fn segue(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_segue"));
         command.arg("prepare").arg(self.0.path()).current_dir(self.0.path()).stdout(Stdio::null());
         command
     }
 
     /// Runs `segue prepare` as an init container would. Returns whether it succeeded, and its stderr.
-    fn prepare(&self, release: &str, flags: &[&str]) -> Result<(bool, String)> {
+    pub fn prepare(&self, release: &str, flags: &[&str]) -> Result<(bool, String)> {
         let output = self.segue().arg("--program").arg(Store::want(release)?.server).args(flags).output()?;
         Ok((output.status.success(), String::from_utf8(output.stderr)?))
     }
 
     /// Runs a server, with or without Segue, until `work` returns.
-    fn run<T>(
+    pub fn run<T>(
         &self,
         release: &str,
         has_segue: bool,

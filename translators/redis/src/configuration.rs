@@ -68,7 +68,8 @@ pub struct TargetStore {
 pub enum SharedModules {
     /// The target server has every module whose data appears in the file.
     All,
-    /// The servers share only the listed modules, identified by their `MODULE LIST` names.
+    /// The servers share only the listed modules, identified by their `MODULE LIST` names. An entry such as `ReJSON=80200` also
+    /// gives the version on the target server, which limits the encodings that it reads. The entry `all` stands for all other modules.
     Named(Vec<String>),
 }
 

@@ -278,15 +278,23 @@ impl Loaded {
         if self.is_same_or_newer() {
             return true;
         }
-        let module = self.replica_name();
-        let of_type = |own: &&Encodings| own.module == module && own.type_name == type_name;
         let replica = self.versions.and_then(|(_, replica)| replica);
-        let newest = ENCODINGS.iter().find(of_type).and_then(|own| own.newest_of(replica?));
-        match newest {
-            Some(newest) => newest.is_some_and(|newest| encoding <= newest),
-            None => self.has_all_commands(),
-        }
+        replica
+            .and_then(|version| reads_encoding(self.replica_name(), version, type_name, encoding))
+            .unwrap_or_else(|| self.has_all_commands())
     }
+}
+
+/// Returns whether a version of a module reads an encoding of a type, or `None` if the table doesn't cover them.
+fn reads_encoding(module: &str, version: u64, type_name: &str, encoding: u64) -> Option<bool> {
+    let encodings = ENCODINGS.iter().find(|own| own.module == module && own.type_name == type_name)?;
+    Some(encodings.newest_of(version)?.is_some_and(|newest| encoding <= newest))
+}
+
+/// Parses an entry of [`SharedModules::Named`] that has the form `NAME=VERSION`.
+fn with_version(entry: &str) -> Option<Module> {
+    let (name, version) = entry.split_once('=')?;
+    Some(Module { name: name.to_owned(), version: version.parse().ok()? })
 }
 
 /// Returns whether the two versions belong to unrelated modules that merely share a name.
@@ -315,6 +323,8 @@ pub struct MasterModules {
     is_partial: bool,
     /// Types that the replica is known to lack, regardless of its module list.
     lacking_types: Vec<String>,
+    /// The modules whose version is known on the server that will load a file.
+    loader_versions: Vec<Module>,
     /// Set if the two servers have different JSON modules.
     json: Option<json::Dialects>,
 }
@@ -363,14 +373,19 @@ impl MasterModules {
     /// Builds the comparison for a file conversion, from the modules that the operator declares as shared by the writer and the
     /// loader.
     pub fn told(shared: &SharedModules) -> Self {
-        match shared {
-            SharedModules::All => Self { passes_unknown: true, ..Self::default() },
-            SharedModules::Named(names) => {
-                let loaded = |name: &String| Loaded { name: name.clone(), versions: None, counterpart: None };
-                let listed = names.iter().map(loaded).collect();
-                Self { listed: Some(listed), is_partial: true, ..Self::default() }
-            }
+        let SharedModules::Named(entries) = shared else {
+            return Self { passes_unknown: true, ..Self::default() };
+        };
+        let loader_versions = entries.iter().filter_map(|entry| with_version(entry)).collect();
+        if entries.iter().any(|entry| entry.eq_ignore_ascii_case("all")) {
+            return Self { passes_unknown: true, loader_versions, ..Self::default() };
         }
+        let loaded = |entry: &String| {
+            let name = with_version(entry).map_or_else(|| entry.clone(), |module| module.name);
+            Loaded { name, versions: None, counterpart: None }
+        };
+        let listed = entries.iter().map(loaded).collect();
+        Self { listed: Some(listed), is_partial: true, loader_versions, ..Self::default() }
     }
 
     /// Records types that the replica lacks. If it lacks all of a module's types, it is assumed to lack the module's commands
@@ -427,7 +442,9 @@ impl MasterModules {
 
     /// Returns whether the replica can load values of the given module type and encoding version.
     pub fn of_type(&self, name: &str, encoding: u64) -> Support {
-        if self.lacks_type(name) {
+        let is_too_old =
+            |module: &Module| reads_encoding(&module.name, module.version, name, encoding) == Some(false);
+        if self.lacks_type(name) || self.loader_versions.iter().any(is_too_old) {
             return Support::Missing;
         }
         let listed = self.listed.as_deref().unwrap_or_default();
@@ -487,6 +504,28 @@ impl MasterModules {
 mod tests {
     use super::*;
     use crate::{capabilities::told, releases::Pair};
+
+    #[test]
+    fn a_declared_version_limits_the_encodings_in_a_file() {
+        let told = |entries: &str| {
+            MasterModules::told(&SharedModules::Named(entries.split(',').map(str::to_owned).collect()))
+        };
+        for (entries, type_name, encoding, expected) in [
+            ("ReJSON", "ReJSON-RL", 4, Support::Understood),
+            ("ReJSON=80200", "ReJSON-RL", 3, Support::Understood),
+            ("ReJSON=80200", "ReJSON-RL", 4, Support::Missing),
+            ("ReJSON=81000", "ReJSON-RL", 4, Support::Understood),
+            ("ReJSON=80200", "TSDB-TYPE", 9, Support::Unknown),
+            ("all,ReJSON=80200", "TSDB-TYPE", 9, Support::Understood),
+            ("all,ReJSON=80200", "ReJSON-RL", 4, Support::Missing),
+        ] {
+            assert_eq!(
+                told(entries).of_type(type_name, encoding),
+                expected,
+                "{entries}: {type_name} {encoding}"
+            );
+        }
+    }
 
     fn store(modules: &[(&str, u64)]) -> Capabilities {
         told(None, Some(modules))

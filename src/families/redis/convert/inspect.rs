@@ -9,10 +9,11 @@ use std::{
 use bytes::BytesMut;
 use segue_core::{FaultKind, Limits, LossPolicy, Release};
 use segue_ops::Error;
-use segue_redis::{SharedModules, TargetStore, aof::Rewriter, rdb::Content};
+use segue_redis::{TargetStore, aof::Rewriter, rdb::Content};
 
 use super::{
     rewrite::read_chunk,
+    shared_modules,
     source::{Part, Source},
 };
 
@@ -20,11 +21,14 @@ use super::{
 /// that starts before this range is too long to be empty.
 const TAIL_BYTES: u64 = 4096;
 
-/// Checks whether the release `to` can load a file. Module data and unknown commands are assumed to be loadable.
+/// Checks whether the release `to` can load a file. Unknown commands are assumed to be loadable, and so is module data, unless
+/// its encoding is too new for one of the `module_versions`.
 pub struct Inspector<'a> {
     pub from: &'a Release,
     pub to: &'a Release,
     pub renamed: &'a [(String, String)],
+    /// Entries such as `ReJSON=80200`.
+    pub module_versions: &'a [String],
     /// The server's `appendfilename`.
     pub log_name: &'a Path,
     /// Whether `from` really wrote the commands. Otherwise `to` may have, so they are taken to mean what they do there.
@@ -52,8 +56,8 @@ impl Inspector<'_> {
             let error = Error::failed(format_args!("Segue doesn't know {}", self.to));
             return Inspection { content: Content::default(), error: Some(error) };
         };
-        let store =
-            TargetStore { modules: SharedModules::All, databases: None, renamed: self.renamed.to_vec() };
+        let modules = shared_modules(&[&["all".to_owned()], self.module_versions].concat());
+        let store = TargetStore { modules, databases: None, renamed: self.renamed.to_vec() };
         let mut rewriter = rewriter.for_store(&store).with_json_module(self.shares_json).or_rdb();
         if !self.is_writer_known {
             rewriter = rewriter.with_targets_meanings();

@@ -124,11 +124,18 @@ fn target_store(options: &Options) -> TargetStore {
     TargetStore { modules, databases: options.databases, renamed: options.renamed.clone() }
 }
 
-/// Interprets the value of `--modules`, which is either `all` or a list of names.
+/// Interprets the value of `--modules`, a list of names or `all`. A name may have a version, as in `ReJSON=80200`.
 #[must_use]
 pub fn shared_modules(names: &[String]) -> SharedModules {
     let has_all = names.iter().any(|name| name.eq_ignore_ascii_case("all"));
-    if has_all { SharedModules::All } else { SharedModules::Named(names.to_vec()) }
+    let has_version = names.iter().any(|name| name.contains('='));
+    if has_all && !has_version { SharedModules::All } else { SharedModules::Named(names.to_vec()) }
+}
+
+/// Returns whether the value of `--modules` includes RedisJSON by name.
+#[must_use]
+pub fn lists_redis_json(names: &[String]) -> bool {
+    names.iter().any(|name| name.split('=').next() == Some("ReJSON"))
 }
 
 /// Opens the output. An AOF directory is written as a directory if the target release supports that layout, and as a single file

@@ -7,7 +7,9 @@ use segue_core::{Limits, LossPolicy, Release};
 use segue_ops::Error;
 use segue_redis::{TargetStore, aof, releases::StoreKind};
 
-use super::{loss_summary::LossSummary, rewrite::read_chunk, shared_modules, source::Source};
+use super::{
+    lists_redis_json, loss_summary::LossSummary, rewrite::read_chunk, shared_modules, source::Source,
+};
 
 /// The source and target releases of a preview, and the modules that the target will load.
 pub struct Preview<'a> {
@@ -24,8 +26,7 @@ impl Preview<'_> {
     /// Fails if the file can't be read.
     pub fn of_file(&self, file: &Path, log_name: &Path) -> Result<Vec<String>, Error> {
         let rewriter = aof::Rewriter::new(self.from, self.to, LossPolicy::Degrade, Limits::default());
-        let shares_json =
-            self.modules.iter().any(|name| name == "ReJSON") && self.to.store() == StoreKind::Valkey.store();
+        let shares_json = lists_redis_json(self.modules) && self.to.store() == StoreKind::Valkey.store();
         let rewriter = rewriter.ok_or_else(|| self.unknown())?.for_store(&self.store());
         let mut rewriter = rewriter.with_json_module(shares_json).or_rdb();
         let mut output = BytesMut::new();

@@ -13,7 +13,7 @@ use segue_redis::{
 };
 
 use super::{
-    DataFiles,
+    DataFiles, ModuleFiles,
     decide::{Conversion, DataFile, Fit, Volume},
     header, modules,
 };
@@ -40,12 +40,19 @@ pub struct Judge {
 pub enum Modules {
     /// The module files found in the container's command or image. A start script may load others, so this list is only used if a
     /// data file needs converting anyway.
-    Guessed(Vec<PathBuf>),
+    Guessed(ModuleFiles),
     /// The operator listed the modules with `--modules`.
     Listed(Vec<String>),
     /// The server is taken to have every module.
     Unknown,
-    Files(Vec<PathBuf>),
+    Files(ModuleFiles),
+}
+
+/// What an inspection finds out. It stops as soon as the answer is yes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Question {
+    HasData,
+    NeedsChange,
 }
 
 impl Judge {
@@ -76,7 +83,7 @@ impl Judge {
     }
 
     fn data_file(&self, name: &Path) -> Option<DataFile> {
-        let Inspection { content, error } = self.inspect(name, |content| content.has_data);
+        let Inspection { content, error } = self.inspect(name, Question::HasData);
         let path = self.dir.join(name);
         let has_data = content.has_data || error.is_some();
         let is_log = name != self.files.snapshot && (path.is_dir() || has_extension(&path, "aof"));
@@ -88,11 +95,11 @@ impl Judge {
 
     /// Determines whether the server can load `file`, reading only as much of it as necessary.
     pub fn fit(&self, file: &DataFile) -> Fit {
-        let Inspection { content, error } = self.inspect(&file.name, |content| content.is_changed);
+        let Inspection { content, error } = self.inspect(&file.name, Question::NeedsChange);
         let is_known = releases::is_known(&self.release);
         let lacks_module = || match &self.modules {
             Modules::Files(files) => {
-                !modules::lacking(content.module_types.iter().cloned().collect(), files).is_empty()
+                !modules::lacking(content.module_types.iter().cloned().collect(), &files.paths).is_empty()
             }
             Modules::Listed(_) => !content.module_types.is_empty(),
             Modules::Guessed(_) | Modules::Unknown => false,
@@ -116,27 +123,56 @@ impl Judge {
     fn lacking_types(&self, content: &Content) -> Vec<String> {
         let (Modules::Files(files) | Modules::Guessed(files)) = &self.modules else { return Vec::new() };
         let widespread = segue_redis::widespread_types().map(str::to_owned);
-        modules::lacking(content.module_types.iter().cloned().chain(widespread).collect(), files)
+        modules::lacking(content.module_types.iter().cloned().chain(widespread).collect(), &files.paths)
     }
 
-    fn inspect(&self, name: &Path, is_enough: fn(&Content) -> bool) -> Inspection {
+    fn inspect(&self, name: &Path, question: Question) -> Inspection {
         let files = &self.files;
+        let checks_encodings = question == Question::NeedsChange && self.may_have_newer_encodings(name);
+        let module_versions = if checks_encodings { self.module_versions() } else { Vec::new() };
+        let reads_keys = self.drops_module_keys || !module_versions.is_empty();
         let snapshot = self.dir.join(&files.snapshot);
         let skips_keys_of = |part: &Path| {
             let is_snapshot = part == snapshot || part.to_string_lossy().ends_with(BASE);
-            is_snapshot && !self.drops_module_keys && self.reads_writer_of(part)
+            is_snapshot && !reads_keys && self.reads_writer_of(part)
         };
         let inspector = Inspector {
             from: &self.source_release(name),
             to: &self.release,
             renamed: &self.renamed,
+            module_versions: &module_versions,
             log_name: &files.append_file,
             is_writer_known: self.last_writer.is_some(),
             shares_json: self.last_writer.is_none() || self.shares_json(),
-            is_enough,
+            is_enough: match question {
+                Question::HasData => |content| content.has_data,
+                Question::NeedsChange => |content| content.is_changed,
+            },
             skips_keys_of: &skips_keys_of,
         };
         inspector.inspect(&self.dir.join(name))
+    }
+
+    /// Returns whether a file is worth searching for module values that are too new, which takes a pass over all keys. Modules are
+    /// released with the server, so an ordinary restart or an upgrade doesn't need that.
+    fn may_have_newer_encodings(&self, name: &Path) -> bool {
+        let writers = [writer(&self.dir.join(name)), self.last_writer.clone()];
+        let is_own_or_older = |writer: &Release| {
+            let levels = releases::level(&self.release).zip(releases::level(writer));
+            levels.is_some_and(|(own, writer)| own.descends_from(writer))
+        };
+        self.drops_module_keys || !writers.iter().flatten().all(is_own_or_older)
+    }
+
+    /// Returns the server's modules whose versions are known, in the notation of `--modules`.
+    fn module_versions(&self) -> Vec<String> {
+        match &self.modules {
+            Modules::Files(files) | Modules::Guessed(files) => {
+                files.versions().iter().map(|module| format!("{}={}", module.name, module.version)).collect()
+            }
+            Modules::Listed(names) => names.iter().filter(|name| name.contains('=')).cloned().collect(),
+            Modules::Unknown => Vec::new(),
+        }
     }
 
     /// Returns whether the server supports every data type of the release that originally saved the snapshot at `path`. The
@@ -160,8 +196,8 @@ impl Judge {
     /// Returns whether a file of the other product was written with this server's JSON module. Only Valkey can load both.
     fn shares_json(&self) -> bool {
         let has_redis_json = match &self.modules {
-            Modules::Files(files) | Modules::Guessed(files) => modules::include_redis_json(files),
-            Modules::Listed(names) => names.iter().any(|name| name == "ReJSON"),
+            Modules::Files(files) | Modules::Guessed(files) => modules::include_redis_json(&files.paths),
+            Modules::Listed(names) => convert::lists_redis_json(names),
             Modules::Unknown => false,
         };
         has_redis_json && self.release.store() == StoreKind::Valkey.store()
@@ -177,7 +213,7 @@ impl Judge {
             loss: LossPolicy::Degrade,
             modules: match &self.modules {
                 Modules::Listed(names) => names.clone(),
-                _ => vec!["all".to_owned()],
+                _ => [vec!["all".to_owned()], self.module_versions()].concat(),
             },
             lacking_types: conversion.lacking_types.clone(),
             shares_json: self.shares_json(),

@@ -8,6 +8,7 @@
 //! | `data` | the names of the snapshot and the append-only files |
 //! | [`judge`] | finds out whether a server can load them |
 //! | [`modules`] | detects the data types that its modules provide |
+//! | `module_files` | finds the versions of those modules |
 //! | [`decide`] | chooses what to convert, as a pure function |
 //! | `refit` | carries that out on a host |
 //! | `header` | detects which release wrote a snapshot |
@@ -19,6 +20,7 @@ mod fit;
 mod grammar;
 pub mod header;
 pub mod judge;
+mod module_files;
 pub mod modules;
 mod refit;
 
@@ -26,4 +28,5 @@ pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};
+pub use module_files::ModuleFiles;
 pub use refit::{Fitted, Refit, link_or_copy, verify_snapshot};

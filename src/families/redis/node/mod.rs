@@ -58,7 +58,7 @@ use segue_ops::init::tls;
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
 use crate::files::{
-    DataFiles, Fitted, Refit, fit_nodes,
+    DataFiles, Fitted, ModuleFiles, Refit, fit_nodes,
     judge::{Judge, Modules},
 };
 pub use builds::Build;
@@ -447,7 +447,10 @@ impl Node<'_> {
             files,
             release: target.build.release()?,
             renamed: Vec::new(),
-            modules: target.changes.module_files().map_or(Modules::Unknown, Modules::Files),
+            modules: target
+                .changes
+                .module_files()
+                .map_or(Modules::Unknown, |paths| Modules::Files(ModuleFiles::new(&target.build, paths))),
             drops_module_keys: self.request.accepts_losses,
             last_writer: Some(last_writer),
         };

@@ -165,8 +165,7 @@ impl Stager<'_> {
         let name = conversion.source.display();
         let mut losses: String = report.losses.of_data().map(|loss| format!("\n  {name}: {loss}")).collect();
         if !losses.is_empty() && report.losses.has_module_data() && self.target.has_guessed_modules() {
-            losses +=
-                "\nSegue found no such module in the image. If a script loads it, list it in SEGUE_MODULES.";
+            losses += "\nSegue found no module in the image that reads this data. If a script loads one, list it in SEGUE_MODULES.";
         }
         match self.options.loss {
             _ if losses.is_empty() => Ok(None),

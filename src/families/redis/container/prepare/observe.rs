@@ -10,7 +10,7 @@ use std::{
 use segue_core::{LossPolicy, Release};
 use segue_family_redis::{
     files::{
-        ConfigFiles, DataFiles,
+        ConfigFiles, DataFiles, ModuleFiles,
         decide::{Knowledge, Server},
         judge::{Judge, Modules},
         modules, path_of,
@@ -81,10 +81,11 @@ impl Target {
             loaded.map(|file| dir.join(path_of(file))).filter(|file| !vanished.contains(file)).collect();
         let modules = match (&options.modules, knowledge) {
             (Some(names), _) => Modules::Listed(names.clone()),
-            (None, Knowledge::Exact) => Modules::Files(loaded),
-            (None, Knowledge::Partial | Knowledge::Hidden) => {
-                Modules::Guessed(loaded.into_iter().chain(modules::of_image()).collect())
-            }
+            (None, Knowledge::Exact) => Modules::Files(ModuleFiles::new(&build, loaded)),
+            (None, Knowledge::Partial | Knowledge::Hidden) => Modules::Guessed(ModuleFiles::new(
+                &build,
+                loaded.into_iter().chain(modules::of_image()).collect(),
+            )),
         };
         let renamed = renamed_commands(&command);
         let drops_module_keys =
@@ -103,7 +104,7 @@ impl Target {
 
     pub fn module_files(&self) -> &[PathBuf] {
         match &self.modules {
-            Modules::Files(files) | Modules::Guessed(files) => files,
+            Modules::Files(files) | Modules::Guessed(files) => &files.paths,
             Modules::Listed(_) | Modules::Unknown => &[],
         }
     }
