@@ -150,6 +150,7 @@ async fn make_fit(
         loss: loss.into(),
         modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
+        snapshot_age_max: snapshot_age_max(environment, progress),
         master_check: master_check(environment),
         siblings,
         predecessor: Predecessor::of(environment),
@@ -163,6 +164,16 @@ async fn make_fit(
         _ = interrupt.recv() => interrupted(),
         _ = terminate.recv() => interrupted(),
     }
+}
+
+fn snapshot_age_max(environment: Environment<'_>, progress: &Progress) -> Duration {
+    let Some(text) = environment("SEGUE_SNAPSHOT_AGE_MAX") else { return prepare::SNAPSHOT_AGE_MAX_DEFAULT };
+    humantime::parse_duration(&text).unwrap_or_else(|_| {
+        progress(Event::Warning(format!(
+            "SEGUE_SNAPSHOT_AGE_MAX is {text:?}; expected a time such as 30d, so the default applies"
+        )));
+        prepare::SNAPSHOT_AGE_MAX_DEFAULT
+    })
 }
 
 fn master_check(environment: Environment<'_>) -> MasterCheck {

@@ -37,7 +37,18 @@ impl Volume {
 
     /// Runs `segue prepare` as an init container would. Returns whether it succeeded, and its stderr.
     pub fn prepare(&self, release: &str, flags: &[&str]) -> Result<(bool, String)> {
-        let output = self.segue().arg("--program").arg(Store::want(release)?.server).args(flags).output()?;
+        self.prepare_with(release, flags, &[])
+    }
+
+    pub fn prepare_with(
+        &self,
+        release: &str,
+        flags: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Result<(bool, String)> {
+        let mut segue = self.segue();
+        segue.envs(variables.iter().copied()).arg("--program").arg(Store::want(release)?.server);
+        let output = segue.args(flags).output()?;
         Ok((output.status.success(), String::from_utf8(output.stderr)?))
     }
 
@@ -180,6 +191,29 @@ fn a_server_never_starts_empty() -> Result<()> {
         "a server that doesn't append ignores the only data"
     );
     ensure!(volume.files() == before);
+    Ok(())
+}
+
+#[test]
+fn an_old_snapshot_replaces_a_missing_log_only_on_request() -> Result<()> {
+    const SAVE_TIME: &[u8] = b"\x05ctime\xc2";
+    let volume = Volume::new()?;
+    volume.add("redis-8.0", false, &["--rdbchecksum", "no"])?;
+    let snapshot = volume.0.path().join("dump.rdb");
+    let mut bytes = fs::read(&snapshot)?;
+    let at = bytes.windows(SAVE_TIME.len()).position(|field| field == SAVE_TIME).context("no save time")?;
+    let saved_at_s = bytes[at + SAVE_TIME.len()..].first_chunk_mut().context("no save time")?;
+    *saved_at_s = (u32::from_le_bytes(*saved_at_s) - 400 * 86_400).to_le_bytes();
+    fs::write(&snapshot, bytes)?;
+
+    let (before, flags) = (volume.files(), [&["--only", "--", "redis-server"][..], &APPENDS].concat());
+    let (is_done, messages) = volume.prepare("redis-8.0", &flags)?;
+    ensure!(!is_done && messages.contains("400 days ago") && volume.files() == before, "{messages}");
+    ensure!(messages.contains("SEGUE_SNAPSHOT_AGE_MAX=402d"), "{messages}");
+    let (is_done, messages) =
+        volume.prepare_with("redis-8.0", &flags, &[("SEGUE_SNAPSHOT_AGE_MAX", "402d")])?;
+    ensure!(is_done && messages.contains("400 days ago"), "{messages}");
+    ensure!(volume.add("redis-8.0", true, &APPENDS)? == 2);
     Ok(())
 }
 

@@ -1,6 +1,9 @@
 //! Decides which files to convert, based on the observed state. This module is pure: it reads no files and no clock.
 
-use std::{path::PathBuf, time::SystemTime};
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use segue_core::LossPolicy;
 use segue_redis::aof::Layout;
@@ -35,6 +38,8 @@ pub struct Volume {
     pub others: Vec<DataFile>,
     /// The file name for a single-file AOF. Every release loads this file unless it finds an AOF directory.
     pub log_name: PathBuf,
+    /// The age up to which the snapshot may replace a missing AOF, if there is a limit.
+    pub snapshot_age_max: Option<Duration>,
 }
 
 /// A snapshot, or an AOF in either layout.
@@ -45,6 +50,8 @@ pub struct DataFile {
     pub written_at: SystemTime,
     /// The save time recorded in the RDB header, in Unix seconds, if the whole file was written at once.
     pub saved_at_s: Option<u32>,
+    /// The time since its save time, or else since its modification.
+    pub age: Duration,
     pub has_data: bool,
 }
 
@@ -81,12 +88,24 @@ pub struct Conversion {
     pub is_required: bool,
     /// Module types that the server lacks, whose values are dropped.
     pub lacking_types: Vec<String>,
+    /// Whether the source has content of a newer release.
+    pub is_too_new: bool,
+    /// The age of the source, if it is a snapshot that becomes the AOF.
+    pub substitute_age: Option<Duration>,
 }
 
 /// The error returned if the server would start empty even though its volume has data. The message identifies the data file that
 /// the server would ignore.
 #[derive(Debug)]
-pub struct Ignored(pub String);
+pub struct Ignored(pub String, pub Obstacle);
+
+/// What keeps a server from starting with the only data file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    Options,
+    /// The file is a snapshot of this age, which is too old to replace a missing AOF.
+    Age(Duration),
+}
 
 /// Plans the conversions that the server needs in order to start with its data. `judge` reads an entire file, so it is only
 /// called for files that the server might load.
@@ -96,7 +115,8 @@ pub fn decide(
     loss: LossPolicy,
     judge: impl Fn(&DataFile) -> Fit,
 ) -> Result<Plan, Ignored> {
-    let log = choose_log(server, volume);
+    let mut log = choose_log(server, volume);
+    let outdated = log.take_if(|log| is_outdated(server, log.file, volume));
     let snapshot = volume.snapshot.as_ref().map(Source::in_place);
     // Without the setting, the file that was written last shows what the previous server used.
     let is_log_newest = is_newer(log.map(|log| log.file), volume.snapshot.as_ref());
@@ -104,7 +124,10 @@ pub fn decide(
     let (main, spare) = if uses_log { (log, snapshot) } else { (snapshot, log) };
 
     let mut plan = Plan::default();
-    plan.warnings.extend(check_ignored(server, volume, main.map(|main| main.file), loss)?);
+    plan.warnings.extend(match outdated {
+        Some(snapshot) => Some(check_outdated(server, snapshot.file, loss)?),
+        None => check_ignored(server, volume, main.map(|main| main.file), loss)?,
+    });
     if let Some(main) = main {
         // A server ignores a misplaced file, which is no failure if it gets its data elsewhere.
         plan.add(main, !main.is_misplaced || server.relies_on_files, judge(main.file), volume);
@@ -161,6 +184,45 @@ fn choose_log<'a>(server: &Server, volume: &'a Volume) -> Option<Source<'a>> {
     }
 }
 
+/// Returns whether `file` is a snapshot that is too old to become the AOF. A server without save points keeps its last snapshot
+/// forever, so only an empty AOF from before it, or a low age, suggests that it has the current data.
+fn is_outdated(server: &Server, file: &DataFile, volume: &Volume) -> bool {
+    let has_earlier_log = match server.layout {
+        Layout::Folder => volume.log_file.is_some() || volume.log_directory.is_some(),
+        Layout::File => {
+            volume.log_file.is_some() || volume.log_directory.as_ref().is_some_and(|log| !log.has_data)
+        }
+    };
+    volume.snapshot.as_ref() == Some(file)
+        && !has_earlier_log
+        && volume.snapshot_age_max.is_some_and(|max| file.age > max)
+}
+
+/// Returns a warning if the server may start without an outdated snapshot. Otherwise the operator must choose, because the server's
+/// next save would overwrite it.
+fn check_outdated(server: &Server, snapshot: &DataFile, loss: LossPolicy) -> Result<String, Ignored> {
+    let fact = format!(
+        "the append-only file is missing, and {} is too old to replace it, because it was saved {} ago",
+        snapshot.name.display(),
+        describe_age(snapshot.age)
+    );
+    if server.relies_on_files && loss == LossPolicy::Refuse {
+        return Err(Ignored(fact, Obstacle::Age(snapshot.age)));
+    }
+    Ok(fact + "; the server starts empty")
+}
+
+/// Formats an age in the largest unit of which it has at least two, such as `400 days`.
+#[must_use]
+pub fn describe_age(age: Duration) -> String {
+    const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3600, "hours"), (60, "minutes")];
+    let mut counts = UNITS.into_iter().map(|(unit_s, name)| (age.as_secs() / unit_s, name));
+    match counts.find(|(count, _)| *count >= 2) {
+        Some((count, name)) => format!("{count} {name}"),
+        None => format!("{} s", age.as_secs()),
+    }
+}
+
 /// Returns whether `other` is certainly the only file with data, and so should replace `loaded`, the file that the server would
 /// load. This is false if `loaded` is empty but was saved later, which means that the data was deleted on purpose.
 fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
@@ -209,7 +271,7 @@ fn check_ignored(
         let is_superseded = candidates().any(|file| supersedes(file, last_state));
         let is_certain = is_superseded && server.knowledge == Knowledge::Exact && server.relies_on_files;
         if is_certain && loss == LossPolicy::Refuse {
-            return Err(Ignored(describe(only)));
+            return Err(Ignored(describe(only), Obstacle::Options));
         }
         return Ok(Some(describe(only) + "; it has the only data in the directory"));
     }
@@ -220,6 +282,7 @@ fn check_ignored(
 
 impl Plan {
     fn add(&mut self, Source { file, is_misplaced }: Source<'_>, is_needed: bool, fit: Fit, volume: &Volume) {
+        let is_too_new = matches!(fit, Fit::TooNew { .. });
         let (is_certain, lacking_types) = match fit {
             Fit::TooNew { lacking_types } => (true, lacking_types),
             Fit::Doubtful { lacking_types } => (is_misplaced, lacking_types),
@@ -238,15 +301,17 @@ impl Plan {
             obsolete: obsolete.map(|directory| directory.name.clone()),
             is_required: is_needed && is_certain,
             lacking_types,
+            is_too_new,
+            substitute_age: (is_misplaced && volume.snapshot.as_ref() == Some(file)).then_some(file.age),
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+
+    const AGE_MAX: Duration = Duration::from_secs(100);
 
     /// Runs `decide` on a test case. `files` are listed from oldest to newest, as `name:state`. The result lists the conversions,
     /// with `?` marking optional ones, and a `!` for each warning.
@@ -264,16 +329,23 @@ mod tests {
             relies_on_files: !has("cache"),
         };
         let states: Vec<_> = files.split_whitespace().map(|file| file.split_once(':').unwrap()).collect();
-        let mut volume = Volume { log_name: "aof".into(), ..Volume::default() };
-        for (age, (name, state)) in (0..).zip(&states) {
-            let written_at = SystemTime::UNIX_EPOCH + Duration::from_secs(age);
+        let mut volume =
+            Volume { log_name: "aof".into(), snapshot_age_max: Some(AGE_MAX), ..Volume::default() };
+        for (order, (name, state)) in (0..).zip(&states) {
+            let written_at = SystemTime::UNIX_EPOCH + Duration::from_secs(order);
             // A copy has made such a snapshot look newer than it is.
             let saved_at_s = [("copied", 1), ("emptied", 2), ("later", 3)]
                 .iter()
                 .find(|(own, _)| own == state)
                 .map(|(_, at)| *at);
-            let file =
-                DataFile { name: name.into(), written_at, saved_at_s, has_data: !state.starts_with("empt") };
+            let age = AGE_MAX + Duration::from_secs((*state == "old").into());
+            let file = DataFile {
+                name: name.into(),
+                written_at,
+                saved_at_s,
+                age,
+                has_data: !state.starts_with("empt"),
+            };
             match *name {
                 "rdb" => volume.snapshot = Some(file),
                 "aof" => volume.log_file = Some(file),
@@ -307,6 +379,13 @@ mod tests {
     }
 
     #[test]
+    fn an_age_is_stated_in_a_fitting_unit() {
+        let ages =
+            [119, 120, 47 * 3600, 400 * 86_400].map(|seconds| describe_age(Duration::from_secs(seconds)));
+        assert_eq!(ages, ["119 s", "2 minutes", "47 hours", "400 days"]);
+    }
+
+    #[test]
     fn each_case_has_its_decision() {
         let cases = [
             // Only the file that the server loads counts.
@@ -329,6 +408,14 @@ mod tests {
             ("appends", "dir:empty aof:ok", "aof>aof-dir"),
             ("appends 6.2", "dir:ok rdb:ok", "dir>aof-dir"),
             ("appends 6.2", "aof:empty dir:new", "dir>aof-dir"),
+            // An old snapshot doesn't replace a missing log.
+            ("appends", "rdb:old", "refused"),
+            ("appends partial", "rdb:old", "refused"),
+            ("appends degrade", "rdb:old", "!"),
+            ("appends cache", "rdb:old", "!"),
+            ("appends", "dir:empty rdb:old", "rdb>aof-dir"),
+            ("appends 6.2", "dir:old", "dir>aof-dir"),
+            ("saves", "rdb:old", ""),
             // Data that was deleted stays deleted.
             ("appends", "rdb:ok dir:empty", ""),
             ("saves", "dir:ok backup:ok rdb:empty", ""),

@@ -3,7 +3,7 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use segue_core::{LossPolicy, Release};
@@ -90,7 +90,10 @@ impl Judge {
         // A server creates the first base when it starts, whatever the other files have.
         let mut saved = parts(&path).into_iter().filter(|part| !part.to_string_lossy().ends_with(FIRST_BASE));
         let saved_at_s = saved.find_map(|part| header::saved_at_s(&part)).filter(|_| !is_log || !has_data);
-        Some(DataFile { name: name.to_owned(), written_at: written_at(&path)?, saved_at_s, has_data })
+        let written_at = written_at(&path)?;
+        let saved_at = saved_at_s.map(|seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds.into()));
+        let age = saved_at.unwrap_or(written_at).elapsed().unwrap_or_default();
+        Some(DataFile { name: name.to_owned(), written_at, saved_at_s, age, has_data })
     }
 
     /// Determines whether the server can load `file`, reading only as much of it as necessary.

@@ -10,7 +10,11 @@ use indicatif::BinaryBytes;
 use segue_core::LossPolicy;
 use segue_family_redis::{
     convert::{self, Cause, Report},
-    files::{ConfigFiles, decide::Conversion, fit_nodes, judge},
+    files::{
+        ConfigFiles,
+        decide::{Conversion, describe_age},
+        fit_nodes, judge,
+    },
 };
 use segue_ops::{Error, Event, Progress};
 
@@ -132,6 +136,12 @@ impl Stager<'_> {
         let staged = swap.stage(&conversion.target)?;
         let report = self.convert(conversion, &input, &staged).await?;
         let mut warnings = Vec::from_iter(self.accept_losses(conversion, &report)?);
+        if let Some(age) = conversion.substitute_age {
+            warnings.push(format!(
+                "the server has no append-only file with data, so it starts from {name}, which was saved {} ago",
+                describe_age(age)
+            ));
+        }
         if report.cut_off.is_some() {
             warnings.push(format!("dropped the incomplete last command of {name}"));
         }

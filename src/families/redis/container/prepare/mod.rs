@@ -38,7 +38,7 @@ use std::{
 };
 
 use segue_core::LossPolicy;
-use segue_family_redis::files::decide::{self, Ignored, Plan};
+use segue_family_redis::files::decide::{self, Ignored, Obstacle, Plan, Volume};
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
@@ -54,6 +54,8 @@ use swap::Swap;
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
 /// copy would mislead 0.3.0.
 const RELEASE_NOTE: &str = ".segue-release";
+pub const SNAPSHOT_AGE_MAX_DEFAULT: Duration = Duration::from_secs(7 * DAY_S);
+const DAY_S: u64 = 86_400;
 /// Interval between queries of a master that a replica is waiting for.
 const MASTER_PERIOD: Duration = Duration::from_secs(1);
 const UNSEEN_MASTER: &str = "if Sentinel, a cluster or a start script makes this server a replica of the previous release, an \
@@ -71,6 +73,8 @@ pub struct Options {
     pub modules: Option<Vec<String>>,
     /// A hint for error messages that explains how to accept data loss in the current environment.
     pub how_to_accept: String,
+    /// The age up to which a snapshot may replace a missing append-only file.
+    pub snapshot_age_max: Duration,
     pub master_check: MasterCheck,
     pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
@@ -257,15 +261,23 @@ impl Preparation<'_> {
     async fn plan(&self) -> Result<Plan, Error> {
         let target = self.target.clone();
         let loss = self.options.loss;
+        let snapshot_age_max = Some(self.options.snapshot_age_max);
         let (sender, decision) = oneshot::channel();
         thread::spawn(move || {
             let judge = target.judge();
-            let decided = decide::decide(&target.server, &judge.volume(), loss, |file| judge.fit(file));
+            let volume = Volume { snapshot_age_max, ..judge.volume() };
+            let decided = decide::decide(&target.server, &volume, loss, |file| judge.fit(file));
             drop(sender.send(decided));
         });
         match decision.await.map_err(Error::failed)? {
             Ok(plan) => Ok(plan),
-            Err(Ignored(reason)) => Err(Error::failed(format_args!(
+            Err(Ignored(reason, Obstacle::Age(age))) => Err(Error::failed(format_args!(
+                "{reason}. Nothing was changed in {}. To start with that snapshot's data, set SEGUE_SNAPSHOT_AGE_MAX={}d. To start \
+                 empty, move it out of that directory",
+                self.target.dir.display(),
+                age.as_secs() / DAY_S + 2
+            ))),
+            Err(Ignored(reason, Obstacle::Options)) => Err(Error::failed(format_args!(
                 "{reason}, so it would start empty, and nothing was changed in {}. Correct its options if that file has its data. \
                  Otherwise accept the loss for one start, which leaves the file as it is. {}",
                 self.target.dir.display(),
