@@ -437,6 +437,31 @@ fn a_server_that_may_be_made_a_replica_gets_a_warning_with_its_conversion() -> R
 }
 
 #[test]
+fn a_lone_server_or_an_unchanged_release_gets_no_warning_about_a_sync() -> Result<()> {
+    let appends = ["--only", "--", "redis-server", "--appendonly", "yes"];
+    for (has_replica, release, flags, warns) in [
+        (false, "redis-7.0", &["--only"][..], false),
+        (true, "redis-7.0", &["--only"], true),
+        (true, "redis-8.0", &appends, false),
+    ] {
+        let volume = Volume::new()?;
+        volume.run("redis-8.0", false, &["--repl-diskless-sync-delay", "0"], |server| {
+            command!("SET", "key", 1).exec(server)?;
+            let (_, port): (String, u16) = command!("CONFIG", "GET", "port").query(server)?;
+            let attach = || {
+                let replica = super::start("redis-8.0")?;
+                replica.replicate_from(port).and_then(|()| replica.await_link_up())
+            };
+            Ok(if has_replica { attach() } else { Ok(()) })
+        })??;
+        let (is_done, messages) = volume.prepare(release, flags)?;
+        ensure!(is_done && messages.contains("converting"), "{messages}");
+        ensure!(messages.contains("an untranslated sync") == warns, "{release}, {has_replica}: {messages}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_conversion_warns_if_the_data_will_exceed_maxmemory() -> Result<()> {
     for (limit, is_short) in [("8mb", true), ("32mb", false)] {
         let volume = Volume::new()?;

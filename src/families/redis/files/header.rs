@@ -6,7 +6,8 @@ use std::{fs::File, io::Read, path::Path};
 use segue_core::Release;
 use segue_redis::releases::{self, StoreKind};
 
-/// Number of bytes to read from the start of a snapshot, enough to cover the writer's version and the save time.
+/// Number of bytes to read from the start of a snapshot, enough to cover the writer's version, the save time and the
+/// first field about replication.
 const HEAD_BYTES: u64 = 128;
 
 /// Returns the release that wrote a file, if the file starts with RDB data.
@@ -20,6 +21,13 @@ pub fn saved_at_s(file: &Path) -> Option<u32> {
     let head = head(file)?;
     let at = head.windows(FIELD.len()).position(|window| window == FIELD)?;
     head.get(at + FIELD.len()..)?.first_chunk().copied().map(u32::from_le_bytes)
+}
+
+/// Returns whether a snapshot was saved by a server that had neither a master nor, recently, a replica.
+#[must_use]
+pub fn is_of_lone_server(file: &Path) -> bool {
+    const FIELD: &[u8] = b"\xfa\x0erepl-stream-db";
+    head(file).is_some_and(|head| in_head(&head).is_some() && memchr::memmem::find(&head, FIELD).is_none())
 }
 
 /// Returns whether a file starts with an RDB magic string.

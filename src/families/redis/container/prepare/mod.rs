@@ -38,7 +38,7 @@ use std::{
 };
 
 use segue_core::LossPolicy;
-use segue_family_redis::files::decide::{self, Ignored, Obstacle, Plan, Volume};
+use segue_family_redis::files::decide::{self, Conversion, Ignored, Obstacle, Plan, Volume};
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
@@ -205,11 +205,7 @@ impl Preparation<'_> {
         }
         self.warn(plan.warnings.into_iter().chain(staged?));
         let needs_note = !plan.conversions.is_empty() && master != Master::Readable;
-        if needs_note
-            && master == Master::Irrelevant
-            && matches!(options.master_check, MasterCheck::Front | MasterCheck::Strict)
-            && options.start != Start::None
-        {
+        if master == Master::Irrelevant && self.may_get_newer_master(&plan.conversions) {
             self.warn([UNSEEN_MASTER.to_owned()]);
         }
         let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
@@ -247,6 +243,15 @@ impl Preparation<'_> {
             tokio::time::sleep(MASTER_PERIOD).await;
         }
         None
+    }
+
+    /// Returns whether a server without a master in its options might still sync from the previous release, unguarded by a sidecar.
+    fn may_get_newer_master(&self, conversions: &[Conversion]) -> bool {
+        let is_unguarded = matches!(self.options.master_check, MasterCheck::Front | MasterCheck::Strict);
+        is_unguarded
+            && self.options.start != Start::None
+            && conversions.iter().any(|conversion| conversion.is_too_new)
+            && !self.target.was_alone()
     }
 
     /// Leaves a note for later starts and for the sidecar, unless the operator has requested the conversion by hand.

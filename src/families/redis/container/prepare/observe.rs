@@ -12,7 +12,8 @@ use segue_family_redis::{
     files::{
         ConfigFiles, DataFiles, ModuleFiles,
         decide::{Knowledge, Server},
-        judge::{Judge, Modules},
+        header,
+        judge::{Judge, Modules, written_at},
         modules, path_of,
     },
     node::Build,
@@ -125,6 +126,16 @@ impl Target {
         names.extend([files.snapshot, files.nodes]);
         names.sort();
         names.into_iter().map(|name| self.dir.join(name)).collect()
+    }
+
+    /// Returns whether the previous server is known not to have replicated. Only a snapshot from its stop shows that.
+    pub fn was_alone(&self) -> bool {
+        let files = self.files();
+        let snapshot = self.dir.join(&files.snapshot);
+        let saved_at = written_at(&snapshot);
+        let is_last_written =
+            files.append_only(&self.dir).iter().all(|log| written_at(&self.dir.join(log)) <= saved_at);
+        is_last_written && header::is_of_lone_server(&snapshot) && !self.dir.join(&files.nodes).exists()
     }
 
     pub fn fingerprint(&self) -> Fingerprint {
