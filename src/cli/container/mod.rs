@@ -181,7 +181,9 @@ pub async fn ready(
         (Readiness::NoServer(reason), None) if environment("SEGUE_POD").is_none() || is_starting(&config) => {
             Err(reason)
         }
-        (Readiness::NoServer(reason) | Readiness::Unknown(reason), None) => {
+        // Without a master, a converted replica stays unproven, so its sidecar keeps it from being emptied or promoted.
+        (Readiness::NoMaster(reason), _)
+        | (Readiness::NoServer(reason) | Readiness::Unknown(reason), None) => {
             progress::on_stderr()(Event::Warning(format!("{reason}; Segue doesn't hold up the rollout")));
             Ok(())
         }

@@ -184,6 +184,29 @@ fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
 }
 
 #[test]
+fn a_converted_replica_does_not_wait_for_a_master_that_is_down() -> Result<()> {
+    let (mut master, server) = (super::start("redis-8.0")?, super::start("redis-7.0")?);
+    master.stop()?;
+    server.replicate_from(master.port())?;
+    let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+    let (note, unproven) =
+        ("data/segue-originals-1/segue-converted.json", r#"{"release":"redis-7.0","has_served":false}"#);
+    fs::create_dir_all(dir.path().join("data/segue-originals-1"))?;
+    fs::write(dir.path().join(note), unproven)?;
+    let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
+
+    pod.await_that("the next pod may start", |pod| pod.is_ready().unwrap_or(false))?;
+    ensure!(pod.read(note) == unproven && pod.server.info("replication")?.number("slave_priority")? == 0);
+
+    // A master that can't be queried may be a newer one.
+    let locked = super::start("redis-8.0")?;
+    command!("CONFIG", "SET", "requirepass", "unknown").exec(&mut locked.client()?)?;
+    pod.server.replicate_from(locked.port())?;
+    ensure!(!pod.is_ready()?);
+    Ok(())
+}
+
+#[test]
 fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Result<()> {
     let (master, mut server, control) =
         (super::start("redis-8.0")?, super::start("redis-7.0")?, super::start("redis-7.0")?);

@@ -2,6 +2,7 @@
 //!
 //! The rollout is held back only if a replica is known to be missing its master's data, since that replica may soon be the only
 //! server left. Cases that Segue can't determine are left to the pod's own probes, unless it has converted the server's files.
+//! A replica never waits long for a master that is down, because a StatefulSet may create that pod only once this one is ready.
 
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub enum Readiness {
     NotReady(String),
     /// The server isn't accepting connections. Holds the error.
     NoServer(String),
+    /// The server is a replica, and has no master to sync from. Holds the explanation.
+    NoMaster(String),
     /// Readiness couldn't be determined. Holds the reason.
     Unknown(String),
 }
@@ -30,8 +33,10 @@ pub enum Readiness {
 /// The state of a replica's master.
 enum Master {
     Serves(Info),
-    /// The master is down, has no data to sync from, or rejects the sidecar's credentials.
-    Unavailable,
+    /// The master is unreachable, or is itself a replica without a link.
+    Down,
+    /// The master accepts connections, but can't be queried, as when it rejects the sidecar's credentials.
+    Unknown,
 }
 
 pub async fn check(own: &ConnectOptions) -> Readiness {
@@ -54,7 +59,8 @@ pub async fn check(own: &ConnectOptions) -> Readiness {
     };
     let master = match read(&ConnectOptions { address, ..own.clone() }).await {
         Ok(master) if serves(&master) => Master::Serves(master),
-        _ => Master::Unavailable,
+        Ok(_) | Err(StoreError::Dial(_)) => Master::Down,
+        Err(_) => Master::Unknown,
     };
     judge(&info, &master)
 }
@@ -78,12 +84,13 @@ fn judge(replica: &Info, master: &Master) -> Readiness {
         _ if replica.is_set("master_sync_in_progress") => {
             Readiness::NotReady(format!("the replica is not in sync with its master {address} yet"))
         }
-        Master::Unavailable if is_starting => {
+        Master::Down | Master::Unknown if is_starting => {
             Readiness::NotReady(format!("the replica is waiting for its master {address}"))
         }
-        // In a cold start, the master may be waiting for this pod. During a change of password, it is the next to be replaced.
-        Master::Unavailable => {
-            Readiness::Unknown(format!("the master {address} is down or refuses the login"))
+        Master::Down => Readiness::NoMaster(format!("the master {address} is down")),
+        // During a change of password, the master is the next to be replaced.
+        Master::Unknown => {
+            Readiness::Unknown(format!("the master {address} doesn't answer or refuses the login"))
         }
         Master::Serves(_) => {
             Readiness::Unknown(format!("the replica can't sync with {address}, which runs the same release"))
@@ -136,11 +143,13 @@ mod tests {
         let cases = [
             ("uptime_in_seconds:99", master("8.0.6"), true),
             ("uptime_in_seconds:99", master("7.0.15"), false),
-            ("uptime_in_seconds:99", Master::Unavailable, false),
+            ("uptime_in_seconds:99", Master::Down, false),
+            ("uptime_in_seconds:99", Master::Unknown, false),
             ("uptime_in_seconds:14", master("7.0.15"), true),
-            ("uptime_in_seconds:14", Master::Unavailable, true),
-            ("uptime_in_seconds:15", Master::Unavailable, false),
-            ("uptime_in_seconds:99\nmaster_sync_in_progress:1", Master::Unavailable, true),
+            ("uptime_in_seconds:14", Master::Down, true),
+            ("uptime_in_seconds:14", Master::Unknown, true),
+            ("uptime_in_seconds:15", Master::Down, false),
+            ("uptime_in_seconds:99\nmaster_sync_in_progress:1", Master::Down, true),
             ("uptime_in_seconds:99\nloading:1", master("7.0.15"), true),
         ];
         for (state, master, waits) in cases {
