@@ -6,9 +6,12 @@ use segue_api::{
     assessment::{Answer, Assessment},
 };
 use segue_config::KnownProtocol;
-use segue_container::survey::{
-    self, Kubectl, Problem, Server, Survey, Target,
-    in_pod::{self, Question, Role},
+use segue_container::{
+    originals::Room,
+    survey::{
+        self, Kubectl, Problem, Server, Survey, Target,
+        in_pod::{self, Question, Role},
+    },
 };
 use segue_core::{Mode, Protocol, Release};
 use segue_ops::{
@@ -151,6 +154,7 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
     let mut report =
         in_pod::report(&directory.own_options().await.map_err(Failure::failed)?, question).await?;
     if let Some(state) = &mut report.state {
+        state.room = prepared_dir.and_then(|dir| Room::found_in(&dir).ok());
         state.has_sidecar_in_front = Some(config.links.iter().any(|link| !link.listen.ip().is_loopback()));
         let translation =
             client::get(&Sidecar::of_config(config.admin.clone().into()), "/v1/translation").await;

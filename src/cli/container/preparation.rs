@@ -15,6 +15,7 @@ use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
     Environment,
+    originals::Reserve,
     prepare::{self, Lock, MasterCheck, Predecessor, Siblings, Start, stand_in},
 };
 use segue_ops::{Event, Progress};
@@ -32,7 +33,8 @@ Examples:
   segue prepare /data -- valkey-server --appendonly yes  as the entrypoint
   segue prepare /data --program redis-server             in an init container
 
-Files that the server can load are left alone. Others are converted once no server uses them, and their originals are kept in DIR. \
+Files that the server can load are left alone. Others are converted once no server uses them, and their originals are kept in DIR while it \
+has room to spare, or for good if content was omitted. \
 If content would be lost, nothing changes and the command is not run.")]
 pub struct PrepareArgs {
     /// Data directory of the server.
@@ -151,6 +153,7 @@ async fn make_fit(
         modules: args.modules.clone().or_else(|| modules_in(environment)),
         how_to_accept: how_to_accept(environment),
         snapshot_age_max: snapshot_age_max(environment, progress),
+        reserve: reserve(environment),
         master_check: master_check(environment),
         siblings,
         predecessor: Predecessor::of(environment),
@@ -174,6 +177,12 @@ fn snapshot_age_max(environment: Environment<'_>, progress: &Progress) -> Durati
         )));
         prepare::SNAPSHOT_AGE_MAX_DEFAULT
     })
+}
+
+fn reserve(environment: Environment<'_>) -> Option<Reserve> {
+    // A pod's sidecar deletes the originals once the server has loaded their replacements.
+    let reserve = if environment("SEGUE_POD").is_some() { Reserve::NextSave } else { Reserve::Growth };
+    (!is_off("SEGUE_ROOM_CHECK", environment)).then_some(reserve)
 }
 
 fn master_check(environment: Environment<'_>) -> MasterCheck {

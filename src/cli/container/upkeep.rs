@@ -13,7 +13,9 @@ use segue_config::{Config, KnownProtocol, Secret};
 use segue_container::{
     front,
     login::{self, Found},
+    originals::{self, HOW_TO_MAKE_ROOM, Reserve, Room},
     prepare::Lock,
+    ready,
     shield::Shield,
 };
 use segue_core::Protocol;
@@ -29,6 +31,8 @@ use crate::cli::{Failure, store_access};
 /// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
 const START_PERIOD: Duration = Duration::from_millis(250);
 const LOGIN_PERIOD: Duration = Duration::from_secs(3);
+/// Interval between checks of the volume's free space.
+const ROOM_PERIOD: Duration = Duration::from_secs(2);
 
 /// Starts the thread that keeps a pod sidecar's config up to date with its server. If `environment` is given, the thread also
 /// keeps the credentials current and holds the lock on the server's data directory.
@@ -62,7 +66,8 @@ pub(super) fn start(
         };
         let rest = async {
             let Some(environment) = environment else { return };
-            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment));
+            let room = keep_room(&live.directory, data_dir.as_deref(), environment);
+            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment), room);
         };
         tokio::join!(front, shield.keep(), rest);
     };
@@ -82,6 +87,36 @@ async fn hold_lock(environment: fn(&str) -> Option<String>) {
         tokio::time::sleep(START_PERIOD).await;
     }
     std::future::pending().await
+}
+
+/// Keeps the originals of conversions out of the way of the server's data, however that grows.
+async fn keep_room(
+    directory: &NodeDirectory,
+    data_dir: Option<&Path>,
+    environment: fn(&str) -> Option<String>,
+) {
+    let Some(dir) = data_dir.filter(|_| !super::is_off("SEGUE_ROOM_CHECK", &environment)) else { return };
+    let mut reported = Vec::new();
+    let mut was_short = false;
+    while let Ok(own) = directory.own_options().await {
+        if let Ok(room) = Room::found_in(dir) {
+            if room.expendable_bytes > 0 && ready::has_loaded(&own).await {
+                let messages = originals::make_room(dir, &room, Reserve::Growth);
+                // A deletion that fails is repeated, but logged only once.
+                messages
+                    .iter()
+                    .filter(|message| !reported.contains(*message))
+                    .for_each(|message| tracing::info!("{message}"));
+                reported = messages;
+            }
+            let shortage = room.shortage();
+            if let Some(shortage) = shortage.as_ref().filter(|_| !was_short) {
+                tracing::warn!("{shortage}: {HOW_TO_MAKE_ROOM}");
+            }
+            was_short = shortage.is_some();
+        }
+        tokio::time::sleep(ROOM_PERIOD).await;
+    }
 }
 
 /// Keeps the sidecar configured with whichever of the container's credentials the server accepts. If it rejects all of them,

@@ -2,6 +2,7 @@
 
 mod histories;
 mod modules;
+mod originals;
 mod prepare;
 mod recorded;
 mod sidecar;

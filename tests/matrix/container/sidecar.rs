@@ -184,6 +184,28 @@ fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
 }
 
 #[test]
+fn the_sidecar_deletes_expendable_originals_once_the_data_has_grown() -> Result<()> {
+    let (server, dir, metrics_port) = (super::start("redis-7.0")?, tempfile::tempdir()?, port::free()?);
+    let originals = dir.path().join("data/segue-originals-1");
+    fs::create_dir_all(&originals)?;
+    for (name, text) in
+        [("exact.rdb", "x"), ("lossy.rdb", "x"), ("segue-expendable.json", r#"["exact.rdb"]"#)]
+    {
+        fs::write(originals.join(name), text)?;
+    }
+    let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
+    pod.await_that("the sidecar has seen its server", |pod| pod.read("log").contains("doesn't listen at"))?;
+    ensure!(originals.join("exact.rdb").exists());
+
+    // A sparse file that is as large as the free space.
+    let disk = rustix::fs::statvfs(&originals)?;
+    File::create(pod.dir.path().join("data/dump.rdb"))?.set_len(disk.f_bavail * disk.f_frsize)?;
+    pod.await_that("the original is deleted", |pod| pod.read("log").contains("deleted the originals"))?;
+    ensure!(!originals.join("exact.rdb").exists() && originals.join("lossy.rdb").exists());
+    Ok(())
+}
+
+#[test]
 fn a_converted_replica_does_not_wait_for_a_master_that_is_down() -> Result<()> {
     let (mut master, server) = (super::start("redis-8.0")?, super::start("redis-7.0")?);
     master.stop()?;

@@ -13,8 +13,8 @@ use segue_base::atomic_file;
 use segue_core::Release;
 use serde::{Deserialize, Serialize};
 
-/// The start of the names of the directories that hold original files.
-pub(crate) const ORIGINALS: &str = "segue-originals-";
+use crate::originals::originals_in;
+
 const FILE: &str = "segue-converted.json";
 
 pub struct Converted {
@@ -29,13 +29,6 @@ pub struct Converted {
 struct Stored {
     release: String,
     has_served: bool,
-}
-
-/// Returns the directories with original files in a data directory.
-pub(crate) fn originals_in(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let originals = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ORIGINALS));
-    originals.map(|entry| entry.path()).collect()
 }
 
 impl Converted {
@@ -66,6 +59,7 @@ impl Converted {
     /// Deletes the note, once the server's master no longer needs translation or the server has another release.
     pub fn forget(self) {
         let _stays_strict = atomic_file::remove(&self.file);
+        let _has_originals = self.file.parent().map(fs::remove_dir);
     }
 
     fn write(&self) -> io::Result<()> {

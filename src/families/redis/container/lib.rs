@@ -8,6 +8,7 @@
 //! | `command` | extracts the server's settings from the container's command and environment |
 //! | [`prepare`] | converts the data directory for the server that is about to start |
 //! | [`converted`] | records a conversion, after which the other components may not step aside |
+//! | [`originals`] | limits the room that the original files take |
 //! | [`login`] | finds credentials that the server accepts |
 //! | [`ready`] | decides whether a rollout may continue |
 //! | [`front`] | lets the sidecar take over the server's address where connections can't be intercepted |
@@ -26,6 +27,7 @@ mod fuzz;
 pub mod inject;
 mod kubectl;
 pub mod login;
+pub mod originals;
 mod overrides;
 pub mod prepare;
 pub mod ready;

@@ -13,7 +13,7 @@ use segue_family_redis::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::converted::originals_in;
+use crate::originals::originals_in;
 
 /// The file that has the original values, for the sidecar's next process. It is in the state directory, with a copy on the volume,
 /// because a config file there outlives the pod.

@@ -128,6 +128,11 @@ pub async fn overflow(own: &ConnectOptions) -> Option<String> {
     }
 }
 
+/// Returns whether the server has loaded its files. One that can't be queried is taken to have, once it accepts connections.
+pub async fn has_loaded(own: &ConnectOptions) -> bool {
+    read(own).await.map_or_else(|error| !matches!(error, StoreError::Dial(_)), |info| !info.is_set("loading"))
+}
+
 pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
     Connection::open(options).await?.info().await
 }

@@ -51,6 +51,16 @@ pub struct Report {
     pub changed: bool,
     /// Whether the output is an exact copy of the input.
     pub copied: bool,
+    /// Whether a command may have another result on the target, although nothing was omitted.
+    has_caveat: bool,
+}
+
+impl Report {
+    /// Returns whether the output has all the data of the input.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.losses.of_data().next().is_none() && self.cut_off.is_none() && !self.has_caveat
+    }
 }
 
 /// Describes a file that ends in an incomplete command or transaction, as happens after a crash.
@@ -75,6 +85,7 @@ impl Job {
             && let Some(caveat) = rewriter.caveat()
         {
             (self.progress)(Event::Warning(caveat.to_owned()));
+            report.has_caveat = true;
         }
         report.copied = matches!(self.work, Work::Log { is_same: true, .. }) && !report.changed;
         report.ignored_bytes = self.work.ignored_bytes();

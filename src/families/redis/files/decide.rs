@@ -88,6 +88,8 @@ pub struct Conversion {
     pub is_required: bool,
     /// Module types that the server lacks, whose values are dropped.
     pub lacking_types: Vec<String>,
+    /// Whether it displaces another AOF that has data.
+    pub displaces_data: bool,
     /// Whether the source has content of a newer release.
     pub is_too_new: bool,
     /// The age of the source, if it is a snapshot that becomes the AOF.
@@ -295,12 +297,15 @@ impl Plan {
             }
         };
         let obsolete = volume.log_directory.as_ref().filter(|_| is_misplaced);
+        let mut logs = [&volume.log_file, &volume.log_directory].into_iter().flatten();
+        let displaces_data = is_misplaced && logs.any(|log| log.has_data && log != file);
         self.conversions.push(Conversion {
             source: file.name.clone(),
             target: if is_misplaced { volume.log_name.clone() } else { file.name.clone() },
             obsolete: obsolete.map(|directory| directory.name.clone()),
             is_required: is_needed && is_certain,
             lacking_types,
+            displaces_data,
             is_too_new,
             substitute_age: (is_misplaced && volume.snapshot.as_ref() == Some(file)).then_some(file.age),
         });

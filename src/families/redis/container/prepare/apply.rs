@@ -19,10 +19,8 @@ use segue_family_redis::{
 use segue_ops::{Error, Event, Progress};
 
 use super::{Options, observe::Target, swap::Swap};
+use crate::originals::{self, Reserve, Room};
 
-/// Disk space required for converted files, as a percentage of the original size. It exceeds 100 because older encodings are less
-/// compact.
-const GROWTH_PERCENT: u64 = 125;
 const UNCHANGED: &str = "nothing was changed";
 
 /// Replacement content for a config, ACL or `nodes.conf` file that a newer server may have rewritten.
@@ -81,7 +79,7 @@ pub(super) async fn stage(
     swap: &mut Swap<'_>,
     progress: &Progress,
 ) -> Result<Vec<String>, Error> {
-    let stager = Stager { options, target, progress };
+    let stager = Stager { options, target, conversions, progress };
     let mut warnings = Vec::new();
     for conversion in conversions {
         match stager.stage_conversion(conversion, swap).await {
@@ -103,6 +101,7 @@ pub(super) async fn stage(
 struct Stager<'a> {
     options: &'a Options,
     target: &'a Target,
+    conversions: &'a [Conversion],
     progress: &'a Progress,
 }
 
@@ -123,10 +122,8 @@ impl Stager<'_> {
                 link.display()
             )));
         }
-        let parts = judge::parts(&input);
-        let size_bytes: u64 =
-            parts.iter().filter_map(|part| fs::metadata(part).ok()).map(|file| file.len()).sum();
-        check_space(dir, size_bytes.saturating_mul(GROWTH_PERCENT) / 100)?;
+        let size_bytes = originals::size_bytes(&input);
+        self.make_room_to_convert(size_bytes)?;
         let renamed =
             if is_in_place { String::new() } else { format!(" to {}", conversion.target.display()) };
         let name = input.display();
@@ -146,15 +143,72 @@ impl Stager<'_> {
             warnings.push(format!("dropped the incomplete last command of {name}"));
         }
         keep_time(&input, &staged).map_err(Error::cannot("write", &staged))?;
-        if !is_in_place {
-            swap.add(&conversion.target);
-        } else if report.changed {
-            swap.replace(&conversion.target);
+        if !report.is_complete() {
+            self.check_room_beside_original(&input, report.written_bytes)?;
         }
-        if let Some(obsolete) = &conversion.obsolete {
-            swap.set_aside(obsolete, &conversion.target);
-        }
+        self.schedule(conversion, &report, swap);
         Ok(warnings)
+    }
+
+    fn schedule(&self, conversion: &Conversion, report: &Report, swap: &mut Swap<'_>) {
+        let Conversion { source, target, obsolete, .. } = conversion;
+        if source != target {
+            swap.add(target);
+        } else if report.changed {
+            swap.replace(target);
+        }
+        if let Some(obsolete) = obsolete {
+            swap.set_aside(obsolete, target);
+        }
+        // The server's next save would overwrite a snapshot that has become its append-only file.
+        let is_replaced = self.conversions.iter().any(|other| other.target == *source);
+        if !report.is_complete() && conversion.substitute_age.is_some() && !is_replaced {
+            swap.set_aside(source, target);
+        }
+        if report.is_complete() && !conversion.displaces_data && self.options.reserve.is_some() {
+            [target].into_iter().chain(obsolete).for_each(|name| swap.allow_deletion(name));
+        }
+    }
+
+    fn make_room_to_convert(&self, data_bytes: u64) -> Result<(), Error> {
+        let dir = &self.target.dir;
+        let mut room = Room { data_bytes, ..self.target.room()? };
+        if self.options.reserve.is_some() && room.available_bytes() >= room.needed_bytes() {
+            let deletions = originals::make_room(dir, &room, Reserve::NextSave);
+            deletions.into_iter().for_each(|deletion| (self.progress)(Event::Step(deletion)));
+            room.free_bytes = self.target.room()?.free_bytes;
+        }
+        if room.free_bytes >= room.needed_bytes() {
+            return Ok(());
+        }
+        Err(Error::failed(format_args!(
+            "the conversion needs {} in {}, but only {} are free, so {UNCHANGED}: enlarge the volume",
+            BinaryBytes(room.needed_bytes()),
+            dir.display(),
+            BinaryBytes(room.free_bytes)
+        )))
+    }
+
+    /// Checks that the server can still save if `original` stays on the volume for good, beside its staged replacement.
+    fn check_room_beside_original(&self, original: &Path, converted_bytes: u64) -> Result<(), Error> {
+        let mut room = self.target.room()?;
+        // The largest file may be the original itself, which the server won't write again.
+        let is_largest = originals::size_bytes(original) >= room.data_bytes;
+        room.data_bytes = if is_largest { converted_bytes } else { room.data_bytes.max(converted_bytes) };
+        if self.options.reserve.is_none()
+            || !self.target.writes_files
+            || room.available_bytes() >= room.needed_bytes()
+        {
+            return Ok(());
+        }
+        Err(Error::failed(format_args!(
+            "{} must be kept, because it has the only copy of what the conversion omits. That would leave {} free, but the server \
+             needs up to {} to save, and refuses writes if it can't, so {UNCHANGED}. Enlarge the volume, or set SEGUE_ROOM_CHECK=off \
+             and move the original off the volume right after the start",
+            original.display(),
+            BinaryBytes(room.available_bytes()),
+            BinaryBytes(room.needed_bytes())
+        )))
     }
 
     async fn convert(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<Report, Error> {
@@ -205,6 +259,9 @@ impl Stager<'_> {
             .and_then(|()| file.sync_all())
             .map_err(Error::cannot("write", &staged))?;
         swap.replace(&edit.name);
+        if self.options.reserve.is_some() {
+            swap.allow_deletion(&edit.name);
+        }
         Ok(())
     }
 }
@@ -217,18 +274,4 @@ fn keep_time(original: &Path, converted: &Path) -> io::Result<()> {
         let _needs_ownership = File::open(part)?.set_modified(time);
     }
     Ok(())
-}
-
-fn check_space(dir: &Path, needed_bytes: u64) -> Result<(), Error> {
-    let disk = rustix::fs::statvfs(dir).map_err(|error| Error::cannot("examine", dir)(error.into()))?;
-    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free_bytes >= needed_bytes {
-        return Ok(());
-    }
-    Err(Error::failed(format_args!(
-        "the conversion needs {} in {}, but only {} are free, so {UNCHANGED}: enlarge the volume",
-        BinaryBytes(needed_bytes),
-        dir.display(),
-        BinaryBytes(free_bytes)
-    )))
 }

@@ -42,7 +42,10 @@ use segue_family_redis::files::decide::{self, Conversion, Ignored, Obstacle, Pla
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
-use crate::converted::Converted;
+use crate::{
+    converted::Converted,
+    originals::{self, HOW_TO_MAKE_ROOM, Reserve},
+};
 pub use lock::Lock;
 use lock::Waiting;
 pub(crate) use master::{Master, examine_at};
@@ -75,6 +78,8 @@ pub struct Options {
     pub how_to_accept: String,
     /// The age up to which a snapshot may replace a missing append-only file.
     pub snapshot_age_max: Duration,
+    /// The room that the original files must leave on the volume, or `None` to keep them all regardless.
+    pub reserve: Option<Reserve>,
     pub master_check: MasterCheck,
     pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
@@ -117,6 +122,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
         let preparation = Preparation { options, target: Arc::new(target), lock: &lock, progress };
         if preparation.attempt(&mut waiting).await? == Attempt::Done {
             let _absent = fs::remove_file(preparation.target.dir.join(RELEASE_NOTE));
+            preparation.leave_room();
             if options.start != Start::Direct {
                 for originals in ownership::allow_repair(&preparation.target) {
                     progress(Event::Step(format!(
@@ -209,8 +215,11 @@ impl Preparation<'_> {
             self.warn([UNSEEN_MASTER.to_owned()]);
         }
         let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
-        if let Some(originals) = swap.commit(&target.release, annotate)? {
-            self.mention(&originals);
+        if let Some(newest) = swap.commit(&target.release, annotate)? {
+            self.mention(&newest);
+            if options.reserve.is_some() {
+                self.log(originals::delete_superseded(&target.dir, &newest));
+            }
             self.warn(plan.conversions.first().and_then(|main| memory::warning(target, &main.target)));
         }
         Ok(Attempt::Done)
@@ -346,10 +355,26 @@ impl Preparation<'_> {
         warnings.into_iter().for_each(|warning| (self.progress)(Event::Warning(warning)));
     }
 
-    fn mention(&self, originals: &Path) {
-        (self.progress)(Event::Step(format!(
-            "the originals are in {}; delete them once you have checked the server's data",
-            originals.display()
-        )));
+    fn log(&self, steps: impl IntoIterator<Item = String>) {
+        steps.into_iter().for_each(|step| (self.progress)(Event::Step(step)));
+    }
+
+    fn mention(&self, kept: &Path) {
+        let fate = if originals::are_expendable(kept) {
+            ", for as long as the volume has room to spare"
+        } else {
+            "; Segue never deletes them, so move them off the volume once you have checked the server's data"
+        };
+        self.log([format!("the originals are in {}{fate}", kept.display())]);
+    }
+
+    /// Deletes expendable originals that are in the server's way, and warns of others that are.
+    fn leave_room(&self) {
+        let Ok(room) = self.target.room() else { return };
+        if let Some(reserve) = self.options.reserve {
+            self.log(originals::make_room(&self.target.dir, &room, reserve));
+        }
+        let shortage = room.shortage().filter(|_| self.target.writes_files);
+        self.warn(shortage.map(|shortage| format!("{shortage}: {HOW_TO_MAKE_ROOM}")));
     }
 }

@@ -23,7 +23,7 @@ use segue_ops::{Error, Event, Progress};
 use segue_redis::{aof, releases::StoreVersion};
 
 use super::{Options, Start};
-use crate::{ServerCommand, command::PROGRAMS};
+use crate::{ServerCommand, command::PROGRAMS, originals::Room};
 
 /// Command-line options that make the server run without loading any data.
 const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
@@ -34,6 +34,8 @@ pub(super) struct Target {
     pub release: Release,
     pub level: StoreVersion,
     pub server: Server,
+    /// Whether it saves, appends or receives a master's snapshot, and so needs room on its volume.
+    pub writes_files: bool,
     /// The server's data directory.
     pub dir: PathBuf,
     /// The `rename-command` pairs: each command and its new name.
@@ -73,6 +75,7 @@ impl Target {
         let is_replica =
             command.text("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case("no one"));
         let relies_on_files = (saves || appends == Some(true)) && !is_replica;
+        let writes_files = relies_on_files || is_replica;
         let server = Server { layout, knowledge, appends, relies_on_files };
 
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
@@ -91,7 +94,18 @@ impl Target {
         let renamed = renamed_commands(&command);
         let drops_module_keys =
             options.loss == LossPolicy::Degrade && !matches!(modules, Modules::Guessed(_));
-        Ok(Some(Self { build, release, level, server, dir, renamed, command, modules, drops_module_keys }))
+        Ok(Some(Self {
+            build,
+            release,
+            level,
+            server,
+            writes_files,
+            dir,
+            renamed,
+            command,
+            modules,
+            drops_module_keys,
+        }))
     }
 
     pub fn config(&self) -> Option<&ConfigFiles> {
@@ -136,6 +150,10 @@ impl Target {
         let is_last_written =
             files.append_only(&self.dir).iter().all(|log| written_at(&self.dir.join(log)) <= saved_at);
         is_last_written && header::is_of_lone_server(&snapshot) && !self.dir.join(&files.nodes).exists()
+    }
+
+    pub fn room(&self) -> Result<Room, Error> {
+        Room::of(&self.dir, &self.files()).map_err(Error::cannot("examine", &self.dir))
     }
 
     pub fn fingerprint(&self) -> Fingerprint {

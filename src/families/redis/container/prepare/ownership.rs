@@ -6,9 +6,9 @@ use std::{fs, os::unix::fs::MetadataExt, path::PathBuf};
 use segue_redis::releases::since::redis;
 
 use super::observe::Target;
-use crate::converted::originals_in;
+use crate::originals::originals_in;
 
-pub(super) const TOLERATED_EXTENSION: &str = "rdb";
+const TOLERATED_EXTENSION: &str = "rdb";
 
 /// Renames the directories of originals if that script has something to repair, and returns their new paths.
 pub(super) fn allow_repair(target: &Target) -> Vec<PathBuf> {

@@ -18,8 +18,7 @@ use segue_family_redis::files::judge::written_at;
 use segue_ops::Error;
 use serde::{Deserialize, Serialize};
 
-use super::ownership::TOLERATED_EXTENSION;
-use crate::converted::ORIGINALS;
+use crate::originals::{mark_expendable, next_name};
 
 const STAGING: &str = ".segue-staging";
 const PLAN: &str = "plan.json";
@@ -28,6 +27,7 @@ const PLAN: &str = "plan.json";
 pub(super) struct Swap<'a> {
     dir: &'a Path,
     renames: Vec<Rename>,
+    expendable: Vec<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,6 +36,9 @@ struct Plan {
     release: String,
     originals: PathBuf,
     renames: Vec<Rename>,
+    /// The originals whose replacements have all of their content.
+    #[serde(default)]
+    expendable: Vec<PathBuf>,
 }
 
 /// A file or directory to set aside, and its replacement.
@@ -70,16 +73,14 @@ impl<'a> Swap<'a> {
             rename.complete(dir, &originals, written_at(&file))?;
         }
         let _has_originals = fs::remove_dir(&originals);
-        if originals.exists() {
-            annotate(&originals)?;
-        }
+        plan.annotate(&originals, annotate)?;
         finish(dir).map_err(Error::cannot("delete", &staging))?;
         Ok(originals.exists().then_some(originals))
     }
 
     /// Starts a new swap, deleting any files left over from an earlier one. The caller must have exclusive use of the directory.
     pub fn new(dir: &'a Path) -> Self {
-        let swap = Self { dir, renames: Vec::new() };
+        let swap = Self { dir, renames: Vec::new(), expendable: Vec::new() };
         swap.discard();
         swap
     }
@@ -107,6 +108,11 @@ impl<'a> Swap<'a> {
         self.renames.push(Rename { old: Some(name.to_owned()), new: successor.to_owned() });
     }
 
+    /// Allows the original of `name` to be deleted later, because nothing of it is omitted.
+    pub fn allow_deletion(&mut self, name: &Path) {
+        self.expendable.push(name.to_owned());
+    }
+
     /// Performs the scheduled replacements. Returns the directory that holds the originals, if any were kept. The swap counts as
     /// interrupted until `annotate` has succeeded for that directory.
     pub fn commit(
@@ -131,20 +137,18 @@ impl<'a> Swap<'a> {
             let _harmless = remove(&originals).and_then(|()| finish(dir));
             return Err(Error::Aborted { cause, state: "nothing was changed" });
         }
-        if originals.exists() {
-            annotate(&originals)?;
-        }
+        plan.annotate(&originals, annotate)?;
         let _deleted_by_the_next_run = finish(dir);
         Ok(originals.exists().then_some(originals))
     }
 
     fn write_plan(&mut self, release: &Release) -> io::Result<Plan> {
-        // Earlier originals may be the only copy of content whose loss was accepted.
-        let mut names = (1..).map(|number| PathBuf::from(format!("{ORIGINALS}{number}")));
-        let is_free = |path: PathBuf| !path.exists() && !path.with_extension(TOLERATED_EXTENSION).exists();
-        let originals = names.find(|name| is_free(self.dir.join(name))).unwrap_or_default();
-        let plan =
-            Plan { release: release.to_string(), originals, renames: std::mem::take(&mut self.renames) };
+        let plan = Plan {
+            release: release.to_string(),
+            originals: next_name(self.dir),
+            renames: std::mem::take(&mut self.renames),
+            expendable: std::mem::take(&mut self.expendable),
+        };
         let staging = self.dir.join(STAGING);
         sync(self.dir)?;
         atomic_file::write_json(&staging, &staging.join(PLAN), &plan)?;
@@ -161,6 +165,17 @@ impl<'a> Swap<'a> {
 impl Drop for Swap<'_> {
     fn drop(&mut self) {
         self.discard();
+    }
+}
+
+impl Plan {
+    /// Writes the records that belong beside the originals, if there are any.
+    fn annotate(&self, originals: &Path, more: impl FnOnce(&Path) -> Result<(), Error>) -> Result<(), Error> {
+        if !originals.exists() {
+            return Ok(());
+        }
+        mark_expendable(originals, &self.expendable).map_err(Error::cannot("write", originals))?;
+        more(originals)
     }
 }
 
@@ -348,6 +363,17 @@ mod tests {
         assert!(swap.commit(&release(), |_| Ok(())).unwrap_err().to_string().contains("nothing was changed"));
         assert_eq!(["a", "b"].map(|name| read(dir.path(), name)), ["old", "old"]);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_recovery_knows_which_originals_are_expendable() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut swap = staged_pair(dir.path());
+        swap.allow_deletion("a".as_ref());
+        swap.write_plan(&release()).unwrap();
+        Moves::default().rename(&dir.path().join("a"), &dir.path().join(KEPT).join("a")).unwrap();
+        Swap::recover(dir.path(), |_| Ok(())).unwrap();
+        assert_eq!(crate::originals::Room::found_in(dir.path()).unwrap().expendable_bytes, 3);
     }
 
     #[test]

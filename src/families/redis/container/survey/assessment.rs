@@ -65,7 +65,7 @@ fn memory(master: &State, copies: &[&State], to: &Release) -> Finding {
     let unknown = if master.has_replicas {
         "that shows on the first replica that runs it"
     } else {
-        "segue-prepare warns if the converted data won't fit, and keeps the original files"
+        "segue-prepare warns if the converted data won't fit"
     };
     Finding::of_memory(&to.to_string(), usage, changed.map(measured).as_ref().ok_or(unknown))
 }

@@ -53,6 +53,7 @@ mod tests {
                 is_of_cluster: None,
                 translates: None,
                 usage: None,
+                room: None,
                 release: "redis-8.0.6".to_owned(),
                 in_sync: true,
                 replication_id: set.to_owned(),

@@ -16,6 +16,8 @@ use segue_ops::Error;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
+use crate::originals::Room;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
@@ -40,6 +42,8 @@ pub struct State {
     /// Whether that sidecar answers, and has translation turned on.
     pub translates: Option<bool>,
     pub usage: Option<Usage>,
+    /// The use of its volume. Only a sidecar from 0.6 on reports that.
+    pub room: Option<Room>,
 }
 
 impl State {
@@ -56,6 +60,7 @@ impl State {
             has_sidecar_in_front: None,
             translates: None,
             usage: Some(assess::usage(info)),
+            room: None,
         })
     }
 }

@@ -9,6 +9,7 @@
 //! | `means` | checks Segue's image, filtered templates, and the revision that a rollback restores |
 //! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
+//! | `volume` | checks the free space |
 //! | `admission` | checks that each workload's next pod would be admitted |
 
 pub(crate) mod admission;
@@ -18,6 +19,7 @@ pub mod in_pod;
 mod masters;
 mod means;
 mod status;
+mod volume;
 
 use std::collections::BTreeSet;
 
@@ -96,6 +98,8 @@ pub enum ProblemKind {
     Untranslated,
     /// The target release would run short of memory.
     Memory,
+    /// The server's volume has too little room.
+    Space,
     /// Segue's image isn't known to be pullable.
     Unpulled,
     Rejected,
@@ -304,6 +308,13 @@ impl Surveyor<'_> {
             && let Some(limit) = summary.memory_limit.as_deref().and_then(admission::quantity)
         {
             usage.spare_bytes = Some((limit as u64).saturating_sub(usage.used_bytes()));
+        }
+        if let Some(state) = &state
+            && let Some(room) = &state.room
+        {
+            let needs_conversion =
+                self.target.is_some_and(|target| assessment::needs_translation(state, &target.release));
+            self.survey.problems.extend(volume::check(&object, room, needs_conversion));
         }
         if state.as_ref().is_some_and(|state| !state.in_sync) {
             let text = "the replica is not in sync with its master".to_owned();
