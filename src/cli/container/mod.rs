@@ -34,6 +34,7 @@ use segue_api::Status;
 use segue_config::{Config, KnownProtocol, admin::TOKEN_FILE, time::time};
 use segue_container::{
     Environment,
+    prepare::pod::Record,
     ready::{self, Readiness},
 };
 use segue_core::Protocol;
@@ -133,6 +134,7 @@ pub(super) fn save_roles(environment: Environment<'_>) -> SaveRoles {
 
 fn accepts_losses(environment: Environment<'_>) -> bool {
     server::loss_or_default(environment, &progress::on_stderr()) == super::LossChoice::Degrade
+        || Record::read(environment).is_some_and(|record| record.accepts_losses)
 }
 
 fn execute(command: &[OsString]) -> Result<(), Failure> {

@@ -3,7 +3,8 @@
 use std::{
     env,
     ffi::OsString,
-    io::{self, IsTerminal},
+    fs::File,
+    io::{self, IsTerminal, Write},
     os::unix::process::CommandExt,
     path::PathBuf,
     process::Command,
@@ -16,9 +17,9 @@ use parking_lot::Mutex;
 use segue_container::{
     Environment,
     originals::Reserve,
-    prepare::{self, Lock, MasterCheck, Predecessor, Siblings, Start, stand_in},
+    prepare::{self, Lock, MasterCheck, Predecessor, Siblings, Start, pod::Record, stand_in},
 };
-use segue_ops::{Event, Progress};
+use segue_ops::{Error, Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{cannot_run, execute, is_off, server};
@@ -26,6 +27,8 @@ use crate::cli::{Failure, LossChoice, progress};
 
 /// Interval between progress lines when stderr is not a terminal.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(2);
+/// The file whose content Kubernetes shows as the reason for a container's exit.
+const TERMINATION_LOG: &str = "/dev/termination-log";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -63,6 +66,9 @@ pub struct PrepareArgs {
 /// Fails if the files can't be converted or the command can't be executed.
 pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result<(), Failure> {
     let progress = conversion_progress();
+    if let Some(record) = Record::read(environment).filter(|_| args.only || !args.command.is_empty()) {
+        return in_pod(record, args, environment, &progress).await;
+    }
     let loss = args.loss.unwrap_or_else(|| server::loss_or_default(environment, &progress));
     let first = args.command.first().filter(|_| !args.only);
     let start = match first {
@@ -93,6 +99,35 @@ pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result
     if first.is_none() {
         return Ok(());
     }
+    lock.keep();
+    execute(&args.command)
+}
+
+/// Prepares the files in a pod's init container, or in the server's container before its command.
+async fn in_pod(
+    record: Record,
+    args: &PrepareArgs,
+    environment: Environment<'_>,
+    progress: &Progress,
+) -> Result<(), Failure> {
+    let options_in = |environment: Environment<'_>| {
+        let loss = args.loss.unwrap_or_else(|| server::loss_or_default(environment, progress));
+        options(args, loss, Start::Indirect, environment, progress)
+    };
+    if args.only {
+        return until_interrupted(record.prepare_provisionally(
+            &options_in(environment),
+            environment,
+            progress,
+        ))
+        .await;
+    }
+    let options = options_in(&|name| record.variable(name, environment));
+    let prepared = until_interrupted(record.prepare_finally(&options, progress)).await;
+    let lock = prepared.inspect_err(|failure| {
+        let log = File::options().write(true).truncate(true).open(TERMINATION_LOG);
+        let _only_a_copy = log.and_then(|mut log| log.write_all(failure.message.as_bytes()));
+    })?;
     lock.keep();
     execute(&args.command)
 }
@@ -141,9 +176,19 @@ async fn make_fit(
     environment: Environment<'_>,
     progress: &Progress,
 ) -> Result<Lock, Failure> {
+    until_interrupted(prepare::run(&options(args, loss, start, environment, progress), progress)).await
+}
+
+fn options(
+    args: &PrepareArgs,
+    loss: LossChoice,
+    start: Start,
+    environment: Environment<'_>,
+    progress: &Progress,
+) -> prepare::Options {
     let working_dir = env::current_dir().unwrap_or_default();
     let siblings = Siblings::of(&args.command, &working_dir, environment);
-    let options = prepare::Options {
+    prepare::Options {
         dir: args.dir.clone(),
         program: args.program.clone(),
         command: args.command.clone(),
@@ -157,13 +202,16 @@ async fn make_fit(
         master_check: master_check(environment),
         siblings,
         predecessor: Predecessor::of(environment),
-    };
+    }
+}
+
+async fn until_interrupted<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Failure> {
     // The first process of a container ignores signals for which it has no handler.
     let mut interrupt = signal(SignalKind::interrupt()).map_err(Failure::failed)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(Failure::failed)?;
     let interrupted = || Err(Failure::failed("interrupted; nothing was changed"));
     tokio::select! {
-        prepared = prepare::run(&options, progress) => Ok(prepared?),
+        prepared = work => Ok(prepared?),
         _ = interrupt.recv() => interrupted(),
         _ = terminate.recv() => interrupted(),
     }

@@ -14,7 +14,10 @@ use segue_container::{
     front,
     login::{self, Found},
     originals::{self, HOW_TO_MAKE_ROOM, Reserve, Room},
-    prepare::Lock,
+    prepare::{
+        Lock,
+        pod::{self, Record},
+    },
     ready,
     shield::Shield,
 };
@@ -31,6 +34,8 @@ use crate::cli::{Failure, store_access};
 /// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
 const START_PERIOD: Duration = Duration::from_millis(250);
 const LOGIN_PERIOD: Duration = Duration::from_secs(3);
+/// Interval between checks of what the pod's server was started with.
+const RECORD_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks of the volume's free space.
 const ROOM_PERIOD: Duration = Duration::from_secs(2);
 
@@ -67,7 +72,12 @@ pub(super) fn start(
         let rest = async {
             let Some(environment) = environment else { return };
             let room = keep_room(&live.directory, data_dir.as_deref(), environment);
-            tokio::join!(keep_login(&live, &args, environment), hold_lock(environment), room);
+            tokio::join!(
+                keep_login(&live, &args, environment),
+                hold_lock(environment),
+                room,
+                follow_start(&live, environment)
+            );
         };
         tokio::join!(front, shield.keep(), rest);
     };
@@ -80,13 +90,39 @@ pub(super) fn start(
 /// Holds a shared lock on the data directory so that no other pod can convert the files. This covers the server's whole lifetime,
 /// because the sidecar starts before it and stops after it.
 async fn hold_lock(environment: fn(&str) -> Option<String>) {
-    // Outside a pod, the server holds the lock itself, and its conversion waits for the sidecar.
+    // A server that `prepare` starts holds the lock itself, and its conversion would wait for the sidecar.
+    if pod::is_wrapped(&environment) {
+        return;
+    }
     let (Some(_), Some(dir)) = (environment("SEGUE_POD"), environment("SEGUE_DATA_DIR")) else { return };
     let lock = Lock::open(dir.as_ref());
     while !lock.try_shared() {
         tokio::time::sleep(START_PERIOD).await;
     }
     std::future::pending().await
+}
+
+/// Follows the starts of a pod's server, which may have another release or loss policy than the pod had at first.
+async fn follow_start(live: &LiveConfig, environment: fn(&str) -> Option<String>) {
+    let Some(dir) = environment("SEGUE_DATA_DIR") else { return };
+    while let (Some(record), Ok(own)) = (Record::read(&environment), live.directory.own_options().await) {
+        let is_settled = if pod::is_wrapped(&environment) {
+            record.accepts_losses && live.edit(accept_losses).await.is_ok()
+        } else {
+            record.observe_server(dir.as_ref(), &own).await
+        };
+        if is_settled {
+            return;
+        }
+        tokio::time::sleep(RECORD_PERIOD).await;
+    }
+}
+
+fn accept_losses(config: &mut Table, _dir: &Path) -> Result<(), String> {
+    if let Some(Value::Table(translation)) = config.get_mut("translation") {
+        translation.insert("loss".to_owned(), "degrade".into());
+    }
+    Ok(())
 }
 
 /// Keeps the originals of conversions out of the way of the server's data, however that grows.

@@ -3,6 +3,7 @@
 mod histories;
 mod modules;
 mod originals;
+mod pod;
 mod prepare;
 mod recorded;
 mod sidecar;

@@ -6,8 +6,9 @@ use serde_json::Value;
 use super::{
     Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term, annotations,
     input::{Pod, items},
-    patch, predecessor,
+    own_command, patch, predecessor,
 };
+use crate::prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE};
 
 #[derive(Debug, Default)]
 pub struct Filtered {
@@ -103,7 +104,8 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Ve
 
 fn remove_injection(pod: &mut Value) {
     let remove = |owner: &mut Value, field: &str| {
-        let is_own = |name: &str| [NAME, INIT, PREPARE, STATE_VOLUME].contains(&name);
+        let is_own =
+            |name: &str| [NAME, INIT, PREPARE, STATE_VOLUME, RECORD_VARIABLE, LOSS_VARIABLE].contains(&name);
         if let Some(Value::Array(list)) = owner.get_mut(field) {
             list.retain(|item| !item["name"].as_str().is_some_and(is_own));
         }
@@ -114,6 +116,11 @@ fn remove_injection(pod: &mut Value) {
     remove(spec, "volumes");
     for container in spec.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten() {
         remove(container, "volumeMounts");
+        remove(container, "env");
+        let own = own_command(container).to_vec();
+        if let Some(Value::Array(command)) = container.get_mut("command") {
+            *command = own;
+        }
         let hook = items(&container["lifecycle"]["preStop"]["exec"]["command"]).to_vec();
         if hook.first().is_some_and(|program| program == BINARY) {
             let own: Vec<_> = hook.into_iter().skip_while(|word| word != "--").skip(1).collect();
@@ -198,6 +205,23 @@ spec:
         assert_eq!(injected(&once), once);
         let (start, end) = once.split_once("valkey:8").unwrap();
         assert_eq!(injected(&[start, "valkey:9", end].concat()), once.replace("valkey:8", "valkey:9"));
+    }
+
+    #[test]
+    fn a_servers_own_command_is_preceded_by_prepare_once() {
+        assert!(spec(SET)["containers"][1]["command"].is_null(), "the image's entrypoint is unknown");
+        let own =
+            SET.replace("name: server", "name: server\n          command: [start]\n          args: [now]");
+        let spec = spec(&own);
+        assert_eq!(spec["containers"][1]["command"], json!([BINARY, "prepare", "/srv/db", "--", "start"]));
+        assert_eq!(
+            spec["initContainers"][1]["command"],
+            json!([BINARY, "prepare", "/srv/db", "--only", "--", "start", "now"])
+        );
+        let once = injected(&own);
+        assert_eq!(injected(&once), once);
+        let removed = injected(&once.replace("mode: \"0755\"", "segue/inject: 'false'"));
+        assert!(!removed.contains("SEGUE_") && !removed.contains(BINARY), "{removed}");
     }
 
     #[test]

@@ -29,7 +29,10 @@ pub(super) enum Input {
     EnvFrom,
     Mounts,
     Resources,
+    /// The container's command followed by its arguments.
     Command,
+    /// The command alone, which replaces the image's entrypoint.
+    Entrypoint,
     Lifecycle,
     /// The container's existing `preStop` hook, as a command line.
     PreStop,
@@ -41,6 +44,8 @@ pub(super) enum Input {
     HasData,
     /// Whether the data directory is a volume that no other pod can have.
     HasOwnData,
+    /// Whether `segue prepare` can precede the server's command. The entrypoint of an image isn't known.
+    Wraps,
     IsFront,
     Intercepts,
     HandsOver,
@@ -114,6 +119,8 @@ impl Input {
             Self::Mounts => field("volumeMounts", "[]"),
             Self::Resources => field("resources", "{}"),
             Self::Command => format!("({} + {})", field("command", "[]"), field("args", "[]")),
+            Self::Entrypoint => field("command", "[]"),
+            Self::Wraps => format!("{} && size({}) > 0", Self::HasData.cel(), Self::Entrypoint.cel()),
             Self::Lifecycle => field("lifecycle", "{}"),
             Self::PreStop => field(
                 "lifecycle.preStop.sleep.seconds.optMap(s, ['sleep', string(s)])",
@@ -186,6 +193,8 @@ impl<'a> Pod<'a> {
             Input::Mounts => items(&server["volumeMounts"]).into(),
             Input::Resources => server["resources"].clone(),
             Input::Command => [items(&server["command"]), items(&server["args"])].concat().into(),
+            Input::Entrypoint => items(&server["command"]).into(),
+            Input::Wraps => (!self.data_dir().is_empty() && !items(&server["command"]).is_empty()).into(),
             Input::Lifecycle => object(&server["lifecycle"]),
             Input::PreStop => match hook["sleep"]["seconds"].as_u64() {
                 Some(seconds) => json!(["sleep", seconds.to_string()]),

@@ -21,7 +21,10 @@ pub use helm::install_helm_plugin;
 pub use policy::policy;
 use serde_json::{Value, json};
 
-use crate::buffers::MEMORY_LIMIT_VARIABLE;
+use crate::{
+    buffers::MEMORY_LIMIT_VARIABLE,
+    prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE, REVISION_VARIABLE, WRAPPED_VARIABLE},
+};
 use input::Input;
 pub(crate) use input::items;
 pub(crate) use summary::Summary;
@@ -29,7 +32,7 @@ pub(crate) use summary::Summary;
 /// The name of both the sidecar container and the volume that holds the binary. The other injected containers and volumes use it
 /// as a prefix.
 pub(crate) const NAME: &str = "segue";
-const INIT: &str = "segue-init";
+pub(crate) const INIT: &str = "segue-init";
 const PREPARE: &str = "segue-prepare";
 const STATE_VOLUME: &str = "segue-state";
 /// The directory in the pod that holds the `segue` binary and the sidecar's state.
@@ -38,6 +41,19 @@ pub(crate) const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
 /// The path of the sidecar's config in every container that mounts the state volume.
 pub const CONFIG: &str = "/segue/state/segue.toml";
+const RECORD: &str = "/segue/state/preparation.json";
+
+/// Returns a container's command without the `segue prepare` that precedes it in an injected pod.
+fn own_command(container: &Value) -> &[Value] {
+    match items(&container["command"]) {
+        [binary, verb, _dir, separator, own @ ..]
+            if binary == BINARY && verb == "prepare" && separator == "--" =>
+        {
+            own
+        }
+        own => own,
+    }
+}
 
 /// A JSON value that may depend on the pod.
 #[derive(Clone)]
@@ -93,17 +109,21 @@ struct Add {
 
 /// Builds the JSON patch that injects Segue into a pod. Segue's containers are placed after the pod's own init containers, which
 /// may generate the server's config. All of Segue's containers except `segue-init` run the server's image with the server's user,
-/// volumes and environment.
+/// volumes and environment. That copy of the image can become outdated, so the server's own command is preceded by `segue prepare` too.
 fn patch(image: &str) -> Vec<Add> {
     use Input::*;
     let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": STATE_VOLUME, "mountPath": STATE }]);
     let from_pod = |name: &str, path: &str| json!({ "name": name, "valueFrom": { "fieldRef": { "apiVersion": "v1", "fieldPath": path } } });
     let memory_limit = json!({ "resourceFieldRef": { "resource": "limits.memory", "divisor": "1" } });
+    let loss = |name: &str| from_pod(name, "metadata.annotations['segue/loss']");
+    let record = json!({ "name": RECORD_VARIABLE, "value": RECORD });
     let variables = json!([
         from_pod("SEGUE_POD", "metadata.name"),
         from_pod("SEGUE_NAMESPACE", "metadata.namespace"),
         from_pod("SEGUE_POD_IP", "status.podIP"),
-        from_pod("SEGUE_LOSS", "metadata.annotations['segue/loss']"),
+        loss("SEGUE_LOSS"),
+        from_pod(REVISION_VARIABLE, "metadata.labels['controller-revision-hash']"),
+        record,
         { "name": MEMORY_LIMIT_VARIABLE, "valueFrom": memory_limit },
     ]);
     let predecessor = json!([
@@ -117,7 +137,8 @@ fn patch(image: &str) -> Vec<Add> {
     ];
     let settings = join![
         settings,
-        choose(IsFront, list![object! { "name": "SEGUE_FRONT_PORT", "value": Port }], list![])
+        choose(IsFront, list![object! { "name": "SEGUE_FRONT_PORT", "value": Port }], list![]),
+        choose(Wraps, json!([{ "name": WRAPPED_VARIABLE, "value": "true" }]), list![]),
     ];
     let like_server = |own: Term| {
         let shared = object! {
@@ -178,6 +199,8 @@ fn patch(image: &str) -> Vec<Add> {
         add(Some(HasData), next(""), prepare),
         add(None, next(""), init),
         add(None, server("/volumeMounts"), join![Mounts, mounts]),
+        add(Some(Wraps), server("/command"), join![list![BINARY, "prepare", DataDir, "--"], Entrypoint]),
+        add(Some(Wraps), server("/env"), join![Env, json!([record, loss(LOSS_VARIABLE)])]),
         add(Some(HandsOver), server("/lifecycle"), Lifecycle.into()),
         add(
             Some(HandsOver),

@@ -110,7 +110,7 @@ pub(super) fn cel_port() -> String {
 }
 
 fn command_line(container: &Value) -> String {
-    let words = items(&container["command"]).iter().chain(items(&container["args"]));
+    let words = super::own_command(container).iter().chain(items(&container["args"]));
     words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
 }
 

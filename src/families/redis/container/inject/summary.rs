@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{
     INIT, NAME, PREPARE, annotations,
     input::{Input, Pod, annotation, items},
-    recognize, resources,
+    own_command, recognize, resources,
 };
 
 /// The injection-related properties of a pod that runs a server.
@@ -17,7 +17,7 @@ pub(crate) struct Summary {
     pub port: String,
     /// The image from which the pod gets Segue's binary.
     pub segue_image: Option<String>,
-    /// The image whose release the pod's files are converted for.
+    /// The image whose release the pod's files are converted for, unless the server's container prepares them itself.
     pub prepare_image: Option<String>,
     pub has_segue: bool,
     /// Whether its sidecar runs in front mode.
@@ -59,7 +59,7 @@ impl Summary {
             image: server["image"].as_str().unwrap_or_default().to_owned(),
             memory_limit: server["resources"]["limits"]["memory"].as_str().map(str::to_owned),
             segue_image: image_of(INIT),
-            prepare_image: image_of(PREPARE),
+            prepare_image: image_of(PREPARE).filter(|_| own_command(server) == items(&server["command"])),
             port: recognize::port(pod, server),
             has_segue: sidecar.is_some(),
             is_front: sidecar

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | this file | runs the phases in order |
 //! | [`stand_in`] | captures the final command line from a start script |
+//! | [`pod`] | divides the work between a pod's init container and the server's |
 //! | `observe` | inspects the server; [`decide`] then chooses what to convert |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
@@ -23,6 +24,7 @@ mod master;
 mod memory;
 mod observe;
 mod ownership;
+pub mod pod;
 mod predecessor;
 mod siblings;
 pub mod stand_in;

@@ -6,7 +6,7 @@ use super::{
     Kubectl, Problem, ProblemKind,
     admission::{self, Admission},
 };
-use crate::inject::{Summary, items};
+use crate::inject::{INIT, Summary, items};
 
 /// Reports an image unless a pod of the namespace has pulled it, or a node has it.
 pub(super) fn check_image(kubectl: &Kubectl, image: &str, pods: &[Value]) -> Option<Problem> {
@@ -45,13 +45,29 @@ fn holds(node: &Value, image: &str) -> bool {
     prefixes.any(|prefix| prefix.is_empty() || prefix.ends_with("/library/"))
 }
 
-/// Reports a filtered template whose server has since got another image, as from `kubectl set image`.
-pub(super) fn check_template(workload: &Value, pod: &Summary) -> Option<Problem> {
-    let outdated = pod.prepare_image.as_ref().filter(|image| **image != pod.image)?;
-    let text =
-        format!("its server has the image {}, but its files would be prepared for {outdated}", pod.image);
+/// Reports a filtered template whose images `kubectl set image` has changed in a way that harms the next pod.
+pub(super) fn check_template(workload: &Value, pod: &Summary, pods: &[Value]) -> Option<Problem> {
+    let image = &pod.image;
+    let text = if pod.segue_image.as_ref() == Some(image)
+        && !pods.iter().any(|pod| has_got_segue_from(pod, image))
+    {
+        format!(
+            "its container {INIT} has the server's image {image} instead of Segue's, as after kubectl set image '*=…', so its next pod can't start"
+        )
+    } else {
+        let outdated = pod.prepare_image.as_ref().filter(|own| *own != image)?;
+        format!("its server has the image {image}, but its files would be prepared for {outdated}")
+    };
     let remedy = "pass its manifest through segue inject again, and always change the image that way";
     Some(Problem::new(ProblemKind::NoSegue, admission::label(workload), text, remedy))
+}
+
+/// A custom image may have both Segue and the server.
+fn has_got_segue_from(pod: &Value, image: &str) -> bool {
+    let init = |list| items(list).iter().find(|container| container["name"] == INIT);
+    init(&pod["spec"]["initContainers"]).is_some_and(|spec| spec["image"] == image)
+        && init(&pod["status"]["initContainerStatuses"])
+            .is_some_and(|status| status["state"]["terminated"]["exitCode"] == 0)
 }
 
 /// Reports a workload whose template has Segue, if the revision that a rollback would restore gets none.
@@ -132,10 +148,25 @@ mod tests {
         let server = json!({ "image": "redis:8.0", "volumeMounts": [{ "name": "v", "mountPath": "/data" }] });
         let mut pod =
             crate::inject::with_segue(json!({ "kind": "Pod", "spec": { "containers": [server] } }), false);
-        let check = |pod: &Value| check_template(pod, &Summary::of(pod).unwrap());
+        let check = |pod: &Value| check_template(pod, &Summary::of(pod).unwrap(), &[]);
         assert!(check(&pod).is_none());
         pod["spec"]["containers"][0]["image"] = "redis:7.0".into();
         assert!(check(&pod).unwrap().text.ends_with("prepared for redis:8.0"));
+    }
+
+    #[test]
+    fn a_server_with_a_command_may_get_another_image_but_segue_may_not() {
+        let mounts = json!([{ "name": "v", "mountPath": "/data" }]);
+        let server = json!({ "image": "redis:8.0", "command": ["redis-server"], "volumeMounts": mounts });
+        let mut pod =
+            crate::inject::with_segue(json!({ "kind": "Pod", "spec": { "containers": [server] } }), false);
+        let check = |pod: &Value| check_template(pod, &Summary::of(pod).unwrap(), std::slice::from_ref(pod));
+        pod["spec"]["containers"][0]["image"] = "redis:7.0".into();
+        assert!(check(&pod).is_none());
+        pod["spec"]["initContainers"][0]["image"] = "redis:7.0".into();
+        assert!(check(&pod).unwrap().text.contains("instead of Segue's"));
+        pod["status"] = json!({ "initContainerStatuses": [{ "name": INIT, "state": { "terminated": { "exitCode": 0 } } }] });
+        assert!(check(&pod).is_none(), "that image has Segue too");
     }
 
     #[test]

@@ -159,7 +159,7 @@ pub fn run(
         commands: BTreeSet::new(),
         findings: Vec::new(),
     };
-    let injects = surveyor.check_workloads(&workloads, seems_enabled);
+    let injects = surveyor.check_workloads(&workloads, &all_pods, seems_enabled);
     for (pod, summary) in &pods {
         surveyor.add_server(pod, summary, injects);
     }
@@ -213,12 +213,17 @@ struct Surveyor<'a> {
 impl Surveyor<'_> {
     /// Checks, with a dry run, the next pod that each workload would create. Returns whether Segue is injected into new pods, or
     /// `seems_enabled` if no dry run is conclusive.
-    fn check_workloads(&mut self, workloads: &[(&Value, Summary)], seems_enabled: bool) -> bool {
+    fn check_workloads(
+        &mut self,
+        workloads: &[(&Value, Summary)],
+        pods: &[Value],
+        seems_enabled: bool,
+    ) -> bool {
         let mut observed = None;
         for (workload, pod) in workloads {
             let object = admission::label(workload);
             self.survey.problems.extend(admission::check_strategy(workload, pod));
-            self.survey.problems.extend(means::check_template(workload, pod));
+            self.survey.problems.extend(means::check_template(workload, pod, pods));
             self.survey.notes.extend(pod.mistakes.iter().map(|mistake| format!("{object}: {mistake}")));
             if self.target.is_some() && pod.has_claim && workload["spec"]["replicas"] == 0 {
                 let text = "it has no pod, so the data on its claims was not checked".to_owned();
