@@ -206,7 +206,9 @@ fn an_old_snapshot_replaces_a_missing_log_only_on_request() -> Result<()> {
     *saved_at_s = (u32::from_le_bytes(*saved_at_s) - 400 * 86_400).to_le_bytes();
     fs::write(&snapshot, bytes)?;
 
-    let (before, flags) = (volume.files(), [&["--only", "--", "redis-server"][..], &APPENDS].concat());
+    let (before, flags) = (volume.files(), ["--only", "--", "redis-server", "--appendonly", "yes"]);
+    let (is_done, messages) = volume.prepare("redis-8.0", &[&flags[..], &["--save", ""]].concat())?;
+    ensure!(is_done && messages.contains("400 days ago") && volume.files() == before, "{messages}");
     let (is_done, messages) = volume.prepare("redis-8.0", &flags)?;
     ensure!(!is_done && messages.contains("400 days ago") && volume.files() == before, "{messages}");
     ensure!(messages.contains("SEGUE_SNAPSHOT_AGE_MAX=402d"), "{messages}");

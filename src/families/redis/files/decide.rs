@@ -40,6 +40,8 @@ pub struct Volume {
     pub log_name: PathBuf,
     /// The age up to which the snapshot may replace a missing AOF, if there is a limit.
     pub snapshot_age_max: Option<Duration>,
+    /// Whether the server has save points, and so will overwrite the snapshot.
+    pub has_save_points: bool,
 }
 
 /// A snapshot, or an AOF in either layout.
@@ -127,7 +129,7 @@ pub fn decide(
 
     let mut plan = Plan::default();
     plan.warnings.extend(match outdated {
-        Some(snapshot) => Some(check_outdated(server, snapshot.file, loss)?),
+        Some(snapshot) => Some(check_outdated(server, volume, snapshot.file, loss)?),
         None => check_ignored(server, volume, main.map(|main| main.file), loss)?,
     });
     if let Some(main) = main {
@@ -200,18 +202,23 @@ fn is_outdated(server: &Server, file: &DataFile, volume: &Volume) -> bool {
         && volume.snapshot_age_max.is_some_and(|max| file.age > max)
 }
 
-/// Returns a warning if the server may start without an outdated snapshot. Otherwise the operator must choose, because the server's
-/// next save would overwrite it.
-fn check_outdated(server: &Server, snapshot: &DataFile, loss: LossPolicy) -> Result<String, Ignored> {
+/// Returns a warning if the server may start without an outdated snapshot, as it would without Segue. The operator must choose
+/// instead if the server's next save would overwrite what may be the only data.
+fn check_outdated(
+    server: &Server,
+    volume: &Volume,
+    snapshot: &DataFile,
+    loss: LossPolicy,
+) -> Result<String, Ignored> {
     let fact = format!(
         "the append-only file is missing, and {} is too old to replace it, because it was saved {} ago",
         snapshot.name.display(),
         describe_age(snapshot.age)
     );
-    if server.relies_on_files && loss == LossPolicy::Refuse {
+    if server.relies_on_files && volume.has_save_points && loss == LossPolicy::Refuse {
         return Err(Ignored(fact, Obstacle::Age(snapshot.age)));
     }
-    Ok(fact + "; the server starts empty")
+    Ok(fact + "; the server starts empty, and docs/compose.md explains how to load it instead")
 }
 
 /// Formats an age in the largest unit of which it has at least two, such as `400 days`.
@@ -334,8 +341,12 @@ mod tests {
             relies_on_files: !has("cache"),
         };
         let states: Vec<_> = files.split_whitespace().map(|file| file.split_once(':').unwrap()).collect();
-        let mut volume =
-            Volume { log_name: "aof".into(), snapshot_age_max: Some(AGE_MAX), ..Volume::default() };
+        let mut volume = Volume {
+            log_name: "aof".into(),
+            snapshot_age_max: Some(AGE_MAX),
+            has_save_points: !has("unsaved"),
+            ..Volume::default()
+        };
         for (order, (name, state)) in (0..).zip(&states) {
             let written_at = SystemTime::UNIX_EPOCH + Duration::from_secs(order);
             // A copy has made such a snapshot look newer than it is.
@@ -416,6 +427,7 @@ mod tests {
             // An old snapshot doesn't replace a missing log.
             ("appends", "rdb:old", "refused"),
             ("appends partial", "rdb:old", "refused"),
+            ("appends unsaved", "rdb:old", "!"),
             ("appends degrade", "rdb:old", "!"),
             ("appends cache", "rdb:old", "!"),
             ("appends", "dir:empty rdb:old", "rdb>aof-dir"),

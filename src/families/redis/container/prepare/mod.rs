@@ -281,7 +281,7 @@ impl Preparation<'_> {
         let (sender, decision) = oneshot::channel();
         thread::spawn(move || {
             let judge = target.judge();
-            let volume = Volume { snapshot_age_max, ..judge.volume() };
+            let volume = Volume { snapshot_age_max, has_save_points: target.saves, ..judge.volume() };
             let decided = decide::decide(&target.server, &volume, loss, |file| judge.fit(file));
             drop(sender.send(decided));
         });

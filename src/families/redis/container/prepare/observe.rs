@@ -34,6 +34,8 @@ pub(super) struct Target {
     pub release: Release,
     pub level: StoreVersion,
     pub server: Server,
+    /// Whether it has save points, as it does by default.
+    pub saves: bool,
     /// Whether it saves, appends or receives a master's snapshot, and so needs room on its volume.
     pub writes_files: bool,
     /// The server's data directory.
@@ -99,6 +101,7 @@ impl Target {
             release,
             level,
             server,
+            saves,
             writes_files,
             dir,
             renamed,
