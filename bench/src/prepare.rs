@@ -127,6 +127,8 @@ fn round(segue: &Path, store: &Store, files: Files, original: &Path, keys: u64) 
     let mut command = Command::new(segue);
     command.arg("prepare").arg(volume.path()).arg("--program").arg(&store.server);
     command.args(["--only", "--", "redis-server"]).args(files.options()).stderr(Stdio::null());
+    // The originals show whether there was a conversion.
+    command.env("SEGUE_ROOM_CHECK", "off");
     let (began, mut peak_bytes) = (Instant::now(), 0);
     let mut process = ChildProcess::spawn(&mut command)?;
     let status = loop {
