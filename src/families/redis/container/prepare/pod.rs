@@ -110,11 +110,16 @@ impl Record {
         let mismatch = Mismatch::read(&options.dir)
             .filter(|last| Some(&last.init_release) == self.init_release.as_ref());
         let warn = |text: String| progress(Event::Warning(text));
+        let way_out = format!(
+            "If both have the same image again, delete {} and the pod",
+            options.dir.join(MISMATCH_FILE).display()
+        );
 
         if let Some(last) = &mismatch
             && (is_wrapped || last.revision.is_some() && last.revision == self.revision())
         {
-            warn(format!("{last}, so this container leaves the files as they are"));
+            let next = if is_wrapped { "The server's container checks them" } else { &way_out };
+            warn(format!("{last}, so this container leaves the files as they are. {next}"));
             return self.write();
         }
         // A release that keeps its log in one file would start empty instead of failing.
@@ -127,7 +132,9 @@ impl Record {
                 ));
             }
             (Err(error), Some(last)) if fails_safely => {
-                warn(format!("{error}\nHowever, {last}, so the server starts with its files as they are."));
+                warn(format!(
+                    "{error}\nHowever, {last}, so the server starts with its files as they are. {way_out}"
+                ));
             }
             (Err(error), _) => {
                 return Err(Error::failed(format_args!(
