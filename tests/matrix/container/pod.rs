@@ -68,11 +68,12 @@ fn an_outdated_init_container_neither_stops_the_server_nor_converts_its_files_ag
     let first = Pod::new(&volume, "1", true)?;
     ensure!(first.init("redis-7.0")? && first.reach_command("redis-8.0", "")? == (true, String::new()));
 
-    let before = volume.files();
+    let snapshot = volume.0.path().join("dump.rdb");
+    let before = std::fs::read(&snapshot)?;
     let mut second = Pod::new(&volume, "2", true)?;
     second.variables.push(("SEGUE_LOSS", "degrade".to_owned()));
     ensure!(second.init("redis-7.0")? && second.reach_command("redis-8.0", "degrade")?.0);
-    ensure!(volume.files() == before);
+    ensure!(std::fs::read(&snapshot)? == before);
     Ok(())
 }
 

@@ -194,7 +194,7 @@ fn the_sidecar_deletes_expendable_originals_once_the_data_has_grown() -> Result<
         fs::write(originals.join(name), text)?;
     }
     let pod = Pod { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port };
-    pod.await_that("the sidecar has seen its server", |pod| pod.read("log").contains("doesn't listen at"))?;
+    pod.await_that("the sidecar has seen its server", |pod| pod.read("log").contains("are not translated"))?;
     ensure!(originals.join("exact.rdb").exists());
 
     // A sparse file that is as large as the free space.

@@ -297,6 +297,8 @@ fn the_policy_and_the_filter_make_the_same_pod() -> Result<()> {
         ", annotations: {segue/metrics-port: many}}, spec: {containers: [{name: app, image: redis, command: [sleep, '9']}, \
          {name: web, image: shop}, {name: db, image: 'valkey:8', ports: [{containerPort: 7000}], \
          resources: {limits: {cpu: 1, memory: 1Gi}}}]}".to_owned(),
+        "}, spec: {volumes: [{name: v, emptyDir: {}}], containers: [{name: db, image: redis, command: [redis-server], \
+         args: [--dir, /data], env: [{name: A, value: b}], volumeMounts: [{name: v, mountPath: /data}]}]}".to_owned(),
         "}, spec: {containers: [{name: db, image: redis, args: [s.conf, --sentinel]}]}".to_owned(),
         ", annotations: {segue/container: db, segue/port: '7000', segue/data-dir: /db}}, spec: {containers: [{name: db, image: own}]}".to_owned(),
     ];
