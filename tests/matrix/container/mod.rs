@@ -13,13 +13,18 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
-    command,
+    command, port,
     server::{Options, SYNC_TIME_MAX, Server},
     stores::Store,
 };
 
 fn start(release: &str) -> Result<Server> {
     Server::start(&Store::want(release)?, Options::new().arguments(&["--repl-diskless-sync-delay", "0"]))
+}
+
+/// Reserves a sidecar's metrics port together with the next one, which its admin API takes.
+fn free_metrics_port() -> Result<u16> {
+    port::free_with_one_above(1)
 }
 
 /// Runs a `segue` subcommand against a server. Returns whether it succeeded, and its output.

@@ -50,7 +50,7 @@ impl<'a> Pod<'a> {
             .args(["run", "--store", server, "--front", "127.0.0.2", "--state-dir"])
             .arg(self.state.path());
         sidecar.envs(self.variables.clone()).env("SEGUE_DATA_DIR", self.volume.0.path());
-        ChildProcess::spawn(sidecar.env("SEGUE_METRICS_PORT", port::free()?.to_string()))
+        ChildProcess::spawn(sidecar.env("SEGUE_METRICS_PORT", super::free_metrics_port()?.to_string()))
     }
 }
 

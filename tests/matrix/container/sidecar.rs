@@ -10,11 +10,13 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::{ChildProcess, wait_for},
-    command, port,
+    command,
     server::{Options, SYNC_TIME_MAX, Server},
     stores::Store,
 };
 use tempfile::TempDir;
+
+use super::free_metrics_port;
 
 const POD_IP: &str = "127.0.0.2";
 
@@ -42,7 +44,7 @@ impl Pod {
             .arguments(&["--bind", "127.0.0.1", POD_IP, "--repl-diskless-sync-delay", "0"])
             .arguments(&["--protected-mode", "no", "--enable-debug-command", "no"]);
         let server = Server::start(&Store::want("redis-8.0")?, options.arguments(arguments))?;
-        let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+        let (dir, metrics_port) = (tempfile::tempdir()?, free_metrics_port()?);
         fs::write(dir.path().join("secret"), "unused")?;
         Ok(Self { sidecar: start_sidecar(&dir, &server, metrics_port)?, server, dir, metrics_port })
     }
@@ -185,7 +187,8 @@ fn a_rewritten_config_keeps_the_servers_own_address() -> Result<()> {
 
 #[test]
 fn the_sidecar_deletes_expendable_originals_once_the_data_has_grown() -> Result<()> {
-    let (server, dir, metrics_port) = (super::start("redis-7.0")?, tempfile::tempdir()?, port::free()?);
+    let (server, dir, metrics_port) =
+        (super::start("redis-7.0")?, tempfile::tempdir()?, free_metrics_port()?);
     let originals = dir.path().join("data/segue-originals-1");
     fs::create_dir_all(&originals)?;
     for (name, text) in
@@ -210,7 +213,7 @@ fn a_converted_replica_does_not_wait_for_a_master_that_is_down() -> Result<()> {
     let (mut master, server) = (super::start("redis-8.0")?, super::start("redis-7.0")?);
     master.stop()?;
     server.replicate_from(master.port())?;
-    let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+    let (dir, metrics_port) = (tempfile::tempdir()?, free_metrics_port()?);
     let (note, unproven) =
         ("data/segue-originals-1/segue-converted.json", r#"{"release":"redis-7.0","has_served":false}"#);
     fs::create_dir_all(dir.path().join("data/segue-originals-1"))?;
@@ -232,7 +235,7 @@ fn a_converted_replica_does_not_wait_for_a_master_that_is_down() -> Result<()> {
 fn a_converted_replica_keeps_its_data_under_a_newer_master_without_segue() -> Result<()> {
     let (master, mut server, control) =
         (super::start("redis-8.0")?, super::start("redis-7.0")?, super::start("redis-7.0")?);
-    let (dir, metrics_port) = (tempfile::tempdir()?, port::free()?);
+    let (dir, metrics_port) = (tempfile::tempdir()?, free_metrics_port()?);
     server.stop()?;
     fs::write(dir.path().join("redis.conf"), format!("port {}\nbind 127.0.0.1\n", server.port()))?;
     let mut start = Command::new(Store::want("redis-7.0")?.server);
