@@ -32,14 +32,14 @@ fn add_field_with_ttl(volume: &Volume, options: &[&str]) -> Result<()> {
 }
 
 /// Runs a script in a copy of the volume that has 4 MiB, and returns its output. There, `prepare` converts for Redis 7.0, and
-/// `save` needs as much room as the server would.
+/// `save` needs as much room as the server would. Mounting needs root.
 fn on_small_volume(volume: &Volume, script: &str) -> Result<String> {
     let mount_point = tempfile::tempdir()?;
     let preamble = r#"mount -t tmpfs -o size=4m volume "$1" && cp -a "$2/." "$1" && cd "$1" || exit 1
         prepare() { "$SEGUE" prepare . --program "$SERVER" "$@" 2>&1 && echo prepared; }
         save() { cp dump.rdb temp.rdb && echo saved; rm -f temp.rdb; }"#;
     let mut shell = Command::new("unshare");
-    shell.args(["--map-root-user", "--mount", "sh", "-c", &format!("{preamble}\n{script}\ntrue"), "sh"]);
+    shell.args(["--mount", "sh", "-c", &format!("{preamble}\n{script}\ntrue"), "sh"]);
     shell.args([mount_point.path(), volume.0.path()]);
     let output = shell
         .env("SEGUE", env!("CARGO_BIN_EXE_segue"))
@@ -95,7 +95,7 @@ fn a_snapshot_that_becomes_the_log_is_kept_if_content_is_omitted() -> Result<()>
 }
 
 #[test]
-fn originals_make_way_for_the_next_save() -> Result<()> {
+fn on_a_small_volume_originals_make_way_for_the_next_save() -> Result<()> {
     let volume = filled()?;
     for start in ["prepare", "SEGUE_POD=redis-0 prepare --only"] {
         let output = on_small_volume(&volume, &format!("{start}; save"))?;
@@ -113,7 +113,7 @@ fn originals_make_way_for_the_next_save() -> Result<()> {
 }
 
 #[test]
-fn a_lossy_conversion_is_refused_if_the_server_could_not_save_beside_the_original() -> Result<()> {
+fn on_a_small_volume_a_lossy_conversion_is_refused() -> Result<()> {
     let volume = filled()?;
     add_field_with_ttl(&volume, &["--rdbcompression", "no"])?;
     let output = on_small_volume(&volume, r#"prepare --loss degrade; cmp dump.rdb "$2/dump.rdb" && ls -A"#)?;
@@ -123,7 +123,7 @@ fn a_lossy_conversion_is_refused_if_the_server_could_not_save_beside_the_origina
 }
 
 #[test]
-fn in_a_pod_the_originals_stay_for_the_sidecar_if_the_next_save_fits() -> Result<()> {
+fn on_a_small_volume_a_pods_originals_stay_if_the_next_save_fits() -> Result<()> {
     let volume = Volume::new()?;
     let fill = FILL.replace("160", "60");
     volume.run("redis-8.0", false, &["--rdbcompression", "no"], |server| {

@@ -35,6 +35,7 @@ pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
     let mut needs = vec![
         ("netns", netns::prepare()),
         ("own::a_store_is_known_by_its_cgroup", netns::cgroups().map(drop)),
+        ("originals::on_a_small_volume", netns::prepare()),
         ("kaitai", kaitai::fetch()),
         ("monitoring::", Programs::prometheus().map(drop)),
         ("page::a", has_browser()),

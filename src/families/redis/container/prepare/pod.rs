@@ -5,7 +5,7 @@
 //!
 //! * If the server's container has a command, `segue prepare` precedes that command too, and has the last word. It does nothing if
 //!   the init container has succeeded for the same release.
-//! * Whoever sees the server run another release than the init container leaves a [`Mismatch`] on the volume, so that the next
+//! * Whoever sees the server run another release than the init container leaves a `Mismatch` on the volume, so that the next
 //!   pod's init container doesn't convert the files for the wrong one.
 
 use std::{
