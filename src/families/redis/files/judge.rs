@@ -170,9 +170,7 @@ impl Judge {
     /// Returns the server's modules whose versions are known, in the notation of `--modules`.
     fn module_versions(&self) -> Vec<String> {
         match &self.modules {
-            Modules::Files(files) | Modules::Guessed(files) => {
-                files.versions().iter().map(|module| format!("{}={}", module.name, module.version)).collect()
-            }
+            Modules::Files(files) | Modules::Guessed(files) => files.versions(),
             Modules::Listed(names) => names.iter().filter(|name| name.contains('=')).cloned().collect(),
             Modules::Unknown => Vec::new(),
         }

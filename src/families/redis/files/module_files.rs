@@ -40,13 +40,14 @@ impl ModuleFiles {
         Self { paths, server: server.clone(), versions: Arc::default() }
     }
 
-    /// Returns the versions of the widely used modules, the only ones whose encodings Segue knows. A module that can't be loaded on
-    /// its own is omitted, so its data is left to the server.
-    pub(super) fn versions(&self) -> &[Module] {
-        self.versions.get_or_init(|| {
+    /// Returns the versions of the widely used modules, the only ones whose encodings Segue knows, in the notation of `--modules`. A
+    /// module that can't be loaded on its own is omitted, so its data is left to the server.
+    pub(crate) fn versions(&self) -> Vec<String> {
+        let modules = self.versions.get_or_init(|| {
             let widespread = self.paths.iter().filter(|path| is_widespread(path));
             widespread.filter_map(|path| load(&self.server, path).ok()).collect()
-        })
+        });
+        modules.iter().map(|module| format!("{}={}", module.name, module.version)).collect()
     }
 }
 

@@ -22,7 +22,8 @@ use super::{
 };
 use crate::{
     assess::{self, Reader, Scale},
-    files::modules,
+    convert,
+    files::{ModuleFiles, modules},
 };
 
 impl Node<'_> {
@@ -156,12 +157,11 @@ impl Node<'_> {
             Some(files) if files.is_empty() => Reader::new(&from, &to, SharedModules::default(), &[])?,
             Some(files) => {
                 let types = segue_redis::widespread_types().map(str::to_owned).collect();
-                Reader::new(
-                    &from,
-                    &to,
-                    SharedModules::All,
-                    &account.run(|| Ok(modules::lacking(types, &files)))?,
-                )?
+                let files = ModuleFiles::new(&target.build, files);
+                let (versions, lacking) =
+                    account.run(|| Ok((files.versions(), modules::lacking(types, &files.paths))))?;
+                let shared = convert::shared_modules(&[vec!["all".to_owned()], versions].concat());
+                Reader::new(&from, &to, shared, &lacking)?
             }
         };
         let reader = reader.listing_in(self.record_file.parent().unwrap_or(Path::new("/")), &self.options);
