@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -77,6 +77,9 @@ pub trait Upkeep: Send + Sync {
 
     /// Checks that [`Upkeep::stop_only_copy`] can succeed, and changes nothing. A server that isn't running has nothing to lose.
     async fn check_only_copy(&self, restart: &Restart<'_>) -> Result<(), String>;
+
+    /// Returns the file that would carry the local server's data across a restart, if the server has no persistence of its own.
+    async fn temporary_snapshot(&self) -> Option<PathBuf>;
 
     /// Pauses the writes of a master that restarts in place, makes sure that its files have all of them, and only then awaits
     /// `stop`. Writes stay paused until the server has exited, or `stop` has failed.

@@ -161,7 +161,21 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
         Err(why) if to.is_none() => Verdict::warning(why, "correct that before an upgrade"),
         Err(problem) => Verdict::Failed(code, Obstacle { problem, remedy }),
     };
-    Ok(vec![verdict])
+    let mut verdicts = vec![verdict];
+    // Only the host's helper may delete the server's files.
+    if upgrade.host.is_none()
+        && let Some(snapshot) = upkeep.temporary_snapshot().await
+    {
+        verdicts.push(Verdict::warning(
+            format!(
+                "the server has no persistence, so {} carries its data across each restart, and a later crash would bring that \
+                 data back",
+                snapshot.display()
+            ),
+            "delete that file after the upgrade and after a rollback, or use [upgrade.host], which does that",
+        ));
+    }
+    Ok(verdicts)
 }
 
 pub(super) async fn key_rights(subject: &Subject<'_>, server: &Server<'_>) -> Checked {

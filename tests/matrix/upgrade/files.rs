@@ -302,3 +302,16 @@ fn the_table_of_options_agrees_with_the_stores() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn with_hooks_the_checks_name_the_snapshot_that_a_server_without_persistence_will_keep() -> Result<()> {
+    let upgrade = r#"restart_master_within = "60s""#;
+    let lab = Lab::start(&Plan { upgrade, ..Plan::new("redis-7.0", "redis-8.0") })?;
+    let warning = format!("{} carries its data", lab.stores[0].folder().join("dump.rdb").display());
+    for (points, is_named) in [("", true), ("3600 1", false)] {
+        redis::cmd("CONFIG").arg(&["SET", "save", points]).exec(&mut client::connect(lab.ports()[0])?)?;
+        let (_, found) = super::leave::segue(&lab, 0, &["check", "--live"])?;
+        ensure!(found.contains(&warning) == is_named, "save {points:?}: {found}");
+    }
+    Ok(())
+}

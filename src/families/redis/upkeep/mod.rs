@@ -284,6 +284,13 @@ impl Upkeep for RedisDriver {
         hooked_stop::plan(&options, restart).await.map(drop).map_err(|refusal| refusal.to_string())
     }
 
+    async fn temporary_snapshot(&self) -> Option<PathBuf> {
+        let settings = self.settings().await.ok()?;
+        let persists = !settings.get("save")?.is_empty() || settings.get("appendonly")? == b"yes";
+        let snapshot = path_of(settings.get("dir")?).join(path_of(settings.get("dbfilename")?));
+        (!persists).then_some(snapshot)
+    }
+
     async fn stop_only_copy(
         &self,
         restart: &Restart<'_>,
