@@ -5,6 +5,7 @@
 //! from its own config file and from the running server.
 
 use std::{
+    fmt::Display,
     io::{self, BufRead, Read, Write},
     process::Stdio,
     sync::{
@@ -28,6 +29,8 @@ use tokio::{
 /// The state directory of `segue-host@.service`. It is separate because root must not read files that the sidecar's user
 /// controls.
 pub const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
+/// Starts a line of a step's output that the operator must see, whereas other lines may only be recorded.
+pub const WARNING: &str = "warning: ";
 /// Maximum size of a request.
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
 /// Minimum interval for polling a condition that a step is waiting for. [`POLL_PERIOD_MAX`] is the maximum.
@@ -237,6 +240,11 @@ impl Reporter {
 
     pub fn note(&self, text: impl Into<String>) {
         (self.send)(&Event::Note(text.into()));
+    }
+
+    /// Adds a note that the operator must see.
+    pub fn warn(&self, text: impl Display) {
+        self.note(format!("{WARNING}{text}"));
     }
 
     pub fn activity(&self, activity: Option<Activity>) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::{facts::FullStatus, upgrade::JournalLine};
+use segue_hosts::helper::WARNING;
 use segue_upgrade::{
     journal::{Line, Measurement, TypedLine},
     phase_kind::PhaseKind,
@@ -223,7 +224,7 @@ impl Narrator {
             let is_needed = match step {
                 Step::Preflight => self.notes.insert(text.clone()),
                 // These steps print the output of package managers and init scripts.
-                Step::Stop | Step::Install | Step::Start => false,
+                Step::Stop | Step::Install | Step::Start => text.starts_with(WARNING),
                 _ => true,
             };
             emit(if is_needed { Topic::Progress } else { Topic::Detail }, text);
@@ -317,6 +318,14 @@ pub(super) mod tests {
             (3400, "notify is done"),
         ]);
         assert_eq!(events, [(Topic::Progress, "runs redis-8.0.6, back in service after 3s".to_owned())]);
+    }
+
+    #[test]
+    fn of_an_installations_output_only_warnings_are_shown() {
+        let warning = "warning: the config file is kept";
+        let events =
+            narrated(&[(0, "install begins"), (5, "Unpacking"), (5, warning), (5, "install is done")]);
+        assert_eq!(events, [(Topic::Detail, "Unpacking".to_owned()), (Topic::Progress, warning.to_owned())]);
     }
 
     #[test]

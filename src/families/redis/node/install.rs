@@ -149,12 +149,12 @@ impl Installer<'_> {
         }
         for dependent in std::mem::take(&mut record.dependents) {
             let name = &dependent.0;
-            self.reporter.note(match dependent.control(&["start", "--no-block"]) {
-                Ok(()) => format!("starting {name} again, which requires {}", unit.0),
-                Err(why) => {
-                    format!("{name} has stopped with {}, and can't be started again: {why:#}", unit.0)
-                }
-            });
+            match dependent.control(&["start", "--no-block"]) {
+                Ok(()) => self.reporter.note(format!("starting {name} again, which requires {}", unit.0)),
+                Err(why) => self
+                    .reporter
+                    .warn(format!("{name} has stopped with {}, and can't be started again: {why:#}", unit.0)),
+            }
         }
         record.save(self.record_file)?;
         unit.restore()

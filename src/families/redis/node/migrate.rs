@@ -197,7 +197,7 @@ pub fn copy_config(
         // A directory of includes might be read as a whole.
         let directory = Path::new("/etc").join(to);
         if let Some(kept) = left.keep_edited((&copy, &content), &directory, build.packages.as_ref(), &new)? {
-            reporter.note(format!(
+            reporter.warn(format!(
                 "{} has edits that the server wasn't using; it is replaced by {}, and kept as {}",
                 copy.display(),
                 file.display(),
