@@ -129,7 +129,7 @@ pub fn decide(
 
     let mut plan = Plan::default();
     plan.warnings.extend(match outdated {
-        Some(snapshot) => Some(check_outdated(server, volume, snapshot.file, loss)?),
+        Some(snapshot) => Some(check_outdated(server, volume, snapshot.file)?),
         None => check_ignored(server, volume, main.map(|main| main.file), loss)?,
     });
     if let Some(main) = main {
@@ -204,18 +204,13 @@ fn is_outdated(server: &Server, file: &DataFile, volume: &Volume) -> bool {
 
 /// Returns a warning if the server may start without an outdated snapshot, as it would without Segue. The operator must choose
 /// instead if the server's next save would overwrite what may be the only data.
-fn check_outdated(
-    server: &Server,
-    volume: &Volume,
-    snapshot: &DataFile,
-    loss: LossPolicy,
-) -> Result<String, Ignored> {
+fn check_outdated(server: &Server, volume: &Volume, snapshot: &DataFile) -> Result<String, Ignored> {
     let fact = format!(
         "the append-only file is missing, and {} is too old to replace it, because it was saved {} ago",
         snapshot.name.display(),
         describe_age(snapshot.age)
     );
-    if server.relies_on_files && volume.has_save_points && loss == LossPolicy::Refuse {
+    if server.relies_on_files && volume.has_save_points {
         return Err(Ignored(fact, Obstacle::Age(snapshot.age)));
     }
     Ok(fact + "; the server starts empty, and docs/compose.md explains how to load it instead")
@@ -428,7 +423,7 @@ mod tests {
             ("appends", "rdb:old", "refused"),
             ("appends partial", "rdb:old", "refused"),
             ("appends unsaved", "rdb:old", "!"),
-            ("appends degrade", "rdb:old", "!"),
+            ("appends degrade", "rdb:old", "refused"),
             ("appends cache", "rdb:old", "!"),
             ("appends", "dir:empty rdb:old", "rdb>aof-dir"),
             ("appends 6.2", "dir:old", "dir>aof-dir"),
