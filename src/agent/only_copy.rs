@@ -5,10 +5,14 @@
 
 use segue_api::cause_code::CauseCode;
 use segue_config::Upgrade;
-use segue_hosts::helper::{Request, Task};
+use segue_hosts::{
+    helper::{Request, Task},
+    hooks,
+};
 use segue_store::{
     cause::{Cause, StepError},
-    upkeep::{Restart, Upkeep},
+    control::DataPlan,
+    upkeep::{Adapter, Restart, Upkeep},
 };
 use segue_upgrade::{steps::Generation, transaction::Transaction};
 
@@ -29,6 +33,10 @@ pub async fn check(upgrade: &Upgrade, upkeep: &dyn Upkeep, restart: &Restart<'_>
     }
 }
 
+fn with_waiver(why: &str) -> String {
+    format!("{why}; or accept that with segue upgrade waive {}", CauseCode::ONLY_COPY)
+}
+
 impl Agent {
     /// Returns `None` unless this node's server has the only copy of its data, and its driver can protect that.
     fn only_copy<'a>(
@@ -44,7 +52,7 @@ impl Agent {
         }
         let restart = Restart {
             to: Some(release_of(transaction, generation)),
-            adapts_files: upgrade.hooks.set_aside.is_built_in(),
+            adapter: hooks::adapter(&upgrade.hooks.set_aside),
             accepts_losses: accepts_losses(transaction, generation),
             is_waived: transaction.waives(CauseCode::ONLY_COPY),
         };
@@ -63,7 +71,7 @@ impl Agent {
             return None;
         }
         let why = check(upgrade, upkeep, &restart).await.err()?;
-        Some(format!("{why}; or accept that with segue upgrade waive {}", CauseCode::ONLY_COPY))
+        Some(with_waiver(&why))
     }
 
     /// Refuses a stop that couldn't have its proof. That includes the stop with which a failed upgrade is undone.
@@ -71,6 +79,35 @@ impl Agent {
         let StepContext { upgrade, transaction, .. } = context;
         let refusal = self.only_copy_refusal(upgrade, transaction, self.target_generation(transaction)).await;
         refusal.map_or(Ok(()), |why| Err(Cause::Coded(CauseCode::ONLY_COPY, why)))
+    }
+
+    /// Refuses to give an unknown hook the files of a server that is down, and whose data therefore can't be assessed.
+    pub(super) fn check_abandoned_files(&self, context: &StepContext) -> Result<(), Cause> {
+        let StepContext { upgrade, transaction, .. } = context;
+        let generation = self.target_generation(transaction);
+        let Some((_, restart)) = self.only_copy(upgrade, transaction, generation) else { return Ok(()) };
+        let is_at_risk = restart.adapter == Adapter::OtherHook
+            && self.has_served(transaction)
+            && self.data_plan(context, generation) == DataPlan::SetAside;
+        if is_at_risk && !restart.is_waived {
+            let why = "the server is down, so Segue can't tell whether the hook set_aside would keep its data: start it again";
+            return Err(Cause::Coded(CauseCode::ONLY_COPY, with_waiver(why)));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the `set_aside` hook is to be told to [convert](hooks::CONVERT) the files.
+    pub(super) fn converts_by_hook(&self, context: &StepContext, generation: Generation) -> bool {
+        let only_copy = self.only_copy(&context.upgrade, &context.transaction, generation);
+        only_copy.is_some_and(|(_, restart)| restart.adapter == Adapter::SampleHook)
+            && self.data_plan(context, generation) == DataPlan::SetAside
+    }
+
+    /// Returns whether the `stop` hook runs during a pause of writes. Until its save has succeeded, the stop can still be refused.
+    pub(super) fn stops_in_pause(&self, context: &StepContext) -> bool {
+        let StepContext { upgrade, transaction, .. } = context;
+        !upgrade.hooks.stop.is_built_in()
+            && self.only_copy(upgrade, transaction, self.target_generation(transaction)).is_some()
     }
 
     /// Runs the built-in stop or the `stop` hook.
@@ -81,12 +118,15 @@ impl Agent {
     ) -> Result<(), StepError> {
         let StepContext { upgrade, transaction, .. } = context;
         let hook = &upgrade.hooks.stop;
-        let stop = self.run_once(hook, context, run);
         match self.only_copy(upgrade, transaction, self.target_generation(transaction)) {
             Some((upkeep, restart)) if !hook.is_built_in() => {
+                let stop = async {
+                    self.touch(run).await?;
+                    self.run_once(hook, context, run).await
+                };
                 upkeep.stop_only_copy(&restart, Box::pin(stop)).await
             }
-            _ => stop.await,
+            _ => self.run_once(hook, context, run).await,
         }
     }
 }

@@ -67,8 +67,7 @@ impl Agent {
             _ => return Ok(()),
         }
         // A server that is taken back after a failed start may never have got its settings.
-        let has_served =
-            context.transaction.nodes.get(&self.node).is_some_and(|node| node.generation == Generation::New);
+        let has_served = self.has_served(&context.transaction);
         if let Some(before) = self.old_store(context).filter(|_| has_served) {
             self.record_settings(before, run).await;
         }

@@ -15,7 +15,10 @@ use segue_config::{
     hook::{Hook, Placeholder},
 };
 use segue_core::{Protocol, Release};
-use segue_hosts::helper::{Event, Request, Task};
+use segue_hosts::{
+    helper::{Event, Request, Task},
+    hooks::CONVERT,
+};
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{DataPlan, Store},
@@ -507,12 +510,15 @@ impl Agent {
         context: &StepContext,
         generation: Generation,
     ) -> String {
-        let StepContext { driver, transaction, .. } = context;
+        if placeholder == Placeholder::Data && self.converts_by_hook(context, generation) {
+            return CONVERT.to_owned();
+        }
+        let transaction = &context.transaction;
         let releases = ReleaseValues {
             release: &self.exact_release(context, generation),
             from: &self.exact_release(context, Generation::Old),
             to: &transaction.to,
-            data: data_action(&**driver, self.environment.protocol(), transaction, generation),
+            data: self.data_plan(context, generation),
         };
         if let Some(value) = self.config().own_value(placeholder).or_else(|| releases.get(placeholder)) {
             return value;
@@ -526,6 +532,15 @@ impl Agent {
             // The config refuses others in the hooks of steps.
             _ => String::new(),
         }
+    }
+
+    pub(super) fn data_plan(&self, context: &StepContext, generation: Generation) -> DataPlan {
+        data_action(&*context.driver, self.environment.protocol(), &context.transaction, generation)
+    }
+
+    /// Returns whether this node's upgrade has been completed, so that its files come from the new release.
+    pub(super) fn has_served(&self, transaction: &Transaction) -> bool {
+        transaction.nodes.get(&self.node).is_some_and(|node| node.generation == Generation::New)
     }
 
     /// Returns whether this node's server is a master that is upgraded in place, without a switchover.

@@ -123,7 +123,9 @@ impl Agent {
                 "this master has got slots since the upgrade began: move them away again",
             ));
         }
-        self.touch(run).await?;
+        if !self.stops_in_pause(context) {
+            self.touch(run).await?;
+        }
         self.consult_guard(context, run).await
     }
 
@@ -145,6 +147,7 @@ impl Agent {
         }
         let silent_for = self.duration_of(true, &mut run.silent_since);
         self.check_only_copy(context).await.map_err(StepError::NotYet)?;
+        self.check_abandoned_files(context).map_err(StepError::Failed)?;
         self.touch(run).await?;
         if guard::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
             return Ok(Vec::new());

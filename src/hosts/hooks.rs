@@ -7,7 +7,28 @@ use segue_config::{
     Config,
     hook::{Hook, Placeholder},
 };
-use segue_store::cause::Cause;
+use segue_store::{cause::Cause, config_file, upkeep::Adapter};
+
+/// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
+pub const CONVERT: &str = "convert";
+/// The only command in that sample.
+const SAMPLE_COMMAND: &str = r#"exec "${SEGUE:-segue}" hook set-aside "$@""#;
+
+/// Finds out what a `set_aside` hook will do with the files.
+#[must_use]
+pub fn adapter(set_aside: &Hook) -> Adapter {
+    if set_aside.is_built_in() {
+        return Adapter::BuiltIn;
+    }
+    let script = config_file::read(set_aside.program().render(|_| String::new()).as_ref());
+    let is_sample = script.is_ok_and(|script| is_sample(&String::from_utf8_lossy(&script)));
+    if is_sample && set_aside.names(Placeholder::Data) { Adapter::SampleHook } else { Adapter::OtherHook }
+}
+
+fn is_sample(script: &str) -> bool {
+    let commands = script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    commands.eq([SAMPLE_COMMAND])
+}
 
 /// Runs a hook, and returns the last lines of its output along with the result. If a previous sidecar process left a hook with
 /// the same `name` running, that one is stopped first.
@@ -66,4 +87,18 @@ fn is_program(path: &Path) -> Result<(), String> {
         return Err(format!("{} is not executable", path.display()));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_unchanged_sample_is_trusted() {
+        let sample = include_str!("../../config/hooks/set-aside.sh");
+        assert!(is_sample(sample));
+        assert!(is_sample(&format!("{sample}# A comment.\n")));
+        assert!(!is_sample(&format!("rm -f dump.rdb\n{sample}")));
+        assert!(!is_sample(""));
+    }
 }

@@ -90,13 +90,23 @@ pub trait Upkeep: Send + Sync {
     ) -> Result<(), StepError>;
 }
 
+/// What adapts a stopped server's files to its next release.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Adapter {
+    /// `[upgrade.host]`, which also saves the server's settings in its config.
+    BuiltIn,
+    /// The sample `set_aside` hook, which converts the only copy without loss, or fails.
+    SampleHook,
+    /// Any other hook, which may move the files away, as suits a replica.
+    OtherHook,
+}
+
 /// The restart of a server that has the only copy of its data.
 #[derive(Clone, Copy)]
 pub struct Restart<'a> {
     /// The release that will start, if that is known.
     pub to: Option<&'a Release>,
-    /// Whether Segue adapts the server's config and data files to that release, rather than a hook.
-    pub adapts_files: bool,
+    pub adapter: Adapter,
     /// Whether content that the release can't hold is to be omitted.
     pub accepts_losses: bool,
     /// Whether the server is to be stopped even without proof that its files are complete.

@@ -121,7 +121,10 @@ pub enum Rejected {
     NoRestart,
     #[error("there is no single master among the nodes; let all other servers replicate from one master")]
     NoMaster,
-    #[error("no replica could take over from the master ({0}): an upgrade would stop the service")]
+    #[error(
+        "no replica could take over from the master ({0}): an upgrade would stop the service; add a replica that is in sync, or \
+         accept an outage with restart_master_within in [upgrade]"
+    )]
     NoSecondary(String),
     #[error("shard {0} has no single master; let its other servers replicate from one master")]
     NoShardMaster(u32),

@@ -3,10 +3,11 @@
 use segue_api::{assessment::Signs, cause_code::CauseCode, code::Code};
 use segue_config::{Config, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release};
+use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{Store, WriteQuorum},
-    upkeep::{Obstacle, Readiness, Restart, Roles, Source},
+    upkeep::{Adapter, Obstacle, Readiness, Restart, Roles, Source},
 };
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
@@ -147,15 +148,17 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     let &Subject { upgrade, to, .. } = subject;
     let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
     let Some(upkeep) = server.driver.setup().upkeep().filter(|_| is_only_copy) else { return Ok(Vec::new()) };
-    let adapts_files = upgrade.hooks.set_aside.is_built_in();
-    let restart = Restart { to, adapts_files, accepts_losses: false, is_waived: false };
+    let adapter = hooks::adapter(&upgrade.hooks.set_aside);
+    let restart = Restart { to, adapter, accepts_losses: false, is_waived: false };
     let code = CauseCode::ONLY_COPY;
     let remedy = format!("correct that, or accept the risk with segue upgrade start --waive {code}");
     let verdict = match only_copy::check(upgrade, upkeep, &restart).await {
-        Ok(()) if adapts_files => Verdict::Passed("the server can be made to save every write".to_owned()),
+        Ok(()) if adapter != Adapter::OtherHook => {
+            Verdict::Passed("the server can be made to save every write".to_owned())
+        }
         Ok(()) => Verdict::warning(
             "the hook set_aside gets the only copy of the data, and a rollback may be refused for that",
-            "remove it and use [upgrade.host], unless it converts every file that the next release can't read",
+            "use the unchanged set-aside.sh or [upgrade.host], unless it converts every file that the next release can't read",
         ),
         // Segue can still be deployed.
         Err(why) if to.is_none() => Verdict::warning(why, "correct that before an upgrade"),
@@ -168,11 +171,11 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     {
         verdicts.push(Verdict::warning(
             format!(
-                "the server has no persistence, so {} carries its data across each restart, and a later crash would bring that \
-                 data back",
+                "the server has no persistence, so {} carries its data across each restart, and brings it back at a later \
+                 start unless you delete that file",
                 snapshot.display()
             ),
-            "delete that file after the upgrade and after a rollback, or use [upgrade.host], which does that",
+            "do that after the upgrade and after a rollback, or use [upgrade.host]",
         ));
     }
     Ok(verdicts)

@@ -1,7 +1,7 @@
 //! Takes a server that has the only copy of its data up and back under writes. Either no acknowledged write is lost, or the
 //! stop is refused with the server untouched.
 
-use segue_lab::acked_writes::Writers;
+use segue_lab::{acked_writes::Writers, workspace};
 
 use super::*;
 
@@ -233,4 +233,56 @@ fn writes_resume_when_the_hook_fails() -> Result<()> {
     let statistics: String = server.ask("INFO commandstats")?;
     ensure!(statistics.contains("cmdstat_client|unpause:calls="), "{statistics}");
     server.ask("SET key 1")
+}
+
+/// Returns an upgraded server whose `set_aside` hook is the sample, which the words `before` it may hide.
+fn upgraded_with_sample_hook(config: &str, before: &str) -> Result<Site> {
+    let mut site = site(&["redis-7.0", NEW], 1, config)?;
+    site.start("redis-7.0", &[])?;
+    let (script, dir) = (workspace().join("config/hooks/set-aside.sh"), &site.nodes[0].dir);
+    let hook = format!(r#"set_aside=[{before}{script:?},"{{data}}","{{release}}",{dir:?}]"#);
+    site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
+    site.upgrade("start --to redis-8.0")?;
+    Ok(site)
+}
+
+fn shut_down(server: &Node) -> Result<()> {
+    let _closes = server.ask::<()>("SHUTDOWN");
+    wait_for(SYNC_TIME_MAX, || Ok(server.connect().err()))?.map(drop).context("the server keeps running")
+}
+
+#[test]
+fn the_sample_hook_converts_the_only_copy() -> Result<()> {
+    let renamed = format!("{SAVE_POINTS}dbfilename dump-1.rdb\n");
+    for (config, is_down) in [(LOG, false), (LOG, true), (&renamed, false)] {
+        let site = upgraded_with_sample_hook(config, "")?;
+        let server = &site.nodes[0];
+        let writers = write_to(server)?;
+        if config == LOG {
+            server.ask::<()>("BGREWRITEAOF")?;
+            let has_rewritten =
+                || Ok((server.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
+            wait_for(SYNC_TIME_MAX, has_rewritten)?.context("the rewrite doesn't finish")?;
+        }
+        if is_down {
+            shut_down(server)?;
+        }
+        site.upgrade("rollback")?;
+        assert_all_run(&site, "redis-7.0")?;
+        assert_nothing_lost(writers, server).with_context(|| format!("{config}, down: {is_down}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn no_hook_empties_a_server_that_is_down() -> Result<()> {
+    for (before, refusal) in [("", "its files are intact"), (r#""sh","#, "start it again")] {
+        let site = upgraded_with_sample_hook(SAVE_POINTS, before)?;
+        let server = &site.nodes[0];
+        server.ask::<()>("HSETEX session EX 9999 FIELDS 1 field value")?;
+        shut_down(server)?;
+        assert_fails_with(site.upgrade("rollback"), &[refusal])?;
+        ensure!(server.dir.join("dump.rdb").exists(), "the snapshot is gone");
+    }
+    Ok(())
 }

@@ -108,6 +108,21 @@ impl Refit<'_> {
         Ok(fs::rename(&copy, dir.join(&files.append_file))?)
     }
 
+    /// Like [`Self::for_only_copy`], if it is unknown whether the server uses its append-only files. They may be a leftover, so a
+    /// newer snapshot must not be dropped.
+    ///
+    /// # Errors
+    /// Fails if the server might lose data.
+    pub(crate) fn for_only_copy_of_either_kind(&self) -> Result<()> {
+        let Judge { dir, files, .. } = &self.judge;
+        if files.has_complete_snapshot(dir) {
+            for conversion in self.plan_snapshot()?.conversions {
+                self.convert_snapshot(&conversion, None).context("its snapshot can't be converted")?;
+            }
+        }
+        self.for_only_copy(false, None)
+    }
+
     /// Returns whether a running server's append-only files would do without a snapshot. They may contain past writes that the next
     /// release can't represent, even if that data has since been deleted.
     #[must_use]

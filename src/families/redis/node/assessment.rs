@@ -131,9 +131,10 @@ impl Node<'_> {
         // A cancellation must not leave such a snapshot behind.
         let reporter = if is_stray { self.reporter.uncancellable() } else { self.reporter.clone() };
         let bgsave = running.files.config.command("BGSAVE");
-        save_snapshot(&mut running.connection, &bgsave, &data, &running.server.dir, &reporter).await?;
-        let path = running.server.dir.join(&data.snapshot);
-        running.server.service.account.run(|| {
+        let (dir, account) = (&running.server.dir, &running.server.service.account);
+        save_snapshot(&mut running.connection, &bgsave, &data, dir, account, &reporter).await?;
+        let path = dir.join(&data.snapshot);
+        account.run(|| {
             let snapshot = File::open(&path)?;
             if is_stray {
                 fs::remove_file(&path)?;

@@ -26,7 +26,7 @@ use crate::{
     assess,
     connection::{Connection, StoreError},
     effective::{is_ignored, set},
-    files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
+    files::{DataFiles, FAILED_SAVE_ADVICE, link_or_copy, verify_snapshot, written_bytes},
     survey,
 };
 
@@ -39,8 +39,13 @@ pub async fn save_snapshot(
     bgsave: &[u8],
     data: &DataFiles,
     dir: &Path,
+    account: &Account,
     reporter: &Reporter,
 ) -> Result<()> {
+    // A save that fails would make the server refuse all writes.
+    account.run(|| {
+        tempfile::tempfile_in(dir).with_context(|| format!("no snapshot can be saved in {}", dir.display()))
+    })?;
     let snapshot = dir.join(&data.snapshot);
     let total_bytes = fs::metadata(&snapshot).ok().map(|file| file.len());
     let before = Revision::of(&snapshot);
@@ -50,7 +55,10 @@ pub async fn save_snapshot(
         let is_busy =
             info.is_set("rdb_bgsave_in_progress") || !has_begun && info.is_set("aof_rewrite_in_progress");
         if has_begun && !is_busy {
-            ensure!(info.get("rdb_last_bgsave_status") == Some("ok"), "the server could not save a snapshot");
+            ensure!(
+                info.get("rdb_last_bgsave_status") == Some("ok"),
+                "the server could not save a snapshot{FAILED_SAVE_ADVICE}"
+            );
             ensure!(
                 Revision::of(&snapshot) != before,
                 "the server has saved its snapshot elsewhere than in {}: put its dbfilename into its config file",
@@ -83,7 +91,7 @@ pub async fn keep_snapshot(
     account: &Account,
     reporter: &Reporter,
 ) -> Result<()> {
-    save_snapshot(server, bgsave, data, dir, reporter).await?;
+    save_snapshot(server, bgsave, data, dir, account, reporter).await?;
     account.run(|| link_or_copy(&dir.join(&data.snapshot), &dir.join(data.backup())))
 }
 
@@ -252,7 +260,7 @@ impl Node<'_> {
             self.request.is_rollback || is_ignored("unixsocket", &self.upgrade.ignore_settings),
             "{why:#}; to accept that, add \"unixsocket\" to ignore_settings in [upgrade]"
         );
-        self.reporter.note(format!("{why:#}"));
+        self.reporter.warn(format!("{why:#}"));
         Ok(())
     }
 

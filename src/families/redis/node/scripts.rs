@@ -7,13 +7,14 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_config::{StoreAddress, host::HostKind};
 use segue_core::Release;
 use segue_hosts::{
     account::Account,
     command,
     helper::Reporter,
+    hooks::CONVERT,
     packages::Packages,
     process::{Process, is_listened_on},
     supervisor::Entry,
@@ -87,6 +88,7 @@ pub async fn run(
         ["sentinel-file", release, file] => fit_sentinel(release, file.as_ref()),
         ["set-aside", "keep", _, _] => Ok(()),
         ["set-aside", "move", release, dir] => set_aside(&release.parse()?, dir.as_ref()),
+        ["set-aside", CONVERT, release, dir] => convert_only_copy(&release.parse()?, dir.as_ref()),
         ["start-store", release, from, host, port, config, program, ref arguments @ ..] => {
             select_files(release, from, StoreAddress::from_parts(host, port), &resolved(config)?)?;
             Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot run {program}"))
@@ -216,25 +218,43 @@ fn fit_sentinel(release: &str, file: &Path) -> Result<()> {
     write(&files)
 }
 
-fn set_aside(release: &Release, dir: &Path) -> Result<()> {
-    let mut data = DataFiles::of(&Settings::new());
-    let reporter = Reporter::plain();
-    data.appends = ["appendonly.aof", "appendonlydir"].iter().any(|name| dir.join(name).exists());
+fn refit<'a>(release: &Release, dir: &Path, files: DataFiles, reporter: &'a Reporter) -> Refit<'a> {
     let judge = Judge {
         dir: dir.to_owned(),
-        files: data,
+        files,
         release: release.clone(),
         renamed: Vec::new(),
         modules: Modules::Unknown,
         drops_module_keys: false,
         last_writer: None,
     };
-    let refit = Refit { judge, reporter: &reporter };
+    Refit { judge, reporter }
+}
+
+fn set_aside(release: &Release, dir: &Path) -> Result<()> {
+    let mut data = DataFiles::of(&Settings::new());
+    let reporter = Reporter::plain();
+    data.appends = ["appendonly.aof", "appendonlydir"].iter().any(|name| dir.join(name).exists());
+    let refit = refit(release, dir, data, &reporter);
     // The conversion has a runtime of its own, which needs another thread.
     if let Fitted::Empty(why) = Account::own().run(|| refit.for_replica(false))? {
         reporter.note(format!("the server starts empty, because {why}"));
     }
     Ok(())
+}
+
+fn convert_only_copy(release: &Release, dir: &Path) -> Result<()> {
+    let mut data = DataFiles::found_in(dir, &Settings::new());
+    let reporter = Reporter::plain();
+    if !data.exist(dir) {
+        reporter.note(format!("there is nothing to convert in {}", dir.display()));
+        return Ok(());
+    }
+    data.appends = !data.append_only(dir).is_empty();
+    let refit = refit(release, dir, data, &reporter);
+    Account::own().run(|| refit.for_only_copy_of_either_kind()).map_err(|why| {
+        anyhow!("the master would start empty, because {why:#}; its files are intact, so start it with its last release again")
+    })
 }
 
 async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<&str>) -> Result<()> {

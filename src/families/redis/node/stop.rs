@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures_util::future::select;
 use segue_core::Release;
-use segue_hosts::{account::Revision, process::Process, service::Service};
+use segue_hosts::{account::Revision, hooks, process::Process, service::Service};
 use segue_store::upkeep::{Activity, Restart, Work};
 
 use super::{Node, builds::release_of, record::Record, server::Server};
@@ -58,10 +58,10 @@ impl Node<'_> {
         Ok(())
     }
 
-    const fn restart<'a>(&self, to: Option<&'a Release>) -> Restart<'a> {
+    fn restart<'a>(&self, to: Option<&'a Release>) -> Restart<'a> {
         Restart {
             to,
-            adapts_files: self.upgrade.hooks.set_aside.is_built_in(),
+            adapter: hooks::adapter(&self.upgrade.hooks.set_aside),
             accepts_losses: self.request.accepts_losses,
             is_waived: self.request.waives_proof,
         }
@@ -82,7 +82,7 @@ impl Node<'_> {
                 self.keep_serving(&mut record)?;
                 return Err(why);
             }
-            self.reporter.note(format!("waived: {why:#}"));
+            self.reporter.warn(format!("stopping the server although {why:#}"));
         }
         if let Ok(mut connection) = Connection::open(&self.options).await {
             self.prepare_exit(&mut record, &mut connection).await?;

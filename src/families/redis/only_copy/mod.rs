@@ -13,7 +13,10 @@ use std::{io::ErrorKind, time::Duration};
 
 use segue_core::Verdict;
 use segue_redis::releases;
-use segue_store::{driver::ConnectOptions, upkeep::Restart};
+use segue_store::{
+    driver::ConnectOptions,
+    upkeep::{Adapter, Restart},
+};
 
 use crate::{
     connection::{Connection, StoreError},
@@ -44,10 +47,14 @@ pub enum Refusal {
     )]
     LoadsOtherFile,
     #[error(
-        "the next release can't read the server's files as they are, and the hook set_aside may leave it with none: remove that \
-         hook, so that [upgrade.host] converts them"
+        "the server's files may have to be converted, and the hook set_aside may instead leave it with none: use the unchanged \
+         set-aside.sh from segue sample, or replace that hook with [upgrade.host]"
     )]
     FilesMoved,
+    #[error(
+        "the hook set_aside can't omit the content whose loss was accepted: replace it with [upgrade.host]"
+    )]
+    HookCannotOmit,
 }
 
 /// How a server's files get every write.
@@ -156,52 +163,54 @@ fn needs_snapshot(
         (None, Some(_)) => false,
         (_, None) => true,
     };
-    if restart.adapts_files {
-        return Ok(!(appends && (is_readable || converts_log)));
-    }
-    // A hook is told to move unreadable files aside. The sample hook converts a snapshot instead, but only without loss.
-    if !is_readable && (appends || restart.accepts_losses) {
-        return Err(Refusal::FilesMoved);
+    match restart.adapter {
+        Adapter::BuiltIn => return Ok(!(appends && (is_readable || converts_log))),
+        _ if is_readable => {}
+        _ if restart.accepts_losses => return Err(Refusal::HookCannotOmit),
+        // By setting `restart_master_within`, the operator has vouched for what that hook does with a snapshot.
+        Adapter::OtherHook if appends => return Err(Refusal::FilesMoved),
+        Adapter::OtherHook | Adapter::SampleHook => {}
     }
     let will_append = files.is_some_and(|files| files.is_on("appendonly"));
     if will_append && !appends {
         return Err(Refusal::LoadsOtherFile);
     }
-    Ok(!will_append)
+    Ok(!(will_append && is_readable))
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use super::*;
+    use super::{Adapter::*, *};
 
     const APPENDS: &str = "aof_enabled:1\naof_last_write_status:ok\n";
 
     /// Judges the restart of a Redis 8.0 with the given `INFO` fields and config file.
-    fn judge(fields: &str, config: &str, to: &str, adapts_files: bool) -> Result<bool, Refusal> {
+    fn judge(fields: &str, config: &str, to: &str, adapter: Adapter) -> Result<bool, Refusal> {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("redis.conf"), config).unwrap();
         let files = ConfigFiles::read("redis.conf".as_ref(), dir.path()).unwrap();
         let to = to.parse().unwrap();
-        let restart = Restart { to: Some(&to), adapts_files, accepts_losses: false, is_waived: false };
+        let restart = Restart { to: Some(&to), adapter, accepts_losses: false, is_waived: false };
         needs_snapshot(&format!("redis_version:8.0.6\n{fields}").into(), Some(&files), &restart, false)
     }
 
     #[test]
     fn only_an_append_only_file_that_the_next_start_loads_spares_the_snapshot() {
-        assert!(!judge(APPENDS, "", "redis-8.2", true).unwrap());
-        assert!(!judge(APPENDS, "appendonly yes", "redis-8.2", false).unwrap());
-        assert!(judge("", "", "redis-8.2", true).unwrap());
-        assert!(judge(APPENDS, "", "redis-7.0", true).unwrap());
-        assert!(judge(APPENDS, "", "redis-8.2", false).unwrap(), "nothing saves the setting");
+        assert!(!judge(APPENDS, "", "redis-8.2", BuiltIn).unwrap());
+        assert!(!judge(APPENDS, "appendonly yes", "redis-8.2", OtherHook).unwrap());
+        assert!(judge("", "", "redis-8.2", BuiltIn).unwrap());
+        assert!(judge(APPENDS, "", "redis-7.0", BuiltIn).unwrap());
+        assert!(judge(APPENDS, "", "redis-8.2", OtherHook).unwrap(), "nothing saves the setting");
+        assert!(judge(APPENDS, "appendonly yes", "redis-7.0", SampleHook).unwrap());
     }
 
     #[test]
     fn files_that_would_lack_writes_or_be_ignored_are_refused() {
         let failing = "aof_enabled:1\naof_last_write_status:err\n";
-        assert!(matches!(judge(failing, "", "redis-8.2", true), Err(Refusal::LogFails)));
-        assert!(matches!(judge("", "appendonly yes", "redis-8.2", false), Err(Refusal::LoadsOtherFile)));
-        assert!(matches!(judge(APPENDS, "appendonly yes", "redis-7.0", false), Err(Refusal::FilesMoved)));
+        assert!(matches!(judge(failing, "", "redis-8.2", BuiltIn), Err(Refusal::LogFails)));
+        assert!(matches!(judge("", "appendonly yes", "redis-8.2", OtherHook), Err(Refusal::LoadsOtherFile)));
+        assert!(matches!(judge(APPENDS, "appendonly yes", "redis-7.0", OtherHook), Err(Refusal::FilesMoved)));
     }
 }

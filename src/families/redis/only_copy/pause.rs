@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::is_down;
 use crate::{
     connection::{Connection, StoreError},
+    files::FAILED_SAVE_ADVICE,
     info::Info,
     survey::{self, Missing},
 };
@@ -35,7 +36,7 @@ const EXIT_TIME_MAX: Duration = Duration::from_secs(60);
 pub enum Unproven {
     #[error("the server was not stopped, because it can't be made to save every write: {0}")]
     Refused(#[from] StoreError),
-    #[error("the server was not stopped, because it can't write its data files: see its log, and make room")]
+    #[error("the server was not stopped, because it can't write its data files{FAILED_SAVE_ADVICE}")]
     Unsaved,
     #[error("somebody lifted the pause of writes, and the server was stopped before it had saved again")]
     Lifted,
