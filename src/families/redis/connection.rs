@@ -51,7 +51,7 @@ impl StoreError {
     }
 
     /// Returns whether the server can't begin a save, because another one or a rewrite is in progress.
-    pub fn is_busy_saving(&self) -> bool {
+    pub(crate) fn is_busy_saving(&self) -> bool {
         let Self::Redis(error) = self else { return false };
         ["in progress", "is active"].iter().any(|phrase| error.to_string().contains(phrase))
     }
