@@ -50,6 +50,13 @@ impl StoreError {
         matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
     }
 
+    /// Reduces a pipeline's failure to the server's first error reply, which is all that an operator needs.
+    pub(crate) fn first_reply(self) -> Self {
+        let Self::Redis(error) = &self else { return self };
+        let first = error.clone().into_server_errors().and_then(|replies| replies.first().cloned());
+        first.map_or(self, |(_, reply)| Self::Redis(reply.into()))
+    }
+
     /// Returns whether the server can't begin a save, because another one or a rewrite is in progress.
     pub(crate) fn is_busy_saving(&self) -> bool {
         let Self::Redis(error) = self else { return false };

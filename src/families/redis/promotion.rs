@@ -68,6 +68,9 @@ pub struct Finding {
     pub kind: Kind,
     /// The setting, which `ignore_settings` can list.
     pub setting: &'static str,
+    server: String,
+    /// The value that it has on that server.
+    actual: String,
     /// The value that it should have.
     wanted: String,
     pub problem: String,
@@ -118,7 +121,7 @@ impl Finding {
     /// # Errors
     /// Why the switchover has to wait.
     pub async fn settle(&self, occasion: Occasion, successor: &mut Connection) -> Result<String, String> {
-        let Self { setting, wanted, problem, .. } = self;
+        let Self { setting, server, actual, wanted, problem, .. } = self;
         match self.response(occasion) {
             Response::Warn => Ok(problem.clone()),
             Response::Refuse if occasion == Occasion::HandOver => {
@@ -128,7 +131,9 @@ impl Finding {
             Response::Copy => match effective::set(successor, b"CONFIG", setting, wanted.as_bytes()).await {
                 Ok(()) => {
                     tracing::info!(setting, value = wanted, "a setting was copied to the successor");
-                    Ok(format!("{problem}, which now has the master's value"))
+                    Ok(format!(
+                        "{setting} was changed from \"{actual}\" to the master's \"{wanted}\" on {server}"
+                    ))
                 }
                 Err(error) => {
                     Err(format!("{problem}, which refuses the change ({error}): {}", self.correction()))
@@ -152,7 +157,8 @@ pub fn judge(master: &Observed, successor: &Observed, name: &str, ignored: &[Str
         if limit < needed.min(master.limit(setting)) {
             let problem = format!("{setting} is {limit} on {name}, which would need {needed} as master");
             let wanted = master.text(setting).unwrap_or_else(|| needed.to_string());
-            findings.push(Finding { kind: Kind::Room, setting, wanted, problem });
+            let (server, actual) = (name.to_owned(), limit.to_string());
+            findings.push(Finding { kind: Kind::Room, setting, server, actual, wanted, problem });
         }
     }
     let evicts = successor.limit(MEMORY_MAX) < u64::MAX;
@@ -162,7 +168,7 @@ pub fn judge(master: &Observed, successor: &Observed, name: &str, ignored: &[Str
             && wanted != own
         {
             let problem = format!("{setting} is \"{wanted}\" on the master, but \"{own}\" on {name}");
-            findings.push(Finding { kind, setting, wanted, problem });
+            findings.push(Finding { kind, setting, server: name.to_owned(), actual: own, wanted, problem });
         }
     }
     findings.retain(|finding| !is_ignored(finding.setting, ignored));
@@ -175,6 +181,8 @@ pub fn writable(server: &Observed, name: &str) -> Option<Finding> {
     is_writable.then(|| Finding {
         kind: Kind::Writable,
         setting: READ_ONLY,
+        server: name.to_owned(),
+        actual: "no".to_owned(),
         wanted: "yes".to_owned(),
         problem: format!("once demoted, {name} would accept writes and lose them"),
     })

@@ -37,7 +37,7 @@ pub async fn save(
     if !is_forced {
         config_rewrite::check(server, local.as_ref().map(|local| &local.files)).await?;
     }
-    Ok(server.ask_all(rewrite).await?)
+    Ok(server.ask_all(rewrite).await.map_err(StoreError::first_reply)?)
 }
 
 /// A server on this host whose config files can be read.

@@ -73,7 +73,8 @@ impl Shutdown {
     pub async fn run(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let mut shutdown = redis::pipe();
         shutdown.cmd(&self.command).arg(self.saves_snapshot.then_some("SAVE"));
-        match Connection::open(options).await?.ask_all_within::<()>(&shutdown, Duration::MAX).await {
+        let answer = Connection::open(options).await?.ask_all_within::<()>(&shutdown, Duration::MAX).await;
+        match answer.map_err(StoreError::first_reply) {
             Err(StoreError::Redis(error)) if error.code().is_none() => Ok(()),
             answer => answer,
         }

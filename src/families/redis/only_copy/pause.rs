@@ -232,7 +232,8 @@ impl Paused<'_> {
 
     /// There is no timeout, because a server doesn't answer while it saves in the foreground.
     async fn info_after(&mut self, mut commands: Pipeline) -> Result<Info, Unproven> {
-        let (info,): (String,) = self.server.ask_all_within(commands.cmd("INFO"), Duration::MAX).await?;
+        let answer = self.server.ask_all_within(commands.cmd("INFO"), Duration::MAX).await;
+        let (info,): (String,) = answer.map_err(StoreError::first_reply)?;
         let info = Info::from(info);
         if info.is_set("aof_enabled") && info.get("aof_last_write_status") != Some("ok") {
             self.files = Files::Behind;
