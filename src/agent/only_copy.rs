@@ -45,9 +45,8 @@ impl Agent {
         transaction: &'a Transaction,
         generation: Generation,
     ) -> Option<(&'a dyn Upkeep, Restart<'a>)> {
-        let is_in_place = transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node);
         // In a sharded cluster, only a master without data keeps its role.
-        if !is_in_place || transaction.topology.has_shards() {
+        if !self.restarts_in_place(transaction) || transaction.topology.has_shards() {
             return None;
         }
         let restart = Restart {
@@ -103,11 +102,17 @@ impl Agent {
             && self.data_plan(context, generation) == DataPlan::SetAside
     }
 
-    /// Returns whether the `stop` hook runs during a pause of writes. Until its save has succeeded, the stop can still be refused.
-    pub(super) fn stops_in_pause(&self, context: &StepContext) -> bool {
+    /// Returns `None` unless the `stop` hook runs during a pause of writes. Until its save has succeeded, such a stop can still be
+    /// refused.
+    pub(super) fn paused_stop<'a>(
+        &'a self,
+        context: &'a StepContext,
+    ) -> Option<(&'a dyn Upkeep, Restart<'a>)> {
         let StepContext { upgrade, transaction, .. } = context;
-        !upgrade.hooks.stop.is_built_in()
-            && self.only_copy(upgrade, transaction, self.target_generation(transaction)).is_some()
+        if upgrade.hooks.stop.is_built_in() {
+            return None;
+        }
+        self.only_copy(upgrade, transaction, self.target_generation(transaction))
     }
 
     /// Runs the built-in stop or the `stop` hook.
@@ -116,17 +121,14 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let StepContext { upgrade, transaction, .. } = context;
-        let hook = &upgrade.hooks.stop;
-        match self.only_copy(upgrade, transaction, self.target_generation(transaction)) {
-            Some((upkeep, restart)) if !hook.is_built_in() => {
-                let stop = async {
-                    self.touch(run).await?;
-                    self.run_once(hook, context, run).await
-                };
-                upkeep.stop_only_copy(&restart, Box::pin(stop)).await
-            }
-            _ => self.run_once(hook, context, run).await,
-        }
+        let hook = &context.upgrade.hooks.stop;
+        let Some((upkeep, restart)) = self.paused_stop(context) else {
+            return self.run_once(hook, context, run).await;
+        };
+        let stop = async {
+            self.touch(run).await?;
+            self.run_once(hook, context, run).await
+        };
+        upkeep.stop_only_copy(&restart, Box::pin(stop)).await
     }
 }

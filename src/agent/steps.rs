@@ -545,7 +545,10 @@ impl Agent {
 
     /// Returns whether this node's server is a master that is upgraded in place, without a switchover.
     pub(super) fn keeps_role(&self, context: &StepContext) -> bool {
-        let StepContext { transaction, .. } = context;
+        self.restarts_in_place(&context.transaction)
+    }
+
+    pub(super) fn restarts_in_place(&self, transaction: &Transaction) -> bool {
         transaction.keeps_role(&self.node) && transaction.topology.is_master(&self.node)
     }
 

@@ -123,7 +123,7 @@ impl Agent {
                 "this master has got slots since the upgrade began: move them away again",
             ));
         }
-        if !self.stops_in_pause(context) {
+        if self.paused_stop(context).is_none() {
             self.touch(run).await?;
         }
         self.consult_guard(context, run).await
