@@ -209,6 +209,16 @@ impl KeyCache {
         successors.into_iter().map(|(name, lease, _)| (name, lease)).collect()
     }
 
+    /// Like [`Self::successors`], but from node keys that have just been read.
+    pub fn successors_in(&self, stored: &[KeyValue]) -> Vec<(PeerName, i64)> {
+        let successor = |stored: &KeyValue| {
+            let Key::Node(name) = self.keys.key(&stored.key)? else { return None };
+            let member = self.member_set.get(name)?;
+            (*member != self.own && stored.lease.0 != 0).then(|| (member.clone(), stored.lease.0))
+        };
+        stored.iter().filter_map(successor).collect()
+    }
+
     pub fn set_own_report(&self, report: &Bytes) {
         self.cached.lock().own_report = Some((report.clone(), Instant::now()));
     }

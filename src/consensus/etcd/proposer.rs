@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use segue_core::PeerName;
 use serde_json::json;
 use tokio::{
     sync::{OwnedMutexGuard, mpsc, oneshot},
@@ -198,26 +199,42 @@ impl<M: StateMachine> Proposer<M> {
     /// leader.
     async fn transfer_leadership(&mut self) -> Result<(), ProposeError> {
         let Some(leader) = self.cache.leader().filter(|_| self.cache.leads()) else { return Ok(()) };
+        if self.appoint_one_of(self.cache.successors(), leader.mod_revision).await? {
+            return Ok(());
+        }
+        // The watch may not have delivered the keys of sidecars that have just joined.
+        let stored = self.channel.range(&self.cache.keys().nodes()).await?;
+        if self.appoint_one_of(self.cache.successors_in(&stored.kvs), leader.mod_revision).await? {
+            return Ok(());
+        }
+        Err(ProposeError::Failed("no other sidecar is connected to etcd that could lead".to_owned()))
+    }
+
+    /// Replaces the leader key unless it has changed since `revision`. Returns false if the leases of all `successors` have expired.
+    async fn appoint_one_of(
+        &mut self,
+        successors: Vec<(PeerName, i64)>,
+        revision: i64,
+    ) -> Result<bool, ProposeError> {
         let key = self.cache.keys().leader();
-        for (name, lease) in self.cache.successors() {
+        for (name, lease) in successors {
             let put =
                 PutRequest { key: key.clone(), value: name.to_string().into(), lease: Int64Text(lease) };
             let transaction = TxnRequest {
-                compare: vec![Compare::mod_revision(&key, leader.mod_revision)],
+                compare: vec![Compare::mod_revision(&key, revision)],
                 success: vec![RequestOp::RequestPut(put), RequestOp::RequestRange(RangeRequest::one(&key))],
                 failure: vec![RequestOp::RequestRange(RangeRequest::one(&key))],
             };
             match self.channel.transact(&transaction).await {
                 Ok(done) => {
                     self.cache.refresh_leader(done.header.revision.0, done.found());
-                    return Ok(());
+                    return Ok(true);
                 }
-                // The lease of that sidecar has ended in the meantime.
                 Err(error) if error.is(code::NOT_FOUND) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(ProposeError::Failed("no other sidecar is connected to etcd that could lead".to_owned()))
+        Ok(false)
     }
 
     async fn transact(&mut self, transaction: &TxnRequest) -> Result<TxnResponse, ProposeError> {
