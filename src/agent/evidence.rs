@@ -228,11 +228,14 @@ impl<'a> Witness<'a> {
 
     /// Has the server make a snapshot, and reads it for the old or the new release.
     pub async fn read_data(&self, target: Generation) -> Reading {
-        match self.on_host(Task::ReadData, target).await {
-            Ok(Some(reading)) => reading,
-            Ok(None) => self.upkeep.read_data(self.release(target)).await,
-            Err(why) => Reading::failed(why),
-        }
+        let read = async {
+            match self.on_host(Task::ReadData, target).await {
+                Ok(Some(reading)) => reading,
+                Ok(None) => self.upkeep.read_data(self.release(target)).await,
+                Err(why) => Reading::failed(why),
+            }
+        };
+        self.agent.while_saving(read).await
     }
 
     /// Runs a task of `[upgrade.host]`, if there is one, and returns its reading.

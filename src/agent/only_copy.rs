@@ -125,10 +125,11 @@ impl Agent {
         let Some((upkeep, restart)) = self.paused_stop(context) else {
             return self.run_once(hook, context, run).await;
         };
+        let time_max = self.hook_limit(context, run.action)();
         let stop = async {
             self.touch(run).await?;
             self.run_once(hook, context, run).await
         };
-        upkeep.stop_only_copy(&restart, Box::pin(stop)).await
+        self.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await
     }
 }

@@ -64,7 +64,7 @@ impl Agent {
             return Ok(());
         }
         if let Some(hook) = &context.upgrade.hooks.save_snapshot {
-            self.run_hook_for(Generation::Old, hook, context, run).await?;
+            self.while_saving(self.run_hook_for(Generation::Old, hook, context, run)).await?;
             self.record_snapshot(run).await;
         }
         if is_upgraded { Ok(()) } else { self.assess_upgrade(context, run).await }

@@ -75,6 +75,9 @@ impl Agent {
         let is_foreign = context.transaction.changed_outside(&self.node).is_some();
         if context.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
             self.try_on_host(Task::Examine, generation, context, run).await?;
+            if self.upstream(&context.transaction).is_none() {
+                self.while_saving(self.try_on_host(Task::ExamineContent, generation, context, run)).await?;
+            }
             self.touch(run).await?;
             self.try_on_host(Task::Provide, generation, context, run).await?;
         }

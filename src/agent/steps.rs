@@ -487,7 +487,7 @@ impl Agent {
 
     /// Returns a closure that computes the timeout for a hook starting now. The timeout grows when the action's deadline is
     /// extended, unless the operator has configured a fixed limit.
-    fn hook_limit<'a>(
+    pub(super) fn hook_limit<'a>(
         &'a self,
         context: &'a StepContext,
         action: &'a Action,

@@ -76,6 +76,7 @@ impl Keeper<'_> {
         self.rate.sample(&report, agent.clock.now());
         let Some(transaction) = &state.transaction else { return };
         let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
+        let _retried_at_the_next_poll = self.upkeep.end_tolerance().await;
         if !agent.is_current()
             || transaction.is_changing(&agent.node)
             || self.completed == Some(transaction.id)
@@ -142,6 +143,16 @@ pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> R
 impl Agent {
     pub(super) fn upkeep(&self) -> Option<&dyn Upkeep> {
         self.driver.as_ref()?.setup().upkeep()
+    }
+
+    /// Awaits `work`, which may have this node's server save. The server keeps serving if that save fails.
+    pub(super) async fn while_saving<T>(&self, work: impl Future<Output = T>) -> T {
+        let Some(upkeep) = self.upkeep() else { return work.await };
+        let tolerance = upkeep.tolerate_failed_save().await;
+        let done = work.await;
+        drop(tolerance);
+        let _retried_at_the_next_poll = upkeep.end_tolerance().await;
+        done
     }
 
     /// Enlarges the replication backlog while nodes are being restarted, and restores its size once they are done. Every node

@@ -79,9 +79,11 @@ pub enum Task {
     CheckOnlyCopy,
     /// Records the running server's configuration, and verifies that the next release starts with it.
     Examine,
+    /// Has a master that restarts in place save a snapshot, if that is needed to verify that the next release can hold its data.
+    ExamineContent,
     /// Makes the changes that can precede the stop, such as the installation of packages.
     Provide,
-    /// [`Self::Examine`] and [`Self::Provide`] in one. Only sidecars before 0.6 request this.
+    /// The three tasks above in one. Only sidecars before 0.6 request this.
     Prepare,
     Stop,
     SetAside,

@@ -20,6 +20,9 @@ use crate::cause::{DriverError, StepError};
 /// A server's effective settings, by name. Values may be secret or binary.
 pub type Settings = BTreeMap<String, Vec<u8>>;
 
+/// Held for as long as a save that Segue has requested may be running.
+pub type Tolerance = Box<dyn Send + Sync>;
+
 #[async_trait]
 pub trait Upkeep: Send + Sync {
     async fn settings(&self) -> Result<Settings, DriverError>;
@@ -46,6 +49,12 @@ pub trait Upkeep: Send + Sync {
 
     /// Undoes [`Upkeep::reserve_backlog`].
     async fn release_backlog(&self) -> Result<(), DriverError>;
+
+    /// Prepares the local server for a save that Segue is about to request, so that it keeps serving if that save fails.
+    async fn tolerate_failed_save(&self) -> Tolerance;
+
+    /// Undoes [`Upkeep::tolerate_failed_save`], unless a [`Tolerance`] is held or the server would refuse writes because of Segue.
+    async fn end_tolerance(&self) -> Result<(), DriverError>;
 
     /// Returns the replicas outside the deployment that replicate from a server or are trying to. `None` selects the local
     /// server.
@@ -82,10 +91,12 @@ pub trait Upkeep: Send + Sync {
     async fn temporary_snapshot(&self) -> Option<PathBuf>;
 
     /// Pauses the writes of a master that restarts in place, makes sure that its files have all of them, and only then awaits
-    /// `stop`. Writes stay paused until the server has exited, or `stop` has failed.
+    /// `stop`. Writes stay paused until the server has exited, or `stop` has failed. If this process dies, they stay paused for
+    /// the rest of `time_max`, because `stop` may still be running.
     async fn stop_only_copy(
         &self,
         restart: &Restart<'_>,
+        time_max: Duration,
         stop: BoxFuture<'_, Result<(), StepError>>,
     ) -> Result<(), StepError>;
 }

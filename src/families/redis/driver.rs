@@ -26,7 +26,7 @@ use segue_store::{
     switchover::{Fencing, Session, Verdict},
     upkeep::Upkeep,
 };
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLock};
 
 use super::{
     acl,
@@ -79,6 +79,8 @@ pub struct RedisDriver {
     pub(crate) tools: Tools,
     /// Held during a switchover, so that no other task restores the temporary settings while they are in use.
     switching: Mutex<()>,
+    /// Held for reading during each save that Segue has requested.
+    pub(crate) saves: Arc<RwLock<()>>,
 }
 
 impl RedisDriver {
@@ -101,6 +103,7 @@ impl RedisDriver {
                 saved_by_caller: Vec::new(),
             },
             switching: Mutex::default(),
+            saves: Arc::default(),
         }
     }
 

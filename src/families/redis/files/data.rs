@@ -14,10 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::path_of;
 
-/// Ends the message about a save that has failed.
-pub const FAILED_SAVE_ADVICE: &str =
-    ", and may refuse writes until a save succeeds: correct the cause in its log, and run BGSAVE";
-
 /// The subdirectory for data files that are set aside because the running release can't read them.
 const ASIDE: &str = "aside";
 

@@ -25,7 +25,6 @@ pub mod modules;
 mod refit;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
-pub(crate) use data::FAILED_SAVE_ADVICE;
 pub use data::{DataFiles, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};

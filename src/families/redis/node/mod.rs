@@ -117,9 +117,11 @@ pub async fn run(
         Task::ReadData => node.read_data(lock).await,
         Task::CheckOnlyCopy => node.check_only_copy().await,
         Task::Examine => node.examine().await,
+        Task::ExamineContent => node.examine_content().await,
         Task::Provide => node.provide().await,
         Task::Prepare => {
             node.examine().await?;
+            node.examine_content().await?;
             node.provide().await
         }
         Task::Stop => node.stop().await,
@@ -304,7 +306,7 @@ impl Node<'_> {
     /// Records the running server, and checks that the next build can take over its files. Changes nothing else.
     async fn examine(&self) -> Result<()> {
         let mut record = self.record().await?;
-        let mut running = self.observe().await?;
+        let running = self.observe().await?;
         if record.moving.is_some() {
             // A boot has started the server in the place that it is leaving.
             return Ok(());
@@ -313,10 +315,6 @@ impl Node<'_> {
         record.skips_save =
             self.has_only_copy(&record) && self.can_skip_save(&running, record.target(self.request))?;
         if self.has_only_copy(&record) && !record.skips_save {
-            let target = record.target(self.request);
-            if running.data().needs_snapshot(&builds::release_of(&running.info)?, &target.build.release()?) {
-                self.check_content(&mut running, target).await?;
-            }
             if self.request.accepts_losses {
                 // The original snapshot will be kept beside the converted one, and the server still has to save.
                 check_room(&running)?;
@@ -329,6 +327,20 @@ impl Node<'_> {
         (record.data, record.config_command) = (running.data(), running.config_command());
         record.servers[0].update(running.server.clone());
         self.save(&record)
+    }
+
+    /// Checks that the next release can hold the only copy of the data. The server has just been examined.
+    async fn examine_content(&self) -> Result<()> {
+        let record = self.record().await?;
+        if record.moving.is_some() || record.skips_save || !self.has_only_copy(&record) {
+            return Ok(());
+        }
+        let mut running = self.observe().await?;
+        let target = record.target(self.request);
+        if running.data().needs_snapshot(&builds::release_of(&running.info)?, &target.build.release()?) {
+            self.check_content(&mut running, target).await?;
+        }
+        Ok(())
     }
 
     /// Does what it can of the switch while the server, which has just been examined, is still running.

@@ -26,7 +26,7 @@ use crate::{
     assess,
     connection::{Connection, StoreError},
     effective::{is_ignored, set},
-    files::{DataFiles, FAILED_SAVE_ADVICE, link_or_copy, verify_snapshot, written_bytes},
+    files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
     survey,
 };
 
@@ -42,7 +42,7 @@ pub async fn save_snapshot(
     account: &Account,
     reporter: &Reporter,
 ) -> Result<()> {
-    // A save that fails would make the server refuse all writes.
+    // Without `CONFIG`, a save that fails would make the server refuse all writes.
     account.run(|| {
         tempfile::tempfile_in(dir).with_context(|| format!("no snapshot can be saved in {}", dir.display()))
     })?;
@@ -57,7 +57,7 @@ pub async fn save_snapshot(
         if has_begun && !is_busy {
             ensure!(
                 info.get("rdb_last_bgsave_status") == Some("ok"),
-                "the server could not save a snapshot{FAILED_SAVE_ADVICE}"
+                "the server could not save a snapshot: correct the cause in its log, and run BGSAVE"
             );
             ensure!(
                 Revision::of(&snapshot) != before,

@@ -1,21 +1,21 @@
 //! Keeps a server from acknowledging writes from its last save until its exit.
 //!
-//! The pause is renewed continuously, and expires by itself if Segue dies. From 6.2 on, only writes are paused, and the server saves
-//! in the background. An older server can only pause all clients, including Segue, so one transaction both saves and pauses, and
+//! The pause is renewed continuously, and expires by itself if Segue dies. From 6.2 on, only writes are paused. An older
+//! server can only pause all clients, including Segue, so one transaction both saves and pauses, and
 //! the next is always queued behind it. When a pause expires, the server runs every waiting command before it sends any reply, so
 //! that next transaction saves whatever has slipped in before it is acknowledged.
 
 use std::{pin::pin, sync::OnceLock, time::Duration};
 
 use futures_util::future::{Either, select};
-use redis::Pipeline;
+use redis::{Cmd, Pipeline};
 use segue_store::driver::ConnectOptions;
 use tokio::time::{Instant, sleep};
 
 use super::is_down;
 use crate::{
+    acl,
     connection::{Connection, StoreError},
-    files::FAILED_SAVE_ADVICE,
     info::Info,
     survey::{self, Missing},
 };
@@ -36,7 +36,7 @@ const EXIT_TIME_MAX: Duration = Duration::from_secs(60);
 pub enum Unproven {
     #[error("the server was not stopped, because it can't be made to save every write: {0}")]
     Refused(#[from] StoreError),
-    #[error("the server was not stopped, because it can't write its data files{FAILED_SAVE_ADVICE}")]
+    #[error("the server was not stopped, because it can't write its data files: correct the cause in its log")]
     Unsaved,
     #[error("somebody lifted the pause of writes, and the server was stopped before it had saved again")]
     Lifted,
@@ -48,8 +48,14 @@ pub struct Pause {
     /// Whether the server can pause only its writes.
     is_partial: bool,
     client: String,
-    /// The command that saves a snapshot, if one is needed.
-    save: Option<String>,
+    /// `None` if no snapshot is needed.
+    save: Option<Save>,
+}
+
+/// The names of the commands that save a snapshot.
+struct Save {
+    foreground: String,
+    background: String,
 }
 
 /// The state of a server's files during the pause.
@@ -64,7 +70,7 @@ impl Pause {
     /// `command` looks up the name that a command has on this server.
     pub(super) fn new(info: &Info, saves_snapshot: bool, command: impl Fn(&str) -> String) -> Self {
         let is_partial = info.can_pause_writes_only();
-        let save = saves_snapshot.then(|| command(if is_partial { "BGSAVE" } else { "SAVE" }));
+        let save = saves_snapshot.then(|| Save { foreground: command("SAVE"), background: command("BGSAVE") });
         Self { is_partial, client: command("CLIENT"), save }
     }
 
@@ -72,7 +78,9 @@ impl Pause {
     pub(super) async fn missing(&self, options: &ConnectOptions) -> Result<Vec<Missing>, StoreError> {
         let mut commands = vec![vec![&*self.client, "PAUSE", "no-time"]];
         commands.extend(self.is_partial.then(|| vec![&*self.client, "UNPAUSE"]));
-        commands.extend(self.save.as_deref().map(|save| vec![save]));
+        if let Some(Save { foreground, background }) = &self.save {
+            commands.push(vec![if self.is_partial { background } else { foreground }]);
+        }
         let commands: Vec<_> = commands.iter().map(Vec::as_slice).collect();
         if self.is_partial {
             survey::missing_to_run(options, &commands).await
@@ -86,7 +94,7 @@ impl Pause {
         let mut server = Connection::open(options).await?;
         let info = await_idle(&mut server).await?;
         let run_id = info.get("run_id").map(str::to_owned);
-        let mut paused = Paused { pause: self, options, server, run_id, files: Files::Behind };
+        let mut paused = Paused { pause: self, options, server, run_id, files: Files::Behind, lasts_until: Instant::now() };
         while paused.files != Files::Complete {
             if let Err(why) = paused.renew().await {
                 paused.lift().await;
@@ -115,9 +123,20 @@ pub struct Paused<'a> {
     server: Connection,
     run_id: Option<String>,
     files: Files,
+    /// The earliest time at which a pause of writes may expire.
+    lasts_until: Instant,
 }
 
 impl Paused<'_> {
+    /// Keeps writes paused for `time` even if this process dies, provided that the server can lift a pause.
+    pub async fn lasting(mut self, time: Duration) -> Self {
+        self.lasts_until = Instant::now().checked_add(time).unwrap_or(self.lasts_until);
+        if self.pause.is_partial {
+            let _renewed_during_the_stop = self.server.ask::<()>(&self.write_pause()).await;
+        }
+        self
+    }
+
     /// Awaits `stop`, and keeps the pause until the server has exited. The pause is lifted if `stop` fails or has no effect.
     pub async fn stop<E>(
         mut self,
@@ -170,9 +189,14 @@ impl Paused<'_> {
         if self.pause.is_partial { self.renew_write_pause().await } else { self.renew_full_pause().await }
     }
 
+    fn write_pause(&self) -> Cmd {
+        let time = self.lasts_until.saturating_duration_since(Instant::now()) + WRITE_PAUSE_TIME;
+        redis::cmd(&self.pause.client).arg("PAUSE").arg(millis(time)).arg("WRITE").take()
+    }
+
     async fn renew_write_pause(&mut self) -> Result<(), Unproven> {
         let mut renewal = redis::pipe();
-        renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(WRITE_PAUSE_TIME)).arg("WRITE").ignore();
+        renewal.add_command(self.write_pause()).ignore();
         let info = self.info_after(renewal).await?;
         if info.number("aof_buffer_length") > 0 {
             // The snapshot comes last, so that it is seen to be the newer file.
@@ -188,19 +212,18 @@ impl Paused<'_> {
         Ok(())
     }
 
-    async fn advance_snapshot(&mut self, save: &str, info: &Info) -> Result<(), Unproven> {
+    async fn advance_snapshot(&mut self, save: &Save, info: &Info) -> Result<(), Unproven> {
         let has_changes = info.number("rdb_changes_since_last_save") > 0;
         let is_saving = info.is_set("rdb_bgsave_in_progress");
         self.files = match self.files {
             Files::Behind if is_saving || info.is_saving() => Files::Behind,
-            Files::Behind => {
-                // A save point may have been reached just now.
-                match self.server.ask::<()>(&redis::cmd(save)).await {
-                    Ok(()) => Files::Saving,
-                    Err(error) if error.is_busy_saving() => Files::Behind,
-                    Err(error) => return Err(error.into()),
-                }
-            }
+            Files::Behind => match self.save(save).await.map_err(StoreError::first_reply) {
+                Ok(()) => Files::Saving,
+                // A save point has been reached just now.
+                Err(error) if error.is_busy_saving() => Files::Behind,
+                Err(StoreError::Redis(error)) if error.code() == Some("ERR") => return Err(Unproven::Unsaved),
+                Err(error) => return Err(error.into()),
+            },
             Files::Saving if is_saving => Files::Saving,
             Files::Saving if info.get("rdb_last_bgsave_status") != Some("ok") => {
                 self.files = Files::Behind;
@@ -212,12 +235,25 @@ impl Paused<'_> {
         Ok(())
     }
 
+    /// Saves in the foreground if that is allowed, because a failure then has no effect on later writes.
+    async fn save(&mut self, Save { foreground, background }: &Save) -> Result<(), StoreError> {
+        let mut commands = redis::pipe();
+        // The save may outlast the pause.
+        commands.cmd(foreground).ignore().add_command(self.write_pause()).ignore();
+        match self.server.ask_all_within(&commands, Duration::MAX).await.map_err(StoreError::first_reply) {
+            Err(StoreError::Redis(error)) if error.code() == Some("NOPERM") || acl::is_unknown(&error) => {
+                self.server.ask(&redis::cmd(background)).await
+            }
+            saved => saved,
+        }
+    }
+
     /// Returns only when the previous pause has expired, if there is one.
     async fn renew_full_pause(&mut self) -> Result<(), Unproven> {
         let mut renewal = redis::pipe();
         renewal.atomic();
         if let Some(save) = &self.pause.save {
-            renewal.cmd(save).ignore();
+            renewal.cmd(&save.foreground).ignore();
         }
         renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(FULL_PAUSE_TIME)).ignore();
         let info = self.info_after(renewal).await?;

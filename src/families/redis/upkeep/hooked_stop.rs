@@ -1,6 +1,6 @@
 //! Lets a hook stop a server that has the only copy of its data.
 
-use std::fmt::Display;
+use std::{fmt::Display, time::Duration};
 
 use segue_api::cause_code::CauseCode;
 use segue_store::{cause::StepError, driver::ConnectOptions, upkeep::Restart};
@@ -24,12 +24,13 @@ pub async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Opt
 pub async fn run(
     options: &ConnectOptions,
     restart: &Restart<'_>,
+    time_max: Duration,
     hook: impl Future<Output = Result<(), StepError>>,
 ) -> Result<(), StepError> {
     let refusal = match plan(options, restart).await {
         Ok(None) => return hook.await,
         Ok(Some(pause)) => match pause.begin(options).await {
-            Ok(paused) => return paused.stop(hook).await.map_err(failure)?,
+            Ok(paused) => return paused.lasting(time_max).await.stop(hook).await.map_err(failure)?,
             Err(why) => failure(why),
         },
         Err(why) => failure(why),

@@ -1,6 +1,7 @@
 //! Maintenance that the sidecar performs on its server before and after a restart, regardless of whether hooks or
 //! `[upgrade.host]` do the restart.
 
+mod failed_saves;
 mod hooked_stop;
 mod outside_replicas;
 mod readiness;
@@ -23,7 +24,7 @@ use segue_store::{
     control::StartRole,
     driver::{ConnectOptions, DriverError},
     switchover::parking_address,
-    upkeep::{Activity, Readiness, Restart, Restored, Roles, Settings, Upkeep, Work},
+    upkeep::{Activity, Readiness, Restart, Restored, Roles, Settings, Tolerance, Upkeep, Work},
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,7 @@ use crate::{
     pool, role_file,
     switchover::disconnect_from,
 };
+use failed_saves::STOPS_WRITES;
 pub use outside_replicas::FullSyncs;
 
 const FILE: &str = "upkeep.json";
@@ -61,6 +63,9 @@ struct Unsaved {
     backlog_bytes: Option<u64>,
     /// Whether `masteruser` and `masterauth` were copied from another node.
     has_login: bool,
+    /// Whether `stop-writes-on-bgsave-error` has been turned off.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    tolerates_failed_save: bool,
 }
 
 impl RedisDriver {
@@ -69,7 +74,7 @@ impl RedisDriver {
     }
 
     fn unsaved(&self) -> Unsaved {
-        atomic_file::read_json_or_log(&self.unsaved_file(), "check repl-backlog-size on the server")
+        atomic_file::read_json_or_log(&self.unsaved_file(), "check repl-backlog-size and stop-writes-on-bgsave-error on the server")
             .unwrap_or_default()
     }
 
@@ -125,8 +130,9 @@ impl Upkeep for RedisDriver {
             read_settings(&mut own, &config).await
         };
         let mut settings = self.on_own(read).await?.0;
-        settings
-            .extend(self.unsaved().backlog_bytes.map(|bytes| (BACKLOG.to_owned(), bytes.to_string().into())));
+        let Unsaved { backlog_bytes, tolerates_failed_save, .. } = self.unsaved();
+        settings.extend(backlog_bytes.map(|bytes| (BACKLOG.to_owned(), bytes.to_string().into())));
+        settings.extend(tolerates_failed_save.then(|| (STOPS_WRITES.to_owned(), "yes".into())));
         Ok(settings)
     }
 
@@ -228,6 +234,14 @@ impl Upkeep for RedisDriver {
         self.change_unsaved(|unsaved| unsaved.backlog_bytes = None)
     }
 
+    async fn tolerate_failed_save(&self) -> Tolerance {
+        failed_saves::tolerate(self).await
+    }
+
+    async fn end_tolerance(&self) -> Result<(), DriverError> {
+        failed_saves::end(self).await
+    }
+
     async fn outside_replicas(&self, server: Option<&StoreAddress>) -> Vec<SocketAddr> {
         outside_replicas::find(self, server).await.unwrap_or_default()
     }
@@ -294,14 +308,15 @@ impl Upkeep for RedisDriver {
     async fn stop_only_copy(
         &self,
         restart: &Restart<'_>,
+        time_max: Duration,
         stop: BoxFuture<'_, Result<(), StepError>>,
     ) -> Result<(), StepError> {
-        hooked_stop::run(&self.directory.own_options().await?, restart, stop).await
+        hooked_stop::run(&self.directory.own_options().await?, restart, time_max, stop).await
     }
 }
 
-/// Updates config files to match the running server's role. Also restores the original `repl-backlog-size`, because Sentinel may
-/// have saved the larger value that is used during an upgrade, and saves a raised `maxmemory`.
+/// Updates config files to match the running server's role. Also restores the settings that an upgrade changes
+/// temporarily, because Sentinel may have saved those, and saves a raised `maxmemory`.
 /// With `has_login`, `masteruser` and `masterauth` are written too.
 pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has_login: bool) {
     let master = info.follows().filter(|_| !info.is_master());
@@ -312,6 +327,11 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
         && files.value(BACKLOG).is_some_and(|saved| bytes_of(&saved) != bytes_of(size))
     {
         files.set_value(BACKLOG, size);
+    }
+    if settings.get(STOPS_WRITES).is_some_and(|value| value == b"yes")
+        && files.value(STOPS_WRITES).is_some_and(|saved| saved == b"no")
+    {
+        files.set_value(STOPS_WRITES, b"yes");
     }
     // The old release may fit only since the operator has raised the limit, and would evict after its next restart.
     let saved_limit = files.value("maxmemory").and_then(|saved| bytes_of(&saved)).filter(|saved| *saved > 0);
