@@ -1,7 +1,10 @@
 //! Records the server's version, config files, settings and users before its node is upgraded. The record contains passwords, and
 //! is deleted when the upgrade finishes.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use futures_util::future::OptionFuture;
 use segue_base::atomic_file;
@@ -10,10 +13,12 @@ use segue_store::{
     driver::StoreStatus,
     upkeep::{Restored, Settings},
 };
+use segue_upgrade::transaction::Transaction;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Agent,
+    room::is_rolling_back,
     steps::{StepContext, StepRun},
 };
 
@@ -34,6 +39,14 @@ pub struct OldStore {
     /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     settings: Settings,
+    /// Identifies the rollback that has begun to stop this server in place, after checking its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stopped_in: Option<u64>,
+}
+
+/// Returns a number that distinguishes a transaction's rollback from one that was withdrawn.
+fn rollback_id(transaction: &Transaction) -> Option<u64> {
+    if is_rolling_back(transaction) { Some(transaction.options()?.turned_after) } else { None }
 }
 
 impl OldStore {
@@ -42,6 +55,15 @@ impl OldStore {
         let advice = "it is not known what the server had before the upgrade: compare the rights of its users yourself";
         let read = atomic_file::read_json_or_log(&state_dir.join(FILE), advice);
         read.filter(|old: &Self| old.transaction == transaction)
+    }
+
+    /// Returns whether it is this transaction's rollback that has stopped the server, and not a crash.
+    pub(super) fn is_stopped_in(&self, transaction: &Transaction) -> bool {
+        self.stopped_in.is_some() && self.stopped_in == rollback_id(transaction)
+    }
+
+    fn write(&self, state_dir: &Path) -> io::Result<()> {
+        atomic_file::write_json(state_dir, &state_dir.join(FILE), self)
     }
 
     /// Deletes the record for `transaction`. A record from a later transaction is left alone.
@@ -71,7 +93,7 @@ impl Agent {
         let transaction = context.transaction.id;
         let version = Some(own.version.clone());
         self.record_settings(
-            OldStore { transaction, files, rights, version, settings: Settings::new() },
+            OldStore { transaction, files, rights, version, ..OldStore::default() },
             run,
         )
         .await;
@@ -83,9 +105,19 @@ impl Agent {
             Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
         }
-        let dir = self.config().state.dir.clone();
-        if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &old) {
+        if let Err(error) = old.write(&self.config().state.dir) {
             run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));
+        }
+    }
+
+    /// Records for a later process of this sidecar whether a rollback is stopping the server in place.
+    pub(super) fn record_stop(&self, context: &StepContext, is_stopping: bool) {
+        let Some(old) = self.old_store(context) else { return };
+        let stopped_in = if is_stopping && self.keeps_role(context) { rollback_id(&context.transaction) } else { None };
+        if stopped_in != old.stopped_in
+            && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.config().state.dir)
+        {
+            tracing::warn!(%error, file = FILE, "cannot record the stop: if this sidecar restarts now, it takes that for a crash");
         }
     }
 

@@ -14,7 +14,7 @@ use segue_store::{
     control::DataPlan,
     upkeep::{Adapter, Restart, Upkeep},
 };
-use segue_upgrade::{steps::Generation, transaction::Transaction};
+use segue_upgrade::{added::AddedEntry, format, steps::Generation, transaction::Transaction};
 
 use super::{
     Agent,
@@ -88,7 +88,8 @@ impl Agent {
         let is_at_risk = restart.adapter == Adapter::OtherHook
             && self.has_served(transaction)
             && self.data_plan(context, generation) == DataPlan::SetAside;
-        if is_at_risk && !restart.is_waived {
+        let is_own_stop = self.old_store(context).is_some_and(|old| old.is_stopped_in(transaction));
+        if is_at_risk && !is_own_stop && !restart.is_waived {
             let why = "the server is down, so Segue can't tell whether the hook set_aside would keep its data: start it again";
             return Err(Cause::Coded(CauseCode::ONLY_COPY, with_waiver(why)));
         }
@@ -121,15 +122,40 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let hook = &context.upgrade.hooks.stop;
-        let Some((upkeep, restart)) = self.paused_stop(context) else {
-            return self.run_once(hook, context, run).await;
-        };
+        let paused = self.paused_stop(context);
         let time_max = self.hook_limit(context, run.action)();
         let stop = async {
-            self.touch(run).await?;
+            let hook = &context.upgrade.hooks.stop;
+            if paused.is_some() {
+                self.touch(run).await?;
+            }
+            run.is_undoable = hook.is_built_in();
+            self.record_stop(context, true);
             self.run_once(hook, context, run).await
         };
+        let Some((upkeep, restart)) = paused else { return stop.await };
         self.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await
+    }
+
+    /// Undoes the preparations for a stop that has failed, if the server has survived it. The recovery would otherwise restart that
+    /// server, which is an outage here.
+    pub(super) async fn withdraw_stop(&self, context: &StepContext, run: &mut StepRun<'_>) {
+        if !self.keeps_role(context) {
+            return;
+        }
+        let Ok(own) = context.driver.status().await else { return };
+        self.record_stop(context, false);
+        if !run.is_undoable || own.run_id.is_none() || own.run_id != run.stopped_run {
+            return;
+        }
+        let generation = self.target_generation(&context.transaction);
+        if let Err(why) = self.run_task(Task::Withdraw, generation, context, run).await {
+            run.output.push(format!("the preparations for the stop can't be undone: {why}"));
+        } else if self.state().format >= format::REFUSALS
+            && self.check_release(context, &own, Generation::Old).is_ok()
+            && let Ok(entry) = (AddedEntry::Untouch { stop: run.action.id }).wrap(self.now())
+        {
+            let _logged = self.propose(entry).await;
+        }
     }
 }

@@ -59,6 +59,8 @@ pub struct StepRun<'a> {
     pub stop_tried_at: Option<Instant>,
     /// True once the node has been examined and prepared for its stop.
     pub stop_prepared: bool,
+    /// True from the stop's first change until an operator's hook runs, whose effects Segue can't undo.
+    pub is_undoable: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
     pub stopped_run: Option<String>,
     /// Set once the restarted server's settings have been restored.
@@ -83,6 +85,7 @@ impl<'a> StepRun<'a> {
             hook_done: false,
             stop_tried_at: None,
             stop_prepared: false,
+            is_undoable: false,
             stopped_run: None,
             has_settings: false,
             is_settled: false,

@@ -32,6 +32,14 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
+        let stopped = self.try_stop(context, run).await;
+        if matches!(stopped, Err(StepError::Failed(_))) {
+            self.withdraw_stop(context, run).await;
+        }
+        stopped
+    }
+
+    async fn try_stop(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let first_tried_at = *run.stop_tried_at.get_or_insert(self.clock.now());
         self.yield_leadership().await;
         if !run.hook_done {
@@ -71,7 +79,8 @@ impl Agent {
     }
 
     /// Records in the agreed state that this node is about to be changed. Until then, a failure leaves nothing to undo.
-    pub(super) async fn touch(&self, run: &StepRun<'_>) -> Result<(), StepError> {
+    pub(super) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        run.is_undoable = true;
         let state = self.state();
         let node = state.running().and_then(|running| running.nodes.get(&self.node));
         if node.is_some_and(|node| node.touched) {
@@ -112,9 +121,9 @@ impl Agent {
             // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
             self.consult_guard(context, run).await?;
             self.check_only_copy(context).await.map_err(StepError::Failed)?;
+            run.stopped_run.clone_from(&own.run_id);
             self.prepare_stop(context, &own, run).await?;
             run.stop_prepared = true;
-            run.stopped_run = own.run_id;
         }
         self.check_shards(context, run.step).await?;
         if self.has_gained_slots(context) {

@@ -85,6 +85,8 @@ pub enum Task {
     Provide,
     /// The three tasks above in one. Only sidecars before 0.6 request this.
     Prepare,
+    /// Undoes [`Self::Provide`] after a stop that was refused.
+    Withdraw,
     Stop,
     SetAside,
     Install,

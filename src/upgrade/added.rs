@@ -52,6 +52,8 @@ pub enum AddedEntry {
     Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
     /// Announces that a pending stop has passed its checks, and is about to change the node. Requires format level 12.
     Touch { stop: ActionId },
+    /// Reports that a pending stop has undone its changes, and has left the server running. Requires format level 12.
+    Untouch { stop: ActionId },
 }
 
 impl AddedEntry {
@@ -100,6 +102,7 @@ impl AddedEntry {
             Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Touch { stop } => state.change(at, |running| running.touch(stop, at)),
+            Self::Untouch { stop } => state.change(at, |running| running.untouch(stop)),
             Self::Obstructed { id, outcome, output, code } => {
                 state.end_action(id, outcome, Some(code), output, at)
             }

@@ -370,6 +370,27 @@ fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
 }
 
 #[test]
+fn a_stop_that_has_undone_its_changes_needs_no_recovery_unless_it_is_part_of_one() {
+    let untouch = |cluster: &mut Cluster, stop| {
+        cluster.state.apply(AddedEntry::Untouch { stop }.wrap(cluster.now).unwrap());
+    };
+    for is_recovering in [false, true] {
+        let mut cluster = Cluster::running(&[OLD; 3]);
+        cluster.start(NEW, UpgradeStrategy { attempts_max: 1, ..UpgradeStrategy::default() }).unwrap();
+        let mut stop = cluster.run_until_stop();
+        cluster.touch(stop);
+        if is_recovering {
+            cluster.fail(stop);
+            stop = cluster.run_until_stop();
+        }
+        untouch(&mut cluster, stop);
+        cluster.fail(stop);
+        assert_eq!(cluster.transaction().unfinished().count(), 0);
+        assert_eq!(cluster.command(Command::Abort) == EntryResponse::Done, !is_recovering);
+    }
+}
+
+#[test]
 fn a_rollback_skips_a_node_that_has_not_begun_its_stop_and_keeps_it_from_beginning() {
     for is_refused in [false, true] {
         let mut cluster = Cluster::running(&[OLD; 3]);

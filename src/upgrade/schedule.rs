@@ -158,6 +158,19 @@ impl Transaction {
         EntryResponse::Done
     }
 
+    /// Undoes [`Self::touch`]. A node that is returning to the old release stays changed, because an earlier step has changed it.
+    pub(super) fn untouch(&mut self, stop: ActionId) -> EntryResponse {
+        let action = self.unfinished().find(|action| action.id == stop && action.step == Step::Stop);
+        let Some(name) = action.map(|action| action.node.clone()) else { return EntryResponse::Stale };
+        let original = self.original(&name);
+        if let Some(node) = self.nodes.get_mut(&name)
+            && node.progress.is_some_and(|progress| progress.to == Generation::New)
+        {
+            node.touched = node.generation != original;
+        }
+        EntryResponse::Done
+    }
+
     /// Returns whether `action` is a stop step whose preceding health gate must be repeated, because another node has become
     /// unreachable since the gate passed. Always false in a rollback, which has no gates, and in a sharded cluster, where the
     /// stop step rechecks the cluster itself.

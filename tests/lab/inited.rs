@@ -123,11 +123,8 @@ impl Site {
                 config,
                 fs::read_to_string(config)?.replace("[upgrade]\n", &format!("[upgrade]\n{keys}\n")),
             )?;
-            let log = fs::File::create(self.nodes[at].dir.join("sidecar.log"))?;
-            self.sidecars.push(ChildProcess::spawn(
-                Command::new(&self.segue).args(["run", "--config", config]).stderr(log),
-            )?);
             config.clone_into(&mut self.nodes[at].config);
+            self.start_sidecar(at)?;
         }
         let answering = format!("{0} of {0} sidecars answer", self.nodes.len());
         let ready = wait_for(SETTLE_TIME_MAX, || {
@@ -145,6 +142,14 @@ impl Site {
         }
         self.await_links()?;
         self.await_sync()
+    }
+
+    pub fn start_sidecar(&mut self, node: usize) -> Result<()> {
+        let Node { dir, config, .. } = &self.nodes[node];
+        let log = fs::File::options().append(true).create(true).open(dir.join("sidecar.log"))?;
+        let mut command = Command::new(&self.segue);
+        self.sidecars.push(ChildProcess::spawn(command.args(["run", "--config", config]).stderr(log))?);
+        Ok(())
     }
 
     /// Waits until the sidecars agree that all servers are in sync.

@@ -1,6 +1,8 @@
 //! Takes a server that has the only copy of its data up and back under writes. Either no acknowledged write is lost, or the
 //! stop is refused with the server untouched.
 
+use std::path::PathBuf;
+
 use segue_lab::{acked_writes::Writers, workspace};
 
 use super::*;
@@ -24,6 +26,8 @@ enum Stop {
     Killing,
     /// A hook that takes longer than one pause of an old server before it kills.
     SlowlyKilling,
+    /// A hook that kills its sidecar, and then takes longer than one pause before it kills the server.
+    Orphaned,
     /// A hook that fails without stopping the server.
     Failing,
 }
@@ -56,6 +60,7 @@ impl Case {
             Stop::Patient => Some("kill $pid; while grep -qs . /proc/$pid/cmdline; do sleep 0.02; done"),
             Stop::Killing => Some("kill -9 $pid; true"),
             Stop::SlowlyKilling => Some("sleep 12; kill -9 $pid; true"),
+            Stop::Orphaned => Some("kill -9 $PPID; sleep 33; kill -9 $pid"),
             Stop::Failing => Some("false"),
         };
         let dir = &site.nodes[0].dir;
@@ -196,27 +201,38 @@ fn a_stop_that_is_refused_after_the_preflight_changes_nothing() -> Result<()> {
     assert_nothing_lost(writers, server)
 }
 
+fn await_rest(site: &Site) -> Result<()> {
+    let has_given_up = || Ok(site.status()?["transaction"]["pending"][0].is_null().then_some(()));
+    wait_for(SYNC_TIME_MAX, has_given_up)?.context("the recovery doesn't finish")
+}
+
+/// Makes every save of a server fail, because no snapshot can be renamed to a directory.
+fn obstruct_saves(server: &Node) -> Result<PathBuf> {
+    let snapshot = server.dir.join("dump.rdb");
+    let _absent = fs::remove_file(&snapshot);
+    fs::create_dir(&snapshot)?;
+    Ok(snapshot)
+}
+
 #[test]
-fn a_server_whose_last_save_fails_keeps_running_also_when_it_is_taken_back() -> Result<()> {
-    for stop in [Stop::BuiltIn, Stop::Killing] {
-        let site = Case::new("redis-7.0", NO_PERSISTENCE, &[], stop).start(&[])?;
+fn a_server_whose_last_save_fails_keeps_serving_and_counts_as_unchanged() -> Result<()> {
+    for (stop, disabled) in [(Stop::BuiltIn, &[][..]), (Stop::Killing, &["CONFIG"]), (Stop::Killing, &["SAVE"])] {
+        let site = Case::new("redis-7.0", SAVE_POINTS, disabled, stop).start(&[])?;
         let server = &site.nodes[0];
         let (before, writers) = (run_id(server)?, write_to(server)?);
         assert_fails_with(
             site.upgrade("start --to redis-8.0 --hold-before-master"),
             &["the master is next"],
         )?;
-        // No snapshot can be renamed to this.
-        let obstacle = server.dir.join("dump.rdb");
-        fs::create_dir(&obstacle)?;
+        let obstacle = obstruct_saves(server)?;
         assert_fails_with(site.upgrade("resume"), &["stop"])?;
-        let has_given_up = || Ok(site.status()?["transaction"]["pending"][0].is_null().then_some(()));
-        wait_for(SYNC_TIME_MAX, has_given_up)?.context("the recovery doesn't finish")?;
-        assert_eq!(run_id(server)?, before, "{stop:?}");
-        await_writes(&writers)?;
+        await_rest(&site)?;
+        await_writes(&writers).with_context(|| format!("{stop:?} without {disabled:?}"))?;
+        site.segue(0, "upgrade abort")?;
+        assert_eq!(run_id(server)?, before, "{stop:?} without {disabled:?}");
 
         fs::remove_dir(&obstacle)?;
-        site.upgrade("resume")?;
+        site.upgrade("start --to redis-8.0")?;
         assert_all_run(&site, NEW)?;
         assert_nothing_lost(writers, server)?;
     }
@@ -224,12 +240,70 @@ fn a_server_whose_last_save_fails_keeps_running_also_when_it_is_taken_back() -> 
 }
 
 #[test]
+fn a_stop_of_writes_is_suspended_from_a_failed_snapshot_until_the_next_save() -> Result<()> {
+    const STOPS_WRITES: &str = "stop-writes-on-bgsave-error";
+    for count in [1, 3] {
+        let mut site = site(&["redis-7.0", NEW], count, SAVE_POINTS)?;
+        site.replicate()?;
+        site.start("redis-7.0", &[])?;
+        site.init(&[], "")?;
+        let writers = write_to(&site.nodes[0])?;
+        let obstacles = site.nodes.iter().map(obstruct_saves).collect::<Result<Vec<_>>>()?;
+        assert_fails_with(site.upgrade("start --to redis-8.0"), &["could not save a snapshot"])?;
+        await_writes(&writers)?;
+
+        for (server, obstacle) in site.nodes.iter().zip(obstacles) {
+            fs::remove_dir(obstacle)?;
+            server.ask::<()>("SAVE")?;
+        }
+        let is_protected = || Ok(assert_settings(&site, &[(STOPS_WRITES, "yes")]).ok());
+        wait_for(SYNC_TIME_MAX, is_protected)?.context("the setting is not restored")?;
+        assert_nothing_lost(writers, &site.nodes[0])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_pause_outlasts_a_sidecar_that_dies_during_the_hook() -> Result<()> {
+    let mut site = Case::new("redis-7.0", SAVE_POINTS, &[], Stop::Orphaned).start(&[])?;
+    let writers = write_to(&site.nodes[0])?;
+    site.segue(0, "upgrade start --to redis-8.0")?;
+    wait_for(SYNC_TIME_MAX * 2, || Ok(site.nodes[0].connect().err()))?.context("the hook doesn't finish")?;
+    site.sidecars.clear();
+    site.start("redis-7.0", &[])?;
+    await_writes(&writers)?;
+    assert_nothing_lost(writers, &site.nodes[0])
+}
+
+#[test]
+fn a_rollback_continues_if_its_sidecar_restarts_right_after_the_stop() -> Result<()> {
+    // The server's exit takes the sidecar along, once the file `crash` exists.
+    let script = "pid=$(cat $0/pid) && kill -9 $pid; if rm $0/crash; then kill -9 $PPID; fi";
+    let mut site = site(&["redis-7.0", NEW], 1, SAVE_POINTS)?;
+    site.start("redis-7.0", &[])?;
+    let dir = site.nodes[0].dir.clone();
+    let stop = format!(r#"stop=["sh","-c","{script}",{dir:?}]"#);
+    let segue = env!("CARGO_BIN_EXE_segue");
+    let set_aside = format!(r#"set_aside=[{segue:?},"hook","set-aside","convert","{{release}}",{dir:?}]"#);
+    site.init(&["--hook", &stop, "--hook", &set_aside], "restart_master_within = \"60s\"")?;
+    site.upgrade("start --to redis-8.0")?;
+    let writers = write_to(&site.nodes[0])?;
+    fs::write(dir.join("crash"), "")?;
+    site.segue(0, "upgrade rollback")?;
+    wait_for(SYNC_TIME_MAX, || site.sidecars[0].exited())?.context("the hook doesn't run")?;
+
+    site.start_sidecar(0)?;
+    await_writes(&writers)?;
+    assert_all_run(&site, "redis-7.0")?;
+    assert_nothing_lost(writers, &site.nodes[0])
+}
+
+#[test]
 fn writes_resume_when_the_hook_fails() -> Result<()> {
     let site = Case::new("redis-7.0", SAVE_POINTS, &[], Stop::Failing).start(&[])?;
     let server = &site.nodes[0];
     assert_fails_with(site.upgrade("start --to redis-8.0"), &["stop"])?;
-    let has_given_up = || Ok(site.status()?["transaction"]["pending"][0].is_null().then_some(()));
-    wait_for(SYNC_TIME_MAX, has_given_up)?.context("the recovery doesn't finish")?;
+    await_rest(&site)?;
     let statistics: String = server.ask("INFO commandstats")?;
     ensure!(statistics.contains("cmdstat_client|unpause:calls="), "{statistics}");
     server.ask("SET key 1")

@@ -124,6 +124,7 @@ pub async fn run(
             node.examine_content().await?;
             node.provide().await
         }
+        Task::Withdraw => node.withdraw().await,
         Task::Stop => node.stop().await,
         Task::SetAside => node.set_aside().await,
         Task::Install => node.install().await,
@@ -356,6 +357,15 @@ impl Node<'_> {
             self.installer().note_dependents(&mut record, 0)?;
         }
         record.is_prepared = true;
+        self.save(&record)
+    }
+
+    /// Undoes [`Self::provide`] for a server that has not been stopped.
+    async fn withdraw(&self) -> Result<()> {
+        let Some(mut record) = self.stored_record()? else { return Ok(()) };
+        self.settle_packages(&mut record, &self.observe().await?)?;
+        record.dependents.clear();
+        record.is_prepared = false;
         self.save(&record)
     }
 
