@@ -5,7 +5,12 @@ use std::time::Duration;
 use hyper::StatusCode;
 use segue_agent::control::UpgradeControl;
 use segue_upgrade::{
-    added::AddedEntry, consent::Terms, format, plan::Command, state::Entry, transaction::Transaction,
+    added::AddedEntry,
+    consent::{Terms, Verdict},
+    format,
+    plan::Command,
+    state::Entry,
+    transaction::Transaction,
 };
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +67,9 @@ pub(super) async fn begin(
         // Without a result, the earlier evidence decides.
         timeout(ASSESSMENT_WAIT_MAX, await_assessment(control)).await.unwrap_or(Ok(()))?;
     }
-    add(control, AddedEntry::RollBack { who, terms }).await
+    let state = control.state();
+    let verdict = if state.format >= format::VERDICTS { state.running().map(Verdict::of) } else { None };
+    add(control, AddedEntry::RollBack { who, terms, verdict }).await
 }
 
 async fn await_assessment(control: &dyn UpgradeControl) -> Result<(), ApiError> {

@@ -14,7 +14,7 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    consent::Terms,
+    consent::{Terms, Verdict},
     journal::{Line, Measurement},
     state::{Entry, EntryResponse, State},
     steps::{ActionId, Outcome, Timestamp},
@@ -44,8 +44,13 @@ pub enum AddedEntry {
     Inquire { precedes_rollback: bool },
     /// Replaces a node's evidence on a rollback, possibly in answer to the inquiry with that number. Requires format level 11.
     Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
-    /// Like the command, but subject to the assessment. Requires format level 11.
-    RollBack { who: String, terms: Terms },
+    /// Like the command, but subject to the assessment. Requires format level 11, and from level 12 on carries the verdict.
+    RollBack {
+        who: String,
+        terms: Terms,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        verdict: Option<Verdict>,
+    },
     /// Adds routes of a node that are to be probed. Requires format level 11.
     Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
     /// Replaces what is known about one of them. Requires format level 11.
@@ -94,7 +99,7 @@ impl AddedEntry {
             Self::Evidence { node, answers, evidence, .. } => {
                 state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
             }
-            Self::RollBack { who, terms } => state.roll_back(&who, &terms, at),
+            Self::RollBack { who, terms, verdict } => state.roll_back(&who, &terms, verdict, at),
             Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),
             Self::Probed { transaction, node, way, probed } => {
                 state.note_probe(transaction, &node, &way, probed)

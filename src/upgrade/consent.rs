@@ -1,7 +1,7 @@
 //! Begins a rollback only if the operator accepts the harm that its assessment shows, and withdraws one that has changed nothing.
 
 use segue_api::{
-    assessment::{Answer, Assessment, Finding, Topic},
+    assessment::{Answer, Finding, Topic},
     cause_code::CauseCode,
     facts::Consent,
 };
@@ -23,6 +23,26 @@ pub struct Terms {
     pub force: bool,
 }
 
+/// What the assessment of a rollback amounts to. The sidecar that proposes the rollback reaches it, so that the others needn't
+/// have the same thresholds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// Whether the old release is known to hold all data.
+    is_lossless: bool,
+    concerns: Vec<Finding>,
+}
+
+impl Verdict {
+    #[must_use]
+    pub fn of(transaction: &Transaction) -> Self {
+        let Some(assessment) = transaction.assess_rollback() else { return Self::default() };
+        Self {
+            is_lossless: assessment.answer_on(Topic::Content) == Answer::Yes,
+            concerns: assessment.concerns().cloned().collect(),
+        }
+    }
+}
+
 /// The state to which a rollback can still be withdrawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Turn {
@@ -32,16 +52,18 @@ pub(super) struct Turn {
 
 impl Transaction {
     /// Begins a rollback, or widens the terms of a running one. A refusal changes nothing.
-    pub(super) fn roll_back_on(&mut self, terms: &Terms, now: Timestamp) -> Result<(), String> {
-        let assessment = self.assess_rollback();
-        if let Some(refusal) = assessment.as_ref().and_then(|assessment| self.refusal(assessment, terms)) {
+    pub(super) fn roll_back_on(
+        &mut self,
+        terms: &Terms,
+        verdict: Verdict,
+        now: Timestamp,
+    ) -> Result<(), String> {
+        if let Some(refusal) = self.refusal(&verdict, terms) {
             return Err(refusal);
         }
         let is_repeated = matches!(self.phase, Phase::RollingBack { .. });
         // The links' counters include content that has been deleted since.
-        let is_lossless =
-            assessment.as_ref().is_some_and(|found| found.answer_on(Topic::Content) == Answer::Yes)
-                && self.topology.forward_losses().next().is_none();
+        let is_lossless = verdict.is_lossless && self.topology.forward_losses().next().is_none();
         let accepts_losses = terms.accept_losses || self.accepts_losses();
         let turn = self.is_at_rest().then(|| Turn { phase: self.phase.clone(), paused: self.paused.clone() });
         let accept_losses = accepts_losses || is_lossless || is_repeated;
@@ -56,7 +78,7 @@ impl Transaction {
             facts.waived.extend(terms.waive.iter().cloned());
             let consent = facts.consent.get_or_insert_with(Consent::default);
             consent.accepts_losses = accepts_losses;
-            consent.concerns.extend(assessment.iter().flat_map(Assessment::concerns).cloned());
+            consent.concerns.extend(verdict.concerns);
         }
         let is_stuck = self.paused.as_ref().is_some_and(|pause| pause.cause != PauseCause::Operator);
         if is_repeated && is_stuck && *terms != Terms::default() {
@@ -65,7 +87,7 @@ impl Transaction {
         Ok(())
     }
 
-    fn refusal(&self, assessment: &Assessment, terms: &Terms) -> Option<String> {
+    fn refusal(&self, verdict: &Verdict, terms: &Terms) -> Option<String> {
         let memory = CauseCode::ROLLBACK_MEMORY;
         let overrides = [
             (Topic::Content, terms.accept_losses, "--accept-losses".to_owned()),
@@ -80,8 +102,7 @@ impl Transaction {
         let mut flags = Vec::new();
         for (topic, is_overridden, flag) in overrides {
             let is_harm = |finding: &&Finding| finding.topic == topic && finding.answer == Answer::No;
-            if !is_overridden
-                && let Some(Finding { node, text, .. }) = assessment.findings.iter().find(is_harm)
+            if !is_overridden && let Some(Finding { node, text, .. }) = verdict.concerns.iter().find(is_harm)
             {
                 reasons.push(format!("on {}, {text}", node.as_deref().unwrap_or_default()));
                 flags.push(flag);
@@ -145,4 +166,4 @@ impl Transaction {
 
 #[cfg(test)]
 #[path = "consent_tests.rs"]
-mod tests;
+pub(crate) mod tests;

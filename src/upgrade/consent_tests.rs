@@ -9,10 +9,10 @@ use crate::{
 };
 
 const NOW: Timestamp = Timestamp(0);
-const MIB: u64 = 1 << 20;
+pub const MIB: u64 = 1 << 20;
 
 /// Returns the evidence of a server that uses 50 of 100 MiB.
-fn evidence(need_mib: u64, lost_keys: Option<u64>) -> Evidence {
+pub fn evidence(need_mib: u64, lost_keys: Option<u64>) -> Evidence {
     let usage = Usage { data_bytes: 50 * MIB, limit_bytes: Some(100 * MIB), ..Usage::default() };
     let content = lost_keys.map(|keys| {
         let kind =
@@ -38,6 +38,10 @@ fn upgraded() -> Transaction {
     upgrade
 }
 
+fn roll_back(upgrade: &mut Transaction, terms: &Terms) -> Result<(), String> {
+    upgrade.roll_back_on(terms, Verdict::of(upgrade), NOW)
+}
+
 fn run_until_failure(upgrade: &mut Transaction, failing: Step) {
     while let Some(action) = upgrade.pending.first().map(|pending| pending.action.clone()) {
         let outcome = if action.step == failing { Outcome::Failed(String::new()) } else { Outcome::Done };
@@ -52,7 +56,7 @@ fn answer_inquiry(upgrade: &mut Transaction, evidence: &Evidence, at: Timestamp)
     }
 }
 
-fn assessed(evidence: &Evidence) -> Transaction {
+pub fn assessed(evidence: &Evidence) -> Transaction {
     let mut upgrade = upgraded();
     upgrade.inquire(false, NOW);
     answer_inquiry(&mut upgrade, evidence, NOW);
@@ -76,9 +80,9 @@ fn each_harm_needs_its_own_consent_and_a_refusal_changes_nothing() {
     for (index, (evidence, terms)) in cases.iter().enumerate() {
         let mut upgrade = assessed(evidence);
         let before = upgrade.clone();
-        assert!(upgrade.roll_back_on(&cases[(index + 2) % 3].1, NOW).is_err());
+        assert!(roll_back(&mut upgrade, &cases[(index + 2) % 3].1).is_err());
         assert_eq!(upgrade, before);
-        upgrade.roll_back_on(terms, NOW).unwrap();
+        roll_back(&mut upgrade, terms).unwrap();
         assert!(!upgrade.facts().unwrap().consent.as_ref().unwrap().concerns.is_empty());
     }
 }
@@ -88,10 +92,10 @@ fn deleted_content_needs_no_consent_and_gives_none_for_later_content() {
     let mut upgrade = upgraded();
     upgrade.topology.losses.insert("n1".into(), 297);
     upgrade.topology.rollback_only.insert("n1".into(), 297);
-    assert!(upgrade.roll_back_on(&Terms::default(), NOW).is_err());
+    assert!(roll_back(&mut upgrade, &Terms::default()).is_err());
     upgrade.inquire(true, NOW);
     answer_inquiry(&mut upgrade, &evidence(60, Some(0)), NOW);
-    upgrade.roll_back_on(&Terms::default(), NOW).unwrap();
+    roll_back(&mut upgrade, &Terms::default()).unwrap();
     assert!(!upgrade.accepts_losses());
 }
 
@@ -134,7 +138,7 @@ fn a_rollback_can_be_withdrawn_until_it_has_changed_a_node() {
     for (failing, is_possible) in [(Step::Stop, true), (Step::SetAside, true), (Step::Install, false)] {
         let mut upgrade = upgraded();
         let before = upgrade.clone();
-        upgrade.roll_back_on(&Terms::default(), NOW).unwrap();
+        roll_back(&mut upgrade, &Terms::default()).unwrap();
         assert!(upgrade.command(Command::Abort, NOW).is_err(), "a server may be stopping");
         run_until_failure(&mut upgrade, failing);
         assert_eq!(upgrade.command(Command::Abort, NOW).is_ok(), is_possible);
@@ -143,4 +147,11 @@ fn a_rollback_can_be_withdrawn_until_it_has_changed_a_node() {
             is_possible
         );
     }
+}
+
+#[test]
+fn the_verdict_in_the_entry_decides_even_if_this_sidecar_would_reach_another() {
+    let (fitting, overflowing) = (assessed(&evidence(60, Some(0))), assessed(&evidence(120, Some(0))));
+    assert!(fitting.clone().roll_back_on(&Terms::default(), Verdict::of(&overflowing), NOW).is_err());
+    overflowing.clone().roll_back_on(&Terms::default(), Verdict::of(&fitting), NOW).unwrap();
 }

@@ -27,7 +27,7 @@
 //! | [`state`] | the state that all sidecars agree on: registry, transaction and journal |
 //! | [`journal`] | the journal's typed lines, and the decoder for those of older sidecars |
 //! | [`added`] | log entries that were added after `Entry` was released |
-//! | [`format`] | format levels, which let sidecars of different releases share the state |
+//! | [`format`], `format_11` | format levels, which let sidecars of different releases share the state; a rule that only level 11 has |
 //! | `stored` | the state's JSON serialization, including its level |
 //! | [`request`] | validates an operator's request against the cluster |
 //! | [`forecast`] | predicts the remaining steps, assuming that nothing fails |
@@ -51,6 +51,7 @@ pub mod consent;
 mod finalize;
 pub mod forecast;
 pub mod format;
+mod format_11;
 mod index;
 mod inquiry;
 pub mod journal;

@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     added::AddedEntry,
     authority::RoleChange,
-    consent::Terms,
-    format, journal,
+    consent::{Terms, Verdict},
+    format, format_11, journal,
     members::{master_is_needed, start_or_forget},
     observed::Observed,
     options::Options,
@@ -510,10 +510,19 @@ impl State {
         response
     }
 
-    pub(super) fn roll_back(&mut self, who: &str, terms: &Terms, at: Timestamp) -> EntryResponse {
+    pub(super) fn roll_back(
+        &mut self,
+        who: &str,
+        terms: &Terms,
+        verdict: Option<Verdict>,
+        at: Timestamp,
+    ) -> EntryResponse {
         let time_of_day = self.time_of_day(at);
         let response = self.change(at, |transaction| {
-            transaction.roll_back_on(terms, at).map_or_else(EntryResponse::Rejected, |()| EntryResponse::Done)
+            let verdict = verdict.unwrap_or_else(|| format_11::verdict(transaction));
+            transaction
+                .roll_back_on(terms, verdict, at)
+                .map_or_else(EntryResponse::Rejected, |()| EntryResponse::Done)
         });
         if response == EntryResponse::Done {
             let label = Command::Rollback { accept_losses: terms.accept_losses }.label();
