@@ -158,7 +158,7 @@ impl<'a> Witness<'a> {
         let config = self.agent.config();
         let refusal =
             self.agent.only_copy_refusal(config.upgrade.as_ref()?, self.transaction, Generation::Old);
-        Some(self.reason(&refusal.await?))
+        Some(self.reason(&refusal.await?.to_string()))
     }
 
     /// Waits until an inquiry needs no answer from this node any more.

@@ -9,6 +9,7 @@ use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{Store, WriteQuorum},
     driver::StoreStatus,
+    finding::{Finding, Severity},
 };
 use segue_upgrade::transaction::Transaction;
 
@@ -112,6 +113,16 @@ pub fn shortfall(master: &PeerName, quorum: &Result<Quorum, DriverError>) -> Opt
         Err(error) => format!("the min-replicas-to-write of {master} can't be read: {error}"),
     };
     Some(Cause::Coded(CauseCode::MIN_REPLICAS, why))
+}
+
+/// Like [`shortfall`], for a prediction or a hand-over.
+pub fn judge_quorum(
+    master: &PeerName,
+    quorum: &Result<Quorum, DriverError>,
+    remedy: &str,
+) -> Option<Finding> {
+    let finding = Finding::harm(CauseCode::MIN_REPLICAS, shortfall(master, quorum)?);
+    Some(if quorum.is_ok() { finding.with_remedy(remedy) } else { finding.with_severity(Severity::Unknown) })
 }
 
 /// Returns whether an interruption has lasted so long that a restart can't make it worse, and may be its repair.

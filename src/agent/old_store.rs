@@ -92,11 +92,8 @@ impl Agent {
         });
         let transaction = context.transaction.id;
         let version = Some(own.version.clone());
-        self.record_settings(
-            OldStore { transaction, files, rights, version, ..OldStore::default() },
-            run,
-        )
-        .await;
+        self.record_settings(OldStore { transaction, files, rights, version, ..OldStore::default() }, run)
+            .await;
     }
 
     /// Merges the server's current settings into `old` and saves the record.
@@ -113,7 +110,8 @@ impl Agent {
     /// Records for a later process of this sidecar whether a rollback is stopping the server in place.
     pub(super) fn record_stop(&self, context: &StepContext, is_stopping: bool) {
         let Some(old) = self.old_store(context) else { return };
-        let stopped_in = if is_stopping && self.keeps_role(context) { rollback_id(&context.transaction) } else { None };
+        let stopped_in =
+            if is_stopping && self.keeps_role(context) { rollback_id(&context.transaction) } else { None };
         if stopped_in != old.stopped_in
             && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.config().state.dir)
         {

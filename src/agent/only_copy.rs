@@ -12,6 +12,7 @@ use segue_hosts::{
 use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
+    finding::{Finding, Occasion, decide},
     upkeep::{Adapter, Restart, Upkeep},
 };
 use segue_upgrade::{added::AddedEntry, format, steps::Generation, transaction::Transaction};
@@ -21,20 +22,22 @@ use super::{
     steps::{StepContext, StepRun, accepts_losses, release_of},
 };
 
-/// Checks that the stop will have its proof. Whoever will stop the server is asked, because only the host's helper may be able
+/// Judges whether the stop will have its proof. Whoever will stop the server is asked, because only the host's helper may be able
 /// to read the names of renamed commands.
-pub async fn check(upgrade: &Upgrade, upkeep: &dyn Upkeep, restart: &Restart<'_>) -> Result<(), String> {
+pub async fn judge(upgrade: &Upgrade, upkeep: &dyn Upkeep, restart: &Restart<'_>) -> Option<Finding> {
     match &upgrade.host {
         Some(host) if upgrade.hooks.stop.is_built_in() => {
             let request = Request::outside_upgrade(Task::CheckOnlyCopy, restart.to.map(ToString::to_string));
-            Request { accepts_losses: restart.accepts_losses, ..request }.send(host, drop).await
+            let checked =
+                Request { accepts_losses: restart.accepts_losses, ..request }.send(host, drop).await;
+            checked.err().map(|why| Finding::harm(CauseCode::ONLY_COPY, why))
         }
         _ => upkeep.check_only_copy(restart).await,
     }
 }
 
-fn with_waiver(why: &str) -> String {
-    format!("{why}; or accept that with segue upgrade waive {}", CauseCode::ONLY_COPY)
+fn refusal(finding: Finding, restart: &Restart<'_>) -> Option<Cause> {
+    decide([finding], Occasion::Step, |_| restart.is_waived).err().map(StepError::into_cause)
 }
 
 impl Agent {
@@ -64,20 +67,20 @@ impl Agent {
         upgrade: &Upgrade,
         transaction: &Transaction,
         generation: Generation,
-    ) -> Option<String> {
+    ) -> Option<Cause> {
         let (upkeep, restart) = self.only_copy(upgrade, transaction, generation)?;
         if restart.is_waived {
             return None;
         }
-        let why = check(upgrade, upkeep, &restart).await.err()?;
-        Some(with_waiver(&why))
+        refusal(judge(upgrade, upkeep, &restart).await?, &restart)
     }
 
     /// Refuses a stop that couldn't have its proof. That includes the stop with which a failed upgrade is undone.
     pub(super) async fn check_only_copy(&self, context: &StepContext) -> Result<(), Cause> {
         let StepContext { upgrade, transaction, .. } = context;
-        let refusal = self.only_copy_refusal(upgrade, transaction, self.target_generation(transaction)).await;
-        refusal.map_or(Ok(()), |why| Err(Cause::Coded(CauseCode::ONLY_COPY, why)))
+        self.only_copy_refusal(upgrade, transaction, self.target_generation(transaction))
+            .await
+            .map_or(Ok(()), Err)
     }
 
     /// Refuses to give an unknown hook the files of a server that is down, and whose data therefore can't be assessed.
@@ -89,11 +92,12 @@ impl Agent {
             && self.has_served(transaction)
             && self.data_plan(context, generation) == DataPlan::SetAside;
         let is_own_stop = self.old_store(context).is_some_and(|old| old.is_stopped_in(transaction));
-        if is_at_risk && !is_own_stop && !restart.is_waived {
-            let why = "the server is down, so Segue can't tell whether the hook set_aside would keep its data: start it again";
-            return Err(Cause::Coded(CauseCode::ONLY_COPY, with_waiver(why)));
+        if !is_at_risk || is_own_stop {
+            return Ok(());
         }
-        Ok(())
+        let why = "the server is down, so Segue can't tell whether the hook set_aside would keep its data";
+        refusal(Finding::harm(CauseCode::ONLY_COPY, why).with_remedy("start it again"), &restart)
+            .map_or(Ok(()), Err)
     }
 
     /// Returns whether the `set_aside` hook is to be told to [convert](hooks::CONVERT) the files.

@@ -1,10 +1,12 @@
 //! The preflight step, which checks that this node can be upgraded before anything is changed.
 
 use segue_api::{cause_code::CauseCode, remarks::PlannedCheck};
+use segue_config::Config;
 use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
+    finding::{Finding, Occasion, decide},
 };
 use segue_upgrade::{
     format,
@@ -15,8 +17,8 @@ use segue_upgrade::{
 
 use super::{
     Agent,
-    checks::{self, Check, Server, Stage, Subject, Verdict},
-    is_release,
+    checks::{Check, Method, Server, Stage, Subject},
+    is_release, routes,
     steps::{StepContext, StepRun},
 };
 
@@ -37,29 +39,10 @@ impl Agent {
         context: &StepContext,
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
-        let StepContext { driver, transaction, .. } = context;
+        let transaction = &context.transaction;
         let own = self.await_status(context).await?;
-        self.check_master(transaction, &own).map_err(StepError::Failed)?;
         let is_upgraded = self.runs_new_release(context, &own)?;
-        if transaction.topology.has_shards() {
-            self.check_shards(context, Step::Preflight).await?;
-        } else {
-            self.check_dials(context).await?;
-        }
         self.make_listed_checks(context, &own, run).await?;
-        // The order of the nodes depends on the managers, which a sidecar that was just started has discovered only now.
-        if driver.managers().are_on_own_host()
-            && self.state().format >= format::MANAGERS
-            && !transaction.topology.hosts_manager(&self.node)
-        {
-            let why = "the other sidecars don't know yet that a manager runs on this node's host";
-            return Err(StepError::waits(CauseCode::AWAITING_MESH, why));
-        }
-        self.check_routes(transaction, &mut run.output).await?;
-        self.record_old_store(context, &own, run).await;
-        if !is_upgraded {
-            self.check_both_start(context, run).await?;
-        }
         if !saves_snapshot(transaction, &self.node) {
             return Ok(());
         }
@@ -83,14 +66,54 @@ impl Agent {
     }
 
     /// Checks that this node knows the plan's master, and that its server still has the planned role.
-    fn check_master(&self, transaction: &Transaction, own: &StoreStatus) -> Result<(), Cause> {
-        let master =
-            transaction.topology.master_of(&self.node).ok_or(Cause::NoSingleMaster { shard: None })?;
-        if *master != self.node && self.dial(master).is_none() {
-            return Err(Cause::MissingPeer { node: self.node.clone(), peer: master.clone() });
-        }
-        if own.is_master != (*master == self.node) {
-            return Err(Cause::RoleChanged { is_master: own.is_master });
+    pub(super) async fn check_master(
+        &self,
+        context: &StepContext,
+        own: &StoreStatus,
+        _: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let cause = match context.transaction.topology.master_of(&self.node) {
+            None => Cause::NoSingleMaster { shard: None },
+            Some(master) if *master != self.node && self.dial(master).is_none() => {
+                Cause::MissingPeer { node: self.node.clone(), peer: master.clone() }
+            }
+            Some(master) if own.is_master != (*master == self.node) => {
+                Cause::RoleChanged { is_master: own.is_master }
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(StepError::Failed(cause))
+    }
+
+    pub(super) async fn check_all_shards(
+        &self,
+        context: &StepContext,
+        _: &StoreStatus,
+        _: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        self.check_shards(context, Step::Preflight).await
+    }
+
+    /// Records the server as it is, and checks that both releases start with that.
+    pub(super) async fn check_start(
+        &self,
+        context: &StepContext,
+        own: &StoreStatus,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        self.await_known_managers(context)?;
+        self.record_old_store(context, own, run).await;
+        if self.runs_new_release(context, own)? { Ok(()) } else { self.check_both_start(context, run).await }
+    }
+
+    /// The order of the nodes depends on the managers, which a sidecar that was just started has discovered only in its checks.
+    fn await_known_managers(&self, context: &StepContext) -> Result<(), StepError> {
+        if context.driver.managers().are_on_own_host()
+            && self.state().format >= format::MANAGERS
+            && !context.transaction.topology.hosts_manager(&self.node)
+        {
+            let why = "the other sidecars don't know yet that a manager runs on this node's host";
+            return Err(StepError::waits(CauseCode::AWAITING_MESH, why));
         }
         Ok(())
     }
@@ -120,23 +143,31 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let StepContext { driver, upgrade, transaction } = context;
+        let config = self.config();
+        let server = Ok(Server::in_plan(transaction, &self.node, &**driver, own));
         let subject = Subject {
-            stage: Stage::Preflight,
-            config: &self.config(),
-            upgrade,
-            search_path: self.search_path.as_deref(),
-            to: Some(&transaction.to),
-            server: Ok(Server::in_plan(transaction, &self.node, &**driver, own)),
+            sidecar: Some((self, transaction)),
+            ..Subject::new(
+                Stage::Preflight,
+                (&config, upgrade),
+                self.search_path.as_deref(),
+                Some(&transaction.to),
+                server,
+            )
         };
-        for check in Check::of(subject.stage) {
-            match conclude(check.run(&subject).await, &mut run.output) {
-                Err(error) if check.is_waived(|code| transaction.waives(code.clone())) => {
-                    run.output.push(format!("waived: {error}"))
-                }
-                result => result?,
+        let is_waived = |code: &CauseCode| routes::is_waived(code, transaction);
+        for (check, method) in Check::of(subject.stage) {
+            if let Method::Sidecar(make) = method {
+                make(self, context, own, run).await?;
+            } else {
+                let findings = with_waiver(check, check.run(method, &subject).await, is_waived);
+                run.output.extend(decide(findings, Occasion::Preflight, is_waived)?);
             }
         }
-        Ok(())
+        match subject.routes.get() {
+            Some(Some(survey)) => self.have_probed(survey, transaction).await,
+            _ => Ok(()),
+        }
     }
 
     /// Makes this node's quick checks for a plan, and returns those that don't pass.
@@ -146,33 +177,34 @@ impl Agent {
             return Vec::new();
         };
         let own = driver.status().await;
-        let subject = Subject {
-            stage: Stage::Plan,
-            config: &config,
-            upgrade,
-            search_path: self.search_path.as_deref(),
-            to: Some(&plan.to),
-            server: own
-                .as_ref()
-                .map(|own| Server::in_plan(plan, &self.node, driver, own))
-                .map_err(Clone::clone),
-        };
+        let server =
+            own.as_ref().map(|own| Server::in_plan(plan, &self.node, driver, own)).map_err(Clone::clone);
+        let subject = Subject::new(
+            Stage::Plan,
+            (&config, upgrade),
+            self.search_path.as_deref(),
+            Some(&plan.to),
+            server,
+        );
         let mut found = Vec::new();
-        for check in Check::of(subject.stage) {
-            let Err(error) = conclude(check.run(&subject).await, &mut Vec::new()) else { continue };
-            found.push(PlannedCheck {
-                node: self.node.to_string(),
-                unchecked: matches!(error, StepError::NotYet(_)),
-                waived: check.is_waived(|code| waived.contains(code)),
-                problem: config.hide_secrets(&error.to_string()),
-                code: error.into_cause().any_code(),
-            });
+        for (check, method) in Check::of(subject.stage) {
+            let findings =
+                with_waiver(check, check.run(method, &subject).await, |code| waived.contains(code));
+            found.extend(planned_check(&config, &self.node, findings, waived));
         }
         found
     }
 
     /// Checks that this node's server could replicate from every other node, since any of them may become master.
-    async fn check_dials(&self, context: &StepContext) -> Result<(), StepError> {
+    pub(super) async fn check_dials(
+        &self,
+        context: &StepContext,
+        _: &StoreStatus,
+        _: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        if context.transaction.topology.has_shards() {
+            return Ok(());
+        }
         for node in context.transaction.topology.members.keys().filter(|node| **node != self.node) {
             let Some(dial) = self.dial(node) else { continue };
             let mut tries = 1;
@@ -199,22 +231,35 @@ impl Agent {
     }
 }
 
-/// Combines the verdicts of one check, and adds its warnings to `notes`.
-fn conclude(verdicts: Vec<Verdict>, notes: &mut Vec<String>) -> Result<(), StepError> {
-    let mut failure = None;
-    let mut problems = Vec::new();
-    for verdict in verdicts {
-        match verdict {
-            Verdict::Passed(_) => {}
-            Verdict::Warning(warning) => notes.push(warning.problem),
-            Verdict::Failed(code, obstacle) => {
-                failure = Some(code);
-                problems.push(checks::describe(&obstacle));
-            }
-            Verdict::Unknown(cause) => return Err(StepError::NotYet(cause)),
+/// Lets the waiver of a check also cover the failure to make it.
+fn with_waiver(
+    check: &Check,
+    mut findings: Vec<Finding>,
+    is_waived: impl Fn(&CauseCode) -> bool,
+) -> Vec<Finding> {
+    if let Some((waiver, _)) = check.waiver().filter(|(waiver, _)| is_waived(waiver)) {
+        for finding in &mut findings {
+            finding.waiver.get_or_insert_with(|| waiver.clone());
         }
     }
-    failure.map_or(Ok(()), |code| Err(StepError::fails(code, problems.join("; "))))
+    findings
+}
+
+/// Predicts how the preflight of `node` would respond to the findings of one check. Returns `None` if they pass without a waiver.
+pub(crate) fn planned_check(
+    config: &Config,
+    node: &PeerName,
+    findings: Vec<Finding>,
+    waived: &[CauseCode],
+) -> Option<PlannedCheck> {
+    let error = decide(findings.clone(), Occasion::Preflight, |_| false).err()?;
+    Some(PlannedCheck {
+        node: node.to_string(),
+        unchecked: matches!(error, StepError::NotYet(_)),
+        waived: decide(findings, Occasion::Preflight, |code| waived.contains(code)).is_ok(),
+        problem: config.hide_secrets(&error.to_string()),
+        code: error.into_cause().any_code(),
+    })
 }
 
 /// Returns whether `node` is responsible for saving its shard's snapshot. That is the first replica in upgrade order that has the

@@ -2,12 +2,15 @@
 //! node that has changed.
 
 use segue_api::{
-    assessment::{Answer, Assessment, Finding, Method, Reading, Topic, Usage},
+    assessment::{self, Answer, Assessment, Method, Reading, Topic, Usage},
     cause_code::CauseCode,
 };
 use segue_config::StoreAddress;
 use segue_core::{LossPolicy, PeerName};
-use segue_store::cause::{Cause, StepError};
+use segue_store::{
+    cause::{Cause, StepError},
+    finding::{Finding, Occasion, decide},
+};
 use segue_upgrade::{
     steps::Generation,
     transaction::{Phase, Transaction},
@@ -37,6 +40,15 @@ fn accepts_overflow(StepContext { transaction, upgrade, .. }: &StepContext) -> b
         || upgrade.ignore_settings.iter().any(|name| name == "maxmemory")
 }
 
+fn unread_usage() -> StepError {
+    StepError::waits(CauseCode::SERVER_ERROR, "the server's use of memory can't be read")
+}
+
+/// Returns whether a master that restarts in place may evict keys at once, for all that is known. Nothing brings those back.
+fn may_evict_unseen(memory: &assessment::Finding, has_need: bool, usage: &Usage) -> bool {
+    !has_need && memory.answer == Answer::Unknown && usage.limit_bytes.is_some()
+}
+
 impl Agent {
     pub(super) fn witness<'a>(&'a self, context: &'a StepContext) -> Option<Witness<'a>> {
         Some(Witness { agent: self, upkeep: self.upkeep()?, transaction: &context.transaction })
@@ -50,7 +62,7 @@ impl Agent {
     ) -> Result<(), StepError> {
         let transaction = &context.transaction;
         let Some(witness) = self.witness(context) else { return Ok(()) };
-        let Some(mut signs) = witness.signs(Generation::New).await else { return Ok(()) };
+        let mut signs = witness.signs(Generation::New).await.ok_or_else(unread_usage)?;
         signs.usage.is_full |= self.usage_of_master(transaction).await.is_some_and(|master| master.is_full);
         let reserve = self.time_left(run.action).unwrap_or_default() / 4;
         let reading = self.before_deadline(run.action, reserve, witness.read_data(Generation::New)).await;
@@ -59,27 +71,27 @@ impl Agent {
 
         let degrades =
             self.environment.translation().is_some_and(|own| own.loss == LossPolicy::Degrade.label());
-        for finding in Assessment::of_server(transaction.to.to_string(), &signs, &reading).concerns() {
-            let (code, is_accepted) = match finding.topic {
-                Topic::Memory => (CauseCode::MEMORY, accepts_overflow(context)),
-                _ => (
-                    CauseCode::CONTENT,
-                    transaction.waives(CauseCode::CONTENT) || degrades && transaction.nodes.len() > 1,
-                ),
-            };
-            run.output.extend(finding.lost.iter().map(ToString::to_string));
-            match finding.answer {
-                Answer::No if is_accepted => run.output.push(format!("accepted: {}", finding.text)),
-                Answer::No => {
-                    let why = format!(
-                        "{}; or accept that with segue upgrade start --waive {code}",
-                        finding.message()
-                    );
-                    return Err(StepError::fails(code, why));
-                }
-                _ => run.output.push(finding.message()),
-            }
+        let mut findings = Vec::new();
+        for concern in Assessment::of_server(transaction.to.to_string(), &signs, &reading).concerns() {
+            run.output.extend(concern.lost.iter().map(ToString::to_string));
+            let is_memory = concern.topic == Topic::Memory;
+            let needs_consent = is_memory
+                && self.keeps_role(context)
+                && signs.usage.evicts
+                && may_evict_unseen(concern, reading.need.is_ok(), &signs.usage);
+            findings.push(if concern.answer == Answer::No || needs_consent {
+                let code = if is_memory { CauseCode::MEMORY } else { CauseCode::CONTENT };
+                Finding { remedy: concern.remedy.clone(), ..Finding::harm(code, &concern.text) }
+            } else {
+                Finding::note(concern.message())
+            });
         }
+        let accepts_losses =
+            transaction.waives(CauseCode::CONTENT) || degrades && transaction.nodes.len() > 1;
+        let is_waived = |code: &CauseCode| {
+            if *code == CauseCode::MEMORY { accepts_overflow(context) } else { accepts_losses }
+        };
+        run.output.extend(decide(findings, Occasion::Preflight, is_waived)?);
         Ok(())
     }
 
@@ -96,12 +108,7 @@ impl Agent {
         if !self.needs_room_in_place(context) {
             return Ok(());
         }
-        let Some(signs) = witness.signs(Generation::Old).await else {
-            return Err(StepError::waits(
-                CauseCode::SERVER_ERROR,
-                "the server's use of memory can't be read",
-            ));
-        };
+        let signs = witness.signs(Generation::Old).await.ok_or_else(unread_usage)?;
         let recorded = witness.recorded().and_then(|evidence| evidence.need?.updated(&signs.usage));
         let mut need = recorded.ok_or_else(|| "that has not been measured; segue rehearse does".to_owned());
         let oldest_ms = self.clock.time_of_day().0.saturating_sub(SAMPLE_AGE_MS_MAX);
@@ -111,11 +118,9 @@ impl Agent {
             need = witness.read_data(Generation::Old).await.need.or_else(|why| recorded.ok_or(why));
         }
         let release = context.transaction.from.to_string();
-        let finding = Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str));
-        // Nothing brings an evicted key back.
-        let may_evict =
-            need.is_err() && finding.answer == Answer::Unknown && signs.usage.limit_bytes.is_some();
-        if finding.answer != Answer::No && !may_evict {
+        let finding =
+            assessment::Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str));
+        if finding.answer != Answer::No && !may_evict_unseen(&finding, need.is_ok(), &signs.usage) {
             return Ok(());
         }
         let code = CauseCode::ROLLBACK_MEMORY;

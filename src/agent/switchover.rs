@@ -344,14 +344,11 @@ impl SwitchoverControl for Mover<'_> {
 
     fn ignored_settings(&self) -> Vec<String> {
         let StepContext { upgrade, transaction, .. } = self.context;
-        let mut ignored = upgrade.ignore_settings.clone();
-        if transaction.waives(room::memory_code(transaction)) {
-            ignored.push("maxmemory".to_owned());
-        }
-        if transaction.waives(Code::RoleUnfit) {
-            ignored.extend(["maxclients", "maxmemory-policy", "replica-read-only"].map(str::to_owned));
-        }
-        ignored
+        let mut waived =
+            Vec::from_iter(transaction.facts().into_iter().flat_map(|facts| facts.waived.clone()));
+        // A driver doesn't know whether it is rolling back.
+        waived.extend(transaction.waives(room::memory_code(transaction)).then_some(CauseCode::MEMORY));
+        waived.iter().map(ToString::to_string).chain(upgrade.ignore_settings.iter().cloned()).collect()
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use segue_ops::{
-    check::{NO_ACTION, Outcome},
-    deploy::Finding,
-};
+use segue_ops::check::{CheckResult, NO_ACTION, Outcome};
 
 use super::{Failure, brief::fit, print, table::escape_control};
 
 /// Prints the deduplicated findings and a summary line, and returns an error if any check failed.
-pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> Result<(), Failure> {
+pub(super) fn print_findings(findings: &[CheckResult], nodes: usize, json: bool) -> Result<(), Failure> {
     let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
     if json {
         print(&format!("{:#}\n", serde_json::json!({ "ok": failures == 0, "checks": findings })))?;
@@ -34,7 +31,7 @@ pub(super) fn print_findings(findings: &[Finding], nodes: usize, json: bool) -> 
     }
 }
 
-fn problems(findings: &[Finding]) -> String {
+fn problems(findings: &[CheckResult]) -> String {
     let mut text = String::new();
     let mut shown = BTreeSet::new();
     for outcome in [Outcome::Note, Outcome::Failed] {

@@ -4,7 +4,7 @@ use std::{ffi::OsStr, path::Path};
 
 use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
-use segue_ops::check::{self, Finding};
+use segue_ops::check::{self, CheckResult, Outcome};
 
 use super::{
     Failure, print, store_access,
@@ -37,28 +37,28 @@ pub async fn run_for(
 ) -> Result<(), Failure> {
     let config = Config::load(file, protocols)?;
     let findings = check::live(&config, &store_access::servers(&config), search_path, to).await?;
-    let failures = findings.failures();
+    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
     if json {
-        let answer = serde_json::json!({ "ok": failures == 0, "checks": findings.0 });
+        let answer = serde_json::json!({ "ok": failures == 0, "checks": findings });
         print(&format!("{answer:#}\n"))?;
     } else {
-        print(&as_table(&findings.0))?;
+        print(&as_table(&findings))?;
     }
     if failures == 0 {
         return Ok(());
     }
     Err(Failure::failed(format_args!(
         "{failures} of {} checks failed; an upgrade would fail",
-        findings.0.len()
+        findings.len()
     )))
 }
 
-fn as_table(findings: &[Finding]) -> String {
-    let row = |Finding { check, node, result, unchecked, text, remedy }: &Finding| {
+fn as_table(findings: &[CheckResult]) -> String {
+    let row = |CheckResult { name, node, result, unchecked, text, remedy, .. }: &CheckResult| {
         let remedy = remedy.as_deref().and_then(|remedy| remedy.lines().next());
         let remedy = remedy.map(|remedy| format!("\nwhat to do: {}", escape_control(remedy)));
         let text = escape_control(text) + &remedy.unwrap_or_default();
-        [result.label(*unchecked).to_owned(), format!("{check} {}", escape_control(node)), text]
+        [result.label(*unchecked).to_owned(), format!("{name} {}", escape_control(node)), text]
     };
     let headers = [("RESULT", Align::Left), ("CHECK", Align::Left), ("FOUND", Align::Left)];
     // These are to be copied, so they are neither wrapped nor indented.
@@ -73,21 +73,20 @@ fn as_table(findings: &[Finding]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use segue_agent::checks::list;
-
     use super::*;
 
     #[test]
     fn each_finding_is_a_row_with_its_remedy() {
-        let mut findings = check::Findings::default();
-        findings.ok(&list::STORE, "n1", "redis-8.0.6 at 10.0.0.1:6379");
-        findings.result(&list::DISK, "n1", Some("no room".to_owned()), "enough room", "make room");
+        let failure = CheckResult::new("disk", "n1", Outcome::Failed, "no room");
+        let findings = [
+            CheckResult::new("store", "n1", Outcome::Ok, "redis-8.0.6 at 10.0.0.1:6379"),
+            CheckResult { remedy: Some("make room".to_owned()), ..failure },
+        ];
         assert_eq!(
-            as_table(&findings.0),
+            as_table(&findings),
             "RESULT  CHECK     FOUND\n\
              ok      store n1  redis-8.0.6 at 10.0.0.1:6379\n\
              FAILED  disk n1   no room\n                  what to do: make room\n"
         );
-        assert_eq!(findings.failures(), 1);
     }
 }

@@ -42,7 +42,7 @@ pub(crate) fn hand_over(
 ) -> Result<(), Failure> {
     if args.target.server != ServerArgs::default() || args.log.is_some() || !args.command.is_empty() {
         return Err(Error::invalid(
-            "--cluster and --node can be combined only with --to, --timeout and --json",
+            "--cluster and --node can be combined only with --to, --timeout, --waive and --json",
         )
         .into());
     }
@@ -50,7 +50,8 @@ pub(crate) fn hand_over(
     let to = args.to.as_ref().map(|to| to.in_cluster(&target.cluster)).transpose()?;
     words.extend(to.as_ref().map(|to| format!("--to={to}")));
     words.extend(args.json.then(|| "--json".to_owned()));
-    let variables = ["SEGUE_SAVE_ROLES", "SEGUE_LOSS", "SEGUE_LOGIN_CHECK"];
+    words.extend(args.waive.iter().map(|code| format!("--waive={code}")));
+    let variables = ["SEGUE_SAVE_ROLES", "SEGUE_LOSS"];
     let order = HandOverOrder {
         to,
         arguments: words,

@@ -1,25 +1,30 @@
 //! Generates `docs/checks.md` from the list of checks.
 
 use segue_agent::checks::{Stage, list, waivers};
+use segue_ops::check::list as live;
 
 use super::{code, table};
 
 #[test]
 fn the_page_is_current() {
-    let checks = list::ALL.iter().map(|check| {
+    let only_live = live::ALL.iter().map(|(check, _)| check).filter(|check| check.stages == [Stage::Live]);
+    let checks = list::ALL.iter().map(|(check, _)| check).chain(only_live).map(|check| {
         let mark = |stage| if check.stages.contains(&stage) { "yes" } else { "" }.to_owned();
+        let advisory = if check.is_advisory_without_target { " Without `--to`, only warns." } else { "" };
         [
             code([check.name]),
-            check.verifies.to_owned(),
+            format!("{}{advisory}", check.verifies),
             mark(Stage::Plan),
             mark(Stage::Preflight),
-            code(check.waiver.iter().map(|(waiver, _)| waiver.label())),
+            code((check.json_name != check.name).then_some(check.json_name)),
         ]
     });
     let waivers = waivers().map(|(check, accepts)| [code([check.label()]), accepts.to_owned()]);
     let page = format!(
-        "# Checks\n\n`segue deploy` and `segue check --live` make all of these. See [their results](upgrade.md#checks).\n\n{}## Waivers\n\n{}",
-        table(["name", "verifies", "`plan`", "preflight", "waiver"], checks),
+        "# Checks\n\n`segue deploy` and `segue check --live` make these. See [their results](upgrade.md#checks). In JSON, a result has the \
+         `name`, and in `check` the last column if that isn't empty.\n\n{}## Waivers\n\nA waiver has the name of its check. See \
+         [how to use one](overrides.md).\n\n{}",
+        table(["name", "verifies", "`plan`", "preflight", "`check`"], checks),
         table(["code", "what you accept"], waivers)
     );
     super::check("checks", &page);

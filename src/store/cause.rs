@@ -275,7 +275,7 @@ impl Cause {
         }
     }
 
-    fn remedy(&self) -> Option<String> {
+    pub(crate) fn remedy(&self) -> Option<String> {
         let remedy = match self {
             Self::UnknownSetting { .. } => {
                 "remove that, or keep a file for each release and set the hook check_start"

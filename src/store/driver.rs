@@ -455,7 +455,7 @@ pub trait SwitchoverControl: Send + Sync {
     #[doc(hidden)]
     fn clients_resumed(&self, _impact: ClientImpact) {}
 
-    /// Returns the settings that the operator allows to differ between servers.
+    /// Returns the settings that the operator allows to differ between servers, and the codes of the checks that are waived.
     #[doc(hidden)]
     fn ignored_settings(&self) -> Vec<String> {
         Vec::new()

@@ -12,6 +12,7 @@ pub mod directory;
 pub mod driver;
 pub mod exec;
 pub mod family;
+pub mod finding;
 #[doc(hidden)]
 pub mod legacy;
 pub mod master_choice;

@@ -15,7 +15,10 @@ use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
-use crate::cause::{DriverError, StepError};
+use crate::{
+    cause::{DriverError, StepError},
+    finding::Finding,
+};
 
 /// A server's effective settings, by name. Values may be secret or binary.
 pub type Settings = BTreeMap<String, Vec<u8>>;
@@ -34,7 +37,7 @@ pub trait Upkeep: Send + Sync {
     fn log_tail(&self, settings: &Settings) -> Option<String>;
 
     /// Checks that the server can replicate from each peer and can take over from its master.
-    async fn readiness(&self, roles: &Roles<'_>) -> Result<Readiness, DriverError>;
+    async fn readiness(&self, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError>;
 
     /// Returns the progress of any save, load or sync that the server is running, or is waiting for its `master` to finish.
     async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity>;
@@ -84,8 +87,8 @@ pub trait Upkeep: Send + Sync {
     /// Writes the server's current role to its config files, so that it keeps that role after a restart.
     async fn persist_role(&self) -> Result<(), DriverError>;
 
-    /// Checks that [`Upkeep::stop_only_copy`] can succeed, and changes nothing. A server that isn't running has nothing to lose.
-    async fn check_only_copy(&self, restart: &Restart<'_>) -> Result<(), String>;
+    /// Judges whether [`Upkeep::stop_only_copy`] can succeed, and changes nothing. A server that isn't running has nothing to lose.
+    async fn check_only_copy(&self, restart: &Restart<'_>) -> Option<Finding>;
 
     /// Returns the file that would carry the local server's data across a restart, if the server has no persistence of its own.
     async fn temporary_snapshot(&self) -> Option<PathBuf>;
@@ -149,18 +152,6 @@ pub struct Source {
     pub store: StoreAddress,
     /// The address that the local server would use to replicate from this peer.
     pub dial: StoreAddress,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readiness {
-    pub notes: Vec<String>,
-    pub obstacles: Vec<Obstacle>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    pub problem: String,
-    pub remedy: String,
 }
 
 /// The progress of an operation whose duration depends on the dataset size.

@@ -6,34 +6,35 @@ use segue_api::{cause_code::CauseCode, code::Code};
 use segue_config::{Config, ReleaseSetting, upgrade::DriverKind};
 use segue_hosts::hooks::{check_hook, check_program};
 use segue_intercept::{Plan, watch};
-use segue_store::cause::Cause;
+use segue_store::{
+    cause::Cause,
+    finding::{Finding, Severity},
+};
 
-use super::{Subject, Verdict};
+use super::Subject;
 use crate::gates::space_obstacle;
 
-pub fn hooks(subject: &Subject<'_>) -> Vec<Verdict> {
-    let mut verdicts = Vec::new();
+pub fn hooks(subject: &Subject<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
     for (key, hook) in subject.upgrade.hooks.all() {
-        verdicts.push(match check_hook(hook, subject.config, subject.search_path) {
-            Ok(()) => Verdict::Passed(format!("{key} can run")),
-            Err(why) => Verdict::failed(
-                &Cause::HookUnusable { key, why },
-                "correct it under [upgrade.hooks], or install the binary",
-            ),
+        findings.push(match check_hook(hook, subject.config, subject.search_path) {
+            Ok(()) => Finding::passed(format!("{key} can run")),
+            Err(why) => Finding::of_cause(Severity::Harm, &Cause::HookUnusable { key, why })
+                .with_remedy("correct it under [upgrade.hooks], or install the binary"),
         });
     }
-    verdicts
+    findings
 }
 
-pub fn snapshot_hook(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn snapshot_hook(subject: &Subject<'_>) -> Vec<Finding> {
     if subject.upgrade.hooks.save_snapshot.is_some() {
         return Vec::new();
     }
     let problem = "there is no hook save_snapshot, so nothing keeps a snapshot from before the upgrade";
-    vec![Verdict::warning(problem, "see save_snapshot in docs/configuration.md")]
+    vec![Finding::note(problem).with_remedy("see save_snapshot in docs/configuration.md")]
 }
 
-pub fn driver_commands(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn driver_commands(subject: &Subject<'_>) -> Vec<Finding> {
     let DriverKind::Exec(commands) = &subject.upgrade.driver else { return Vec::new() };
     let commands = [
         ("see", &commands.see),
@@ -41,45 +42,46 @@ pub fn driver_commands(subject: &Subject<'_>) -> Vec<Verdict> {
         ("switch", &commands.switch),
         ("compare", &commands.compare),
     ];
-    let mut verdicts = Vec::new();
+    let mut findings = Vec::new();
     for (key, command) in commands {
         // A binary with a placeholder in its path depends on the server.
         let Some(program) = command.first().filter(|program| !program.contains('{')) else { continue };
-        verdicts.push(match check_program(program, subject.search_path) {
-            Ok(()) => Verdict::Passed(format!("{key} can run")),
-            Err(why) => Verdict::failed(
+        findings.push(match check_program(program, subject.search_path) {
+            Ok(()) => Finding::passed(format!("{key} can run")),
+            Err(why) => Finding::of_cause(
+                Severity::Harm,
                 &Cause::Family(Code::HookMissing, format!("the command {key} can't run: {why}")),
-                "correct it under [upgrade.exec], or install the binary",
-            ),
+            )
+            .with_remedy("correct it under [upgrade.exec], or install the binary"),
         });
     }
-    verdicts
+    findings
 }
 
-pub fn disk(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn disk(subject: &Subject<'_>) -> Vec<Finding> {
     // The state directory doesn't exist until the sidecar has started.
     let state_dir = subject.config.state.dir.ancestors().find(|directory| directory.exists());
     vec![match space_obstacle(state_dir.unwrap_or(Path::new(".")), subject.upgrade) {
-        Some(cause) => Verdict::failed(&cause, "make room"),
-        None => Verdict::Passed("state directory and data directory have room".to_owned()),
+        Some(cause) => Finding::harm(Code::DiskFull, cause.message()).with_remedy("make room"),
+        None => Finding::passed("state directory and data directory have room"),
     }]
 }
 
-pub fn auto_release(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn auto_release(subject: &Subject<'_>) -> Vec<Finding> {
     let ReleaseSetting::Fixed(release) = &subject.config.node.release else { return Vec::new() };
-    vec![Verdict::failed(&Cause::FixedRelease(release.clone()), "set it to \"auto\", and reload the config")]
+    vec![Finding::of_cause(Severity::Harm, &Cause::FixedRelease(release.clone()))]
 }
 
-pub fn rules(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn rules(subject: &Subject<'_>) -> Vec<Finding> {
     if !lacks_rules(subject.config) {
         return Vec::new();
     }
-    let problem = "the interception rules are not installed, so replication would bypass Segue".to_owned();
+    let problem = "the interception rules are not installed, so replication would bypass Segue";
     let remedy = "run segue deploy again, or segue intercept install as root on this node";
-    vec![Verdict::failed(&Cause::Coded(CauseCode::RULES_MISSING, problem), remedy)]
+    vec![Finding::harm(CauseCode::RULES_MISSING, problem).with_remedy(remedy)]
 }
 
-pub fn tracking(subject: &Subject<'_>) -> Vec<Verdict> {
+pub fn tracking(subject: &Subject<'_>) -> Vec<Finding> {
     let has_rules = Plan::of(subject.config).is_some() && !lacks_rules(subject.config);
     if !has_rules || !segue_intercept::may_burden_clients() {
         return Vec::new();
@@ -88,7 +90,7 @@ pub fn tracking(subject: &Subject<'_>) -> Vec<Verdict> {
                    server's clients was found";
     let remedy =
         "compare nf_conntrack_count with nf_conntrack_max, or see docs/intercept.md for the exemption";
-    vec![Verdict::warning(problem, remedy)]
+    vec![Finding::note(problem).with_remedy(remedy)]
 }
 
 /// Returns whether a node is configured for interception, but its nftables rules are not installed.

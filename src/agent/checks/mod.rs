@@ -5,23 +5,21 @@ pub mod list;
 mod server;
 mod subject;
 
-use std::fmt::Display;
-
 use futures_util::future::BoxFuture;
-use segue_api::{cause_code::CauseCode, code::Code};
+use segue_api::cause_code::CauseCode;
 use segue_store::{
     cause::{Cause, StepError},
-    upkeep::Obstacle,
+    driver::StoreStatus,
+    finding::{Finding, Severity},
 };
 
+use crate::{
+    Agent,
+    steps::{StepContext, StepRun},
+};
 pub use host::lacks_rules;
 pub use server::{check_address, comparison_obstacle, roles};
 pub use subject::{Outline, Server, Subject};
-
-/// The remedy of a warning that is purely informational.
-pub const NO_ACTION: &str = "nothing, unless that is not what you want";
-/// The remedy of a problem whose description already includes one.
-pub const CORRECT_IT: &str = "correct that before the upgrade";
 
 /// An occasion on which checks are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,90 +30,111 @@ pub enum Stage {
     Preflight,
 }
 
+#[derive(Clone, Copy)]
 pub struct Check {
-    /// The stable name in the output of `check --live`. Related checks share one.
+    /// Also the code of its waiver.
     pub name: &'static str,
+    /// The released value of the field `check` in JSON, which related checks share.
+    pub json_name: &'static str,
     /// What holds if the check passes, in Markdown.
     pub verifies: &'static str,
     pub stages: &'static [Stage],
-    /// The code by which the operator can waive the check, and what that accepts.
-    pub waiver: Option<(CauseCode, &'static str)>,
-    method: Method,
+    /// Whether it only warns unless a target release is given, because Segue can be deployed regardless.
+    pub is_advisory_without_target: bool,
+    /// What the operator accepts by waiving it, if that is possible.
+    accepts: Option<&'static str>,
 }
 
-type Checked = Result<Vec<Verdict>, StepError>;
+type Checked = Result<Vec<Finding>, StepError>;
+type SidecarCheck = for<'a, 'b> fn(
+    &'a Agent,
+    &'a StepContext,
+    &'a StoreStatus,
+    &'a mut StepRun<'b>,
+) -> BoxFuture<'a, Result<(), StepError>>;
 
-enum Method {
-    Host(fn(&Subject<'_>) -> Vec<Verdict>),
+pub enum Method {
+    Host(fn(&Subject<'_>) -> Vec<Finding>),
     Server(for<'a> fn(&'a Subject<'a>, &'a Server<'a>) -> BoxFuture<'a, Checked>),
-    /// The stage makes the check with its own means, because it starts processes or surveys the other nodes.
-    OfStage,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Passed(String),
-    Warning(Obstacle),
-    Failed(CauseCode, Obstacle),
-    /// The check couldn't be made, which never counts as passed.
-    Unknown(Cause),
-}
-
-impl Verdict {
-    fn warning(problem: impl Display, remedy: &str) -> Self {
-        Self::Warning(Obstacle { problem: problem.to_string(), remedy: remedy.to_owned() })
-    }
-
-    fn failed(cause: &Cause, remedy: &str) -> Self {
-        let code = cause.any_code().unwrap_or(Code::StepFailed.into());
-        Self::Failed(code, Obstacle { problem: cause.message(), remedy: remedy.to_owned() })
-    }
+    /// Needs the running sidecar and its plan. `check --live` has neither, and has a method of its own for each of these.
+    Sidecar(SidecarCheck),
 }
 
 impl Check {
+    const fn new(name: &'static str, stages: &'static [Stage], verifies: &'static str) -> Self {
+        Self { name, json_name: name, verifies, stages, is_advisory_without_target: false, accepts: None }
+    }
+
+    /// Creates a check that only `check --live` makes.
+    #[must_use]
+    pub const fn live(name: &'static str, verifies: &'static str) -> Self {
+        Self::new(name, &[Stage::Live], verifies)
+    }
+
+    const fn in_json(self, json_name: &'static str) -> Self {
+        Self { json_name, ..self }
+    }
+
+    const fn advisory_without_target(self) -> Self {
+        Self { is_advisory_without_target: true, ..self }
+    }
+
+    const fn waivable(self, accepts: &'static str) -> Self {
+        Self { accepts: Some(accepts), ..self }
+    }
+
     /// Returns the checks of a stage, in order.
-    pub fn of(stage: Stage) -> impl Iterator<Item = &'static Self> {
-        list::ALL.iter().copied().filter(move |check| check.stages.contains(&stage))
+    pub fn of(stage: Stage) -> impl Iterator<Item = &'static (Self, Method)> {
+        list::ALL.iter().filter(move |(check, _)| check.stages.contains(&stage))
     }
 
-    pub fn is_waived(&self, waives: impl Fn(&CauseCode) -> bool) -> bool {
-        self.waiver.as_ref().is_some_and(|(code, _)| waives(code))
+    #[must_use]
+    pub fn waiver(&self) -> Option<(CauseCode, &'static str)> {
+        let accepts = self.accepts?;
+        Some((CauseCode::table().into_iter().find(|row| row.code.label() == self.name)?.code, accepts))
     }
 
-    /// Makes the check. It has no verdict if it doesn't apply to this node.
-    pub async fn run(&self, subject: &Subject<'_>) -> Vec<Verdict> {
-        let checked = match (&self.method, &subject.server) {
-            (Method::OfStage, _) => Ok(Vec::new()),
+    /// Makes the check. It has no finding if it doesn't apply to this node, or needs the sidecar.
+    pub async fn run(&self, method: &Method, subject: &Subject<'_>) -> Vec<Finding> {
+        let checked = match (method, &subject.server) {
+            (Method::Sidecar(_), _) => Ok(Vec::new()),
             (Method::Host(check), _) => Ok(check(subject)),
             (Method::Server(check), Ok(server)) => check(subject, server).await,
             (Method::Server(_), Err(error)) => Err(StepError::NotYet(Cause::StoreSilent(error.clone()))),
         };
-        match checked {
-            Ok(verdicts) => verdicts,
-            Err(StepError::NotYet(cause)) => vec![Verdict::Unknown(cause)],
-            Err(StepError::Failed(cause)) => vec![Verdict::failed(&cause, CORRECT_IT)],
+        let mut findings = match checked {
+            Ok(findings) => findings,
+            Err(error) => return vec![error.into()],
+        };
+        if self.is_advisory_without_target && subject.to.is_none() {
+            for finding in findings.iter_mut().filter(|finding| finding.severity != Severity::Passed) {
+                finding.severity = Severity::Note;
+            }
         }
+        findings
     }
-}
-
-/// Joins a problem and its remedy into one message.
-#[must_use]
-pub fn describe(Obstacle { problem, remedy }: &Obstacle) -> String {
-    if remedy == CORRECT_IT { problem.clone() } else { format!("{problem}: {remedy}") }
 }
 
 /// Returns the codes that an operator can waive for one upgrade, each with what that accepts.
 pub fn waivers() -> impl Iterator<Item = (CauseCode, &'static str)> {
-    list::ALL.iter().filter_map(|check| check.waiver.clone()).chain(list::GATE_WAIVERS)
+    list::ALL.iter().filter_map(|(check, _)| check.waiver()).chain(list::GATE_WAIVERS)
 }
 
-/// Looks up a code that can be waived.
+/// Looks up a code that can be waived in an upgrade.
 ///
 /// # Errors
 /// A message that lists those codes.
 pub fn waiver(label: &str) -> Result<CauseCode, String> {
-    waivers().map(|(code, _)| code).find(|code| code.label() == label).ok_or_else(|| {
-        let labels: Vec<_> = waivers().map(|(code, _)| code.to_string()).collect();
+    waiver_among(&Vec::from_iter(waivers().map(|(code, _)| code)), label)
+}
+
+/// Like [`waiver`], for a command that makes fewer checks.
+///
+/// # Errors
+/// A message that lists the `codes`.
+pub fn waiver_among(codes: &[CauseCode], label: &str) -> Result<CauseCode, String> {
+    codes.iter().find(|code| code.label() == label).cloned().ok_or_else(|| {
+        let labels: Vec<_> = codes.iter().map(CauseCode::label).collect();
         format!("only these checks can be waived: {}", labels.join(", "))
     })
 }

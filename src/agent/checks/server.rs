@@ -7,14 +7,16 @@ use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{Store, WriteQuorum},
-    upkeep::{Adapter, Obstacle, Readiness, Restart, Roles, Source},
+    finding::{Finding, Severity},
+    upkeep::{Adapter, Restart, Roles, Source},
 };
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
-use super::{Checked, NO_ACTION, Server, Stage, Subject, Verdict};
+use super::{Checked, Server, Stage, Subject};
 use crate::{
     guard::{self, Quorum},
-    only_copy, routes,
+    only_copy,
+    routes::{self, Survey},
 };
 
 pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -22,7 +24,7 @@ pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
         return Ok(Vec::new());
     }
     let notes = server.driver.preflight().await?;
-    Ok(notes.iter().map(|note| Verdict::warning(note, "see docs/rights.md")).collect())
+    Ok(notes.iter().map(|note| Finding::note(note).with_remedy("see docs/rights.md")).collect())
 }
 
 pub(super) async fn address(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -36,28 +38,32 @@ pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Che
     let sources = if server.master_keeps_role { server.master.as_slice() } else { &server.group };
     let may_fix = subject.stage == Stage::Preflight;
     let roles = roles(subject.config, sources.iter(), server.replaces(), subject.to, may_fix);
-    let Readiness { notes, obstacles } = upkeep.readiness(&roles).await?;
-
-    let mut verdicts: Vec<_> = notes.iter().map(|note| Verdict::warning(note, NO_ACTION)).collect();
-    if obstacles.is_empty() {
+    let mut findings = upkeep.readiness(&roles).await?;
+    if findings.iter().all(|finding| finding.severity == Severity::Note) {
         let is_untried = roles.peers.is_empty() && server.is_group_partial;
-        verdicts.push(if is_untried { without_peers() } else { Verdict::Passed(describe_roles(&roles)) });
+        findings.push(if is_untried { without_peers() } else { Finding::passed(describe_roles(&roles)) });
     }
-    verdicts.extend(obstacles.into_iter().map(|obstacle| Verdict::Failed(Code::RoleUnfit.into(), obstacle)));
-    Ok(verdicts)
+    Ok(findings)
 }
 
-/// A plan and the preflight survey the routes themselves, with what the other sidecars know.
-pub(super) async fn client_routes(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
-    if subject.stage != Stage::Live {
-        return Ok(Vec::new());
-    }
-    let softened = |verdict| match verdict {
-        // Segue can still be deployed.
-        Verdict::Failed(_, obstacle) if subject.to.is_none() => Verdict::Warning(obstacle),
-        other => other,
+pub(super) async fn stranded_clients(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    Ok(survey(subject, server).await?.map(|routes| routes.judge_stranded(subject.config)).unwrap_or_default())
+}
+
+pub(super) async fn floating_address(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    Ok(Vec::from_iter(
+        survey(subject, server).await?.and_then(|routes| routes.judge_floating(subject.config)),
+    ))
+}
+
+/// Returns `None` if the driver can't see clients, and for a plan, which surveys all nodes at once.
+async fn survey<'a>(subject: &'a Subject<'_>, server: &Server<'_>) -> Result<Option<&'a Survey>, StepError> {
+    let survey = async || match (subject.sidecar, subject.stage) {
+        (Some((agent, transaction)), _) => agent.survey_own(transaction).await,
+        (None, Stage::Live) => routes::survey_live(subject, server).await,
+        (None, _) => Ok(None),
     };
-    Ok(routes::check_live(subject, server).await?.into_iter().map(softened).collect())
+    Ok(subject.routes.get_or_try_init(survey).await?.as_ref())
 }
 
 pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -88,15 +94,14 @@ async fn signs<'a>(
     }
 }
 
-fn until_preflight(doubt: &str) -> Verdict {
-    Verdict::warning(
-        doubt,
-        "the upgrade checks that itself; to find out now, run segue rehearse --to RELEASE",
-    )
+fn until_preflight(doubt: &str) -> Finding {
+    Finding::note(doubt)
+        .with_remedy("the upgrade checks that itself; to find out now, run segue rehearse --to RELEASE")
 }
 
-fn without_peers() -> Verdict {
-    Verdict::Unknown(Cause::Family(Code::GateNode, "it depends on a server that doesn't answer".to_owned()))
+fn without_peers() -> Finding {
+    let cause = Cause::Family(Code::GateNode, "it depends on a server that doesn't answer".to_owned());
+    Finding::of_cause(Severity::Unknown, &cause)
 }
 
 /// States what the readiness check has covered.
@@ -125,22 +130,10 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
     let planned =
         |own: WriteQuorum| Quorum::without(WriteQuorum { good: own.good.max(replicas), ..own }, leaving);
     let quorum = driver.write_quorum(None).await.map(planned);
-    let Some(cause) = guard::shortfall(&subject.config.node.id, &quorum) else { return Ok(Vec::new()) };
-    if server.is_group_partial {
-        return Ok(vec![without_peers()]);
-    }
-
     let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
-    let remedy = format!(
-        "{smaller_batch}add a replica, lower that setting on all servers, or accept an outage at each restart with segue upgrade start --waive {}",
-        CauseCode::MIN_REPLICAS
-    );
-    Ok(vec![match (subject.to, quorum) {
-        // Segue can still be deployed.
-        (None, _) => Verdict::warning(cause, &remedy),
-        (Some(_), Ok(_)) => Verdict::failed(&cause, &remedy),
-        (Some(_), Err(_)) => Verdict::Unknown(cause),
-    }])
+    let remedy = format!("{smaller_batch}add a replica, or lower that setting on all servers");
+    let finding = guard::judge_quorum(&subject.config.node.id, &quorum, &remedy);
+    Ok(Vec::from_iter(finding.map(|finding| if server.is_group_partial { without_peers() } else { finding })))
 }
 
 /// Runs the check that the stop step will repeat.
@@ -150,44 +143,39 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     let Some(upkeep) = server.driver.setup().upkeep().filter(|_| is_only_copy) else { return Ok(Vec::new()) };
     let adapter = hooks::adapter(&upgrade.hooks.set_aside);
     let restart = Restart { to, adapter, accepts_losses: false, is_waived: false };
-    let code = CauseCode::ONLY_COPY;
-    let remedy = format!("correct that, or accept the risk with segue upgrade start --waive {code}");
-    let verdict = match only_copy::check(upgrade, upkeep, &restart).await {
-        Ok(()) if adapter != Adapter::OtherHook => {
-            Verdict::Passed("the server can be made to save every write".to_owned())
-        }
-        Ok(()) => Verdict::warning(
-            "the hook set_aside gets the only copy of the data, and a rollback may be refused for that",
+    let mut findings = Vec::from_iter(only_copy::judge(upgrade, upkeep, &restart).await);
+    if adapter == Adapter::OtherHook {
+        let text =
+            "the hook set_aside gets the only copy of the data, and a rollback may be refused for that";
+        findings.push(Finding::note(text).with_remedy(
             "use the unchanged set-aside.sh or [upgrade.host], unless it converts every file that the next release can't read",
-        ),
-        // Segue can still be deployed.
-        Err(why) if to.is_none() => Verdict::warning(why, "correct that before an upgrade"),
-        Err(problem) => Verdict::Failed(code, Obstacle { problem, remedy }),
-    };
-    let mut verdicts = vec![verdict];
+        ));
+    } else if findings.is_empty() {
+        findings.push(Finding::passed("the server can be made to save every write"));
+    }
     // Only the host's helper may delete the server's files.
     if upgrade.host.is_none()
         && let Some(snapshot) = upkeep.temporary_snapshot().await
     {
-        verdicts.push(Verdict::warning(
-            format!(
-                "the server has no persistence, so {} carries its data across each restart, and brings it back at a later \
-                 start unless you delete that file",
-                snapshot.display()
-            ),
-            "do that after the upgrade and after a rollback, or use [upgrade.host]",
-        ));
+        let text = format!(
+            "the server has no persistence, so {} carries its data across each restart, and brings it back at a later start unless \
+             you delete that file",
+            snapshot.display()
+        );
+        findings.push(
+            Finding::note(text)
+                .with_remedy("do that after the upgrade and after a rollback, or use [upgrade.host]"),
+        );
     }
-    Ok(verdicts)
+    Ok(findings)
 }
 
 pub(super) async fn key_rights(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let Some(store) = &subject.config.node.store else { return Ok(Vec::new()) };
-    let obstacle = comparison_obstacle(subject.config, server.driver, store).await?;
-    Ok(Vec::from_iter(obstacle.map(|obstacle| Verdict::Failed(CauseCode::KEY_RIGHTS, obstacle))))
+    Ok(Vec::from_iter(comparison_obstacle(subject.config, server.driver, store).await?))
 }
 
-/// Returns an obstacle if the gates are configured to compare keys but the sidecar's user lacks permission to read them on
+/// Returns a finding if the gates are configured to compare keys but the sidecar's user lacks permission to read them on
 /// `store`.
 ///
 /// # Errors
@@ -196,7 +184,7 @@ pub async fn comparison_obstacle(
     config: &Config,
     driver: &dyn Store,
     store: &StoreAddress,
-) -> Result<Option<Obstacle>, DriverError> {
+) -> Result<Option<Finding>, DriverError> {
     if config.upgrade.as_ref().is_some_and(|upgrade| upgrade.sample_keys == 0) {
         return Ok(None);
     }
@@ -206,10 +194,8 @@ pub async fn comparison_obstacle(
     {
         return Ok(None);
     }
-    Ok(Some(Obstacle {
-        problem: format!("the sidecar's user lacks {}", all.missing_rights.join(" ")),
-        remedy: all.grant,
-    }))
+    let problem = format!("the sidecar's user lacks {}", all.missing_rights.join(" "));
+    Ok(Some(Finding::harm(CauseCode::KEY_RIGHTS, problem).with_remedy(all.grant)))
 }
 
 /// Lists the roles that the readiness check must cover for this node's server: replicating from any of `nodes`, and taking over

@@ -6,8 +6,10 @@ use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
 use segue_store::{cause::DriverError, control::Store, driver::StoreStatus};
 use segue_upgrade::{topology::Topology, transaction::Transaction};
+use tokio::sync::OnceCell;
 
 use super::Stage;
+use crate::{Agent, routes::Survey};
 
 /// A node that has a server.
 pub struct Subject<'a> {
@@ -19,6 +21,23 @@ pub struct Subject<'a> {
     /// The target release, if an upgrade is planned.
     pub to: Option<&'a Release>,
     pub server: Result<Server<'a>, DriverError>,
+    /// The sidecar and its transaction, in the preflight.
+    pub(crate) sidecar: Option<(&'a Agent, &'a Transaction)>,
+    /// The server's routes, which are surveyed once for all checks.
+    pub(crate) routes: OnceCell<Option<Survey>>,
+}
+
+impl<'a> Subject<'a> {
+    #[must_use]
+    pub const fn new(
+        stage: Stage,
+        (config, upgrade): (&'a Config, &'a Upgrade),
+        search_path: Option<&'a OsStr>,
+        to: Option<&'a Release>,
+        server: Result<Server<'a>, DriverError>,
+    ) -> Self {
+        Self { stage, config, upgrade, search_path, to, server, sidecar: None, routes: OnceCell::const_new() }
+    }
 }
 
 /// A server that answers, and its part in the upgrade.

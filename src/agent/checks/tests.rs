@@ -1,10 +1,11 @@
+use segue_api::code::Code;
 use segue_config::{Config, KnownProtocol};
 use segue_store::cause::DriverError;
 
 use super::*;
 
-/// Returns the verdicts of a stage for a node whose server is down, and whose `start` hook is missing.
-async fn verdicts(stage: Stage) -> Vec<(&'static str, Verdict)> {
+/// Returns the findings of a stage for a node whose server is down, and whose `start` hook is missing.
+async fn findings(stage: Stage) -> Vec<(&'static str, Finding)> {
     let text = r#"
         node = { id = "n1", protocol = "redis", store = "127.0.0.1:7001" }
         link = [{ listen = "127.0.0.1:7401", to = "store" }]
@@ -17,10 +18,10 @@ async fn verdicts(stage: Stage) -> Vec<(&'static str, Verdict)> {
     let config = Config::parse("segue.toml".as_ref(), text, &protocols).unwrap();
     let upgrade = config.upgrade.as_ref().unwrap();
     let server = Err(DriverError::NotYet("refused".to_owned()));
-    let subject = Subject { stage, config: &config, upgrade, search_path: None, to: None, server };
+    let subject = Subject::new(stage, (&config, upgrade), None, None, server);
     let mut found = Vec::new();
-    for check in Check::of(stage) {
-        found.extend(check.run(&subject).await.into_iter().map(|verdict| (check.name, verdict)));
+    for (check, method) in Check::of(stage) {
+        found.extend(check.run(method, &subject).await.into_iter().map(|finding| (check.name, finding)));
     }
     found
 }
@@ -28,17 +29,19 @@ async fn verdicts(stage: Stage) -> Vec<(&'static str, Verdict)> {
 #[tokio::test]
 async fn every_stage_finds_the_same_fault_and_passes_nothing_that_it_could_not_check() {
     for stage in [Stage::Live, Stage::Plan, Stage::Preflight] {
-        let found = verdicts(stage).await;
+        let found = findings(stage).await;
+        let with = |severity| found.iter().filter(move |(_, finding)| finding.severity == severity);
         let failed: Vec<_> =
-            found.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Failed(..))).collect();
-        assert!(
-            matches!(*failed, [("hook", Verdict::Failed(code, _))] if code.label() == "hook-missing"),
-            "{failed:?}"
-        );
-        assert!(
-            found.iter().any(|found| matches!(found, ("min-replicas", Verdict::Unknown(_)))),
-            "{found:?}"
-        );
+            with(Severity::Harm).map(|(name, finding)| (*name, finding.code.clone())).collect();
+        assert_eq!(failed, [("hook", Some(Code::HookMissing.into()))]);
+        assert!(with(Severity::Unknown).any(|(name, _)| *name == "min-replicas"), "{found:?}");
+    }
+}
+
+#[test]
+fn every_waivable_check_is_named_after_a_cause() {
+    for (check, _) in list::ALL {
+        assert_eq!(check.waiver().is_some(), check.accepts.is_some(), "{}", check.name);
     }
 }
 

@@ -20,13 +20,14 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use segue_api::{
     cause_code::CauseCode,
-    remarks::{PlannedCheck, Remarks},
+    remarks::Remarks,
     routes::{Outlook, Probed, Route, Way},
 };
 use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     clients::Clients,
+    finding::{Occasion, decide},
 };
 use segue_upgrade::{
     added::AddedEntry,
@@ -37,8 +38,9 @@ use segue_upgrade::{
 
 use crate::{
     Agent, PERIOD,
-    checks::{self, Server, Subject, Verdict},
+    checks::{Server, Subject},
     fixed_address::ClientRoute,
+    preflight::planned_check,
 };
 use forecast::{Circumstances, Part};
 use host::Host;
@@ -49,8 +51,8 @@ use survey::Surveyor;
 const NOTABLE_CONNECTIONS_PER_S: u64 = 20;
 
 /// Surveys the local server for `segue check --live`, which has no running sidecar to ask.
-pub async fn check_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Vec<Verdict>, DriverError> {
-    let Some(clients) = server.driver.setup().clients() else { return Ok(Vec::new()) };
+pub async fn survey_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Option<Survey>, DriverError> {
+    let Some(clients) = server.driver.setup().clients() else { return Ok(None) };
     let config = subject.config;
     let &Server { has_shards, is_watched: has_managers, .. } = server;
     let loses_role = server.status.is_master && !server.master_keeps_role;
@@ -60,7 +62,7 @@ pub async fn check_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Ve
     let host = Host { carried: usize::MAX, ..Host::observe(config, clients).await };
     let hosts = [(config.node.id.clone(), host)].into();
     let surveyor = Surveyor { config, clients, hosts, is_master_restarted: server.master_keeps_role };
-    Ok(surveyor.survey(&config.node.id, part).await?.verdicts(config))
+    surveyor.survey(&config.node.id, part).await.map(Some)
 }
 
 pub fn obstacle(transaction: &Transaction) -> Option<Cause> {
@@ -128,19 +130,10 @@ impl Agent {
                     continue;
                 }
             };
-            for verdict in survey.verdicts(&config) {
-                if let Verdict::Failed(code, obstacle) = verdict {
-                    let problem = checks::describe(&obstacle);
-                    let waived = waived.contains(&code);
-                    remarks.checks.push(PlannedCheck {
-                        node: node.to_string(),
-                        code: Some(code),
-                        problem,
-                        unchecked: false,
-                        waived,
-                    });
-                }
-            }
+            let findings = survey.judge(&config).into_iter();
+            remarks
+                .checks
+                .extend(findings.filter_map(|finding| planned_check(&config, node, vec![finding], waived)));
             if let Some(rate) = survey.connections_per_s.filter(|rate| *rate >= NOTABLE_CONNECTIONS_PER_S) {
                 remarks.notes.push(format!("{node} accepts about {rate} connections a second, so it may have more clients than were seen"));
             }
@@ -148,27 +141,12 @@ impl Agent {
         }
     }
 
-    /// Fails the preflight if a route in use would be cut off, and otherwise records the routes to probe.
-    pub(crate) async fn check_routes(
-        &self,
-        transaction: &Transaction,
-        notes: &mut Vec<String>,
-    ) -> Result<(), StepError> {
-        let Some(survey) = self.survey_own(transaction).await? else { return Ok(()) };
-        for verdict in survey.verdicts(&self.config()) {
-            match verdict {
-                Verdict::Failed(code, obstacle) if is_binding(&code, transaction) => {
-                    return Err(StepError::fails(code, checks::describe(&obstacle)));
-                }
-                Verdict::Failed(_, obstacle) | Verdict::Warning(obstacle) => notes.push(obstacle.problem),
-                Verdict::Passed(_) | Verdict::Unknown(_) => {}
-            }
-        }
-        self.have_probed(&survey, transaction).await
-    }
-
     /// Adds the routes that need a probe to the agreed state, unless it has them.
-    async fn have_probed(&self, survey: &Survey, transaction: &Transaction) -> Result<(), StepError> {
+    pub(crate) async fn have_probed(
+        &self,
+        survey: &Survey,
+        transaction: &Transaction,
+    ) -> Result<(), StepError> {
         let is_known = |transaction: &Transaction, way: &Way| {
             let known = transaction.facts().and_then(|facts| facts.routes.get(&self.node));
             known.into_iter().flatten().any(|route| route.way == *way)
@@ -228,22 +206,15 @@ impl Agent {
         survey: &Survey,
         transaction: &Transaction,
     ) -> Result<(), StepError> {
-        for verdict in survey.verdicts(&self.config()) {
-            if let Verdict::Failed(code, obstacle) = verdict
-                && is_binding(&code, transaction)
-            {
-                let why = format!(
-                    "{}: stop them, or accept that with segue upgrade waive {code}",
-                    obstacle.problem
-                );
-                return Err(StepError::waits(code, why));
-            }
-        }
+        let findings =
+            survey.judge(&self.config()).into_iter().map(|finding| finding.with_remedy("stop them"));
+        decide(findings, Occasion::Step, |code| is_waived(code, transaction))?;
         self.have_probed(survey, transaction).await
     }
 }
 
-/// A mesh with older sidecars has no waivers, so it only warns.
-fn is_binding(code: &CauseCode, transaction: &Transaction) -> bool {
-    transaction.facts().is_some() && !transaction.waives(code.clone())
+/// Like [`Transaction::waives`]. A mesh with older sidecars has no waivers, so its checks of routes only warn.
+pub fn is_waived(code: &CauseCode, transaction: &Transaction) -> bool {
+    let is_about_routes = [CauseCode::STRANDED_CLIENTS, CauseCode::FLOATING_ADDRESS].contains(code);
+    transaction.waives(code.clone()) || is_about_routes && transaction.facts().is_none()
 }

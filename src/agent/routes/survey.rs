@@ -17,7 +17,7 @@ use segue_core::PeerName;
 use segue_store::{
     cause::DriverError,
     clients::{Census, Clients, Door, Listeners},
-    upkeep::Obstacle,
+    finding::Finding,
 };
 
 use super::{
@@ -25,7 +25,6 @@ use super::{
     host::Host,
     keys,
 };
-use crate::checks::Verdict;
 
 /// Number of looks at the connections of a master that is to lose its role, so that short-lived clients have a chance to show.
 const SAMPLES: u32 = 9;
@@ -44,6 +43,8 @@ pub struct Survey {
     /// The addresses from which the other nodes may connect.
     pub peer_hosts: BTreeSet<IpAddr>,
     pub connections_per_s: Option<u64>,
+    /// Why the clients can't be listed, in which case any route may be in use.
+    census_error: Option<DriverError>,
     part: Part,
 }
 
@@ -54,7 +55,8 @@ impl Surveyor<'_> {
         let main = resolve(server).await?;
         let listeners = self.clients.listeners(server).await?;
         let is_leaving = !matches!(part, Part::Stays | Part::Redirects);
-        let census = self.clients.census(server, if is_leaving { SAMPLES } else { 1 }).await.ok();
+        let census = self.clients.census(server, if is_leaving { SAMPLES } else { 1 }).await;
+        let (census_error, census) = (census.as_ref().err().cloned(), census.ok());
         let needs_keys = part == Part::FixedAddress && listeners.tls_port.is_some();
         let keys = if needs_keys { keys::of_client(self.config, self.clients).await } else { None };
         let served_ports = match part {
@@ -80,7 +82,7 @@ impl Surveyor<'_> {
         .routes();
         join_all(routes.iter_mut().map(|route| self.try_route(route, server, keys.as_ref()))).await;
         let connections_per_s = census.filter(|_| is_leaving).map(|census| census.connections_per_s);
-        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s, part })
+        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s, census_error, part })
     }
 
     /// Returns the ports whose clients the fixed address could take to any other server.
@@ -151,61 +153,72 @@ impl Surveyor<'_> {
 }
 
 impl Survey {
-    /// Fails for the routes in use that would be cut off, and warns of those that seem unused.
-    pub fn verdicts(&self, config: &Config) -> Vec<Verdict> {
-        let listed = |is_wanted: &dyn Fn(&Route) -> bool| {
-            let ways: Vec<_> = self
-                .routes
-                .iter()
-                .filter(|route| is_wanted(route))
-                .map(|route| route.way.to_string())
-                .collect();
-            (!ways.is_empty()).then(|| ways.join(", "))
-        };
-        let used = |outlook| listed(&|route| route.is_in_use && route.outlook == outlook);
-        let has_hook = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some());
+    pub fn judge(&self, config: &Config) -> Vec<Finding> {
+        self.judge_stranded(config).into_iter().chain(self.judge_floating(config)).collect()
+    }
+
+    /// Objects to the routes that would be cut off, unless they were seen to be unused.
+    pub fn judge_stranded(&self, config: &Config) -> Vec<Finding> {
+        let alternative = self.alternative(config);
+        let stranded = |problem| Finding::harm(CauseCode::STRANDED_CLIENTS, problem).with_remedy(alternative);
+        let mut findings = Vec::new();
+        if let Some(ways) = self.ways_in_use(Outlook::Stranded) {
+            findings
+                .push(stranded(format!("the clients of {ways} couldn't write while another node is master")));
+        }
         let is_at_risk = |route: &Route| {
-            route.outlook == Outlook::Stranded || route.outlook == Outlook::Floats && !has_hook
+            route.outlook == Outlook::Stranded || route.outlook == Outlook::Floats && !has_master_hook(config)
         };
+        if let Some(ways) = self.ways(|route| !route.is_in_use && is_at_risk(route)) {
+            let risk = format!("{ways}, where none could write while another node is master");
+            findings.push(match &self.census_error {
+                Some(error) => {
+                    stranded(format!("the clients can't be listed ({error}), so some may use {risk}"))
+                        .with_remedy(format!("let the sidecar run CLIENT LIST, or {alternative}"))
+                }
+                None => Finding::note(format!("no application was seen writing to {risk}"))
+                    .with_remedy(format!("if one connects only briefly, {alternative}")),
+            });
+        }
+        if let Some(units) = self.ways_in_use(Outlook::LeftToHooks) {
+            let note = Finding::note(format!("stopping the server's unit also stops {units}"));
+            findings.push(note.with_remedy("have the start hook start that again"));
+        }
+        findings
+    }
+
+    pub fn judge_floating(&self, config: &Config) -> Option<Finding> {
+        if has_master_hook(config) {
+            return None;
+        }
+        let ways = self.ways_in_use(Outlook::Floats)?;
+        let problem = format!("the clients of {ways} can write only if that address follows the master role");
+        let remedy = format!("unless it does (see docs/applications.md), {}", self.alternative(config));
+        Some(Finding::harm(CauseCode::FLOATING_ADDRESS, problem).with_remedy(remedy))
+    }
+
+    fn alternative(&self, config: &Config) -> &'static str {
         let has_host = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some());
-        let alternative = if has_host && self.part != Part::Managed {
+        if has_host && self.part != Part::Managed {
             "restart the master in place with segue upgrade start --restart-master"
         } else {
             "point the application at a link to the master"
-        };
-        let mut verdicts = Vec::new();
-        if let Some(ways) = used(Outlook::Stranded) {
-            let code = CauseCode::STRANDED_CLIENTS;
-            let problem = format!("the clients of {ways} couldn't write while another node is master");
-            let remedy = format!("{alternative}, or accept that with --waive {code}");
-            verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
         }
-        if let Some(ways) = used(Outlook::Floats).filter(|_| !has_hook) {
-            let code = CauseCode::FLOATING_ADDRESS;
-            let problem =
-                format!("the clients of {ways} can write only if that address follows the master role");
-            let remedy =
-                format!("if it does (see docs/applications.md), add --waive {code}; otherwise {alternative}");
-            verdicts.push(Verdict::Failed(code, Obstacle { problem, remedy }));
-        }
-        if let Some(ways) = listed(&|route| !route.is_in_use && is_at_risk(route)) {
-            let problem = format!(
-                "no application was seen writing to {ways}, where none could write while another node is master"
-            );
-            verdicts.push(Verdict::Warning(Obstacle {
-                problem,
-                remedy: format!("if one connects only briefly, {alternative}"),
-            }));
-        }
-        if let Some(units) = used(Outlook::LeftToHooks) {
-            let problem = format!("stopping the server's unit also stops {units}");
-            verdicts.push(Verdict::Warning(Obstacle {
-                problem,
-                remedy: "have the start hook start that again".to_owned(),
-            }));
-        }
-        verdicts
     }
+
+    fn ways_in_use(&self, outlook: Outlook) -> Option<String> {
+        self.ways(|route| route.is_in_use && route.outlook == outlook)
+    }
+
+    fn ways(&self, is_wanted: impl Fn(&Route) -> bool) -> Option<String> {
+        let ways: Vec<_> =
+            self.routes.iter().filter(|route| is_wanted(route)).map(|route| route.way.to_string()).collect();
+        (!ways.is_empty()).then(|| ways.join(", "))
+    }
+}
+
+fn has_master_hook(config: &Config) -> bool {
+    config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
 }
 
 fn is_among(ranges: &[Cidr], ip: IpAddr) -> bool {

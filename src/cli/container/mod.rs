@@ -30,7 +30,8 @@ use std::{
 };
 
 use clap::Args;
-use segue_api::Status;
+use segue_agent::checks;
+use segue_api::{Status, cause_code::CauseCode};
 use segue_config::{Config, KnownProtocol, admin::TOKEN_FILE, time::time};
 use segue_container::{
     Environment,
@@ -41,7 +42,10 @@ use segue_core::Protocol;
 use segue_family_redis::hand_over::{self, Outcome, SaveRoles};
 use segue_ops::{Error, Event, Progress, client, deploy::SAVED_BY_CALLER};
 use segue_redis::Redis;
-use segue_store::directory::{DriverOptions, NodeDirectory};
+use segue_store::{
+    directory::{DriverOptions, NodeDirectory},
+    finding::Occasion,
+};
 use serde_json::json;
 
 pub use super::released::hand_over::{HandOverArgs, run as hand_over};
@@ -86,7 +90,7 @@ A replica, or a master that has no replica, is left as it is.
 The new roles are saved in the servers' config files. Where Segue can't edit a file, the server runs CONFIG REWRITE, unless that \
 could duplicate a user or a module. SEGUE_SAVE_ROLES=rewrite skips that check, and SEGUE_SAVE_ROLES=off leaves the files to you.
 
-With --to, it refuses if the old master couldn't log in to the new one. SEGUE_LOGIN_CHECK=off overrides that.";
+It refuses a move that would lose or refuse writes, and names the check to waive. SEGUE_LOSS=degrade waives them all.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HAND_OVER_HELP)]
@@ -100,6 +104,9 @@ pub(crate) struct HandOver {
     /// How long to keep retrying.
     #[arg(long, value_name = "TIME", value_parser = time, default_value = "15s")]
     pub timeout: Duration,
+    /// Move the role although these checks fail: memory, min-replicas or role-unfit.
+    #[arg(long, value_name = "CODE,…", value_parser = hand_over_waiver, value_delimiter = ',')]
+    pub waive: Vec<CauseCode>,
     /// Also append the output to this file. Kubernetes discards the output of hooks.
     #[arg(long, value_name = "FILE")]
     pub log: Option<PathBuf>,
@@ -108,6 +115,10 @@ pub(crate) struct HandOver {
     pub command: Vec<OsString>,
     #[command(flatten)]
     pub target: TargetArgs,
+}
+
+fn hand_over_waiver(label: &str) -> Result<CauseCode, String> {
+    checks::waiver_among(&hand_over::WAIVERS, label)
 }
 
 #[derive(Clone, Debug, Args)]
@@ -250,7 +261,6 @@ pub(crate) async fn move_role(
             state_dir: config.state.dir,
             program: std::env::current_exe().ok(),
         };
-        // After its preStop hook, a pod stops in any case, and a failover would promote the same replica less gently.
         let is_pre_stop = environment("KUBERNETES_SERVICE_HOST").is_some() && args.log.is_some();
         let saved_by_caller = environment(SAVED_BY_CALLER).unwrap_or_default();
         let options = hand_over::HandOverOptions {
@@ -259,8 +269,9 @@ pub(crate) async fn move_role(
             is_interrupted: AtomicBool::new(false),
             sentinel_login: config.node.sentinel_login,
             dials: config.peers.into_iter().filter_map(|peer| Some((peer.store, peer.dial?))).collect(),
-            accepts_harm: is_pre_stop || accepts_losses(environment),
-            accepts_unlinked: is_pre_stop || is_off("SEGUE_LOGIN_CHECK", environment),
+            occasion: if is_pre_stop { Occasion::PreStop } else { Occasion::HandOver },
+            waived: if accepts_losses(environment) { hand_over::WAIVERS.into() } else { args.waive.clone() },
+            ignored_settings: config.upgrade.map(|upgrade| upgrade.ignore_settings).unwrap_or_default(),
             save_roles: save_roles(environment),
             saved_by_caller: saved_by_caller.split(',').filter_map(|server| server.parse().ok()).collect(),
         };

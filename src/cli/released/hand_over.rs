@@ -42,7 +42,15 @@ pub async fn run(
 ) -> Result<(), Failure> {
     let HandOverArgs { to, timeout, log, command, target } = args.clone();
     move_role(
-        &HandOver { json: false, to: to.map(Successor::Address), timeout, log, command, target },
+        &HandOver {
+            json: false,
+            to: to.map(Successor::Address),
+            timeout,
+            waive: Vec::new(),
+            log,
+            command,
+            target,
+        },
         known,
         environment,
     )

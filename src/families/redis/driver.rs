@@ -21,6 +21,7 @@ use segue_store::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Manager, Moved, RoleListener, StoreStatus,
         Survey, Switchover, SwitchoverControl,
     },
+    finding::Occasion,
     origin::Origin,
     position::{Position, Progress},
     switchover::{Fencing, Session, Verdict},
@@ -98,7 +99,7 @@ impl RedisDriver {
             tools: Tools {
                 settings: TemporarySettings::new(state_dir),
                 program,
-                accepts_harm: false,
+                occasion: Occasion::Step,
                 forces_rewrite: false,
                 saved_by_caller: Vec::new(),
             },

@@ -13,6 +13,7 @@ use std::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_agent::guard;
+use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::{boot_time, net};
 use segue_config::{Credentials, StoreAddress};
 use segue_ops::{Error, Event, Progress};
@@ -22,6 +23,7 @@ use segue_store::{
     control::Store,
     directory::DriverOptions,
     driver::{ConnectOptions, Switchover, SwitchoverControl},
+    finding::{self, Finding, Occasion, Severity},
     switchover::{Fencing, Party, parking_address},
 };
 use tokio::time::Instant;
@@ -30,8 +32,7 @@ use crate::{
     RedisDriver, assess, cluster, config_rewrite,
     connection::{Connection, StoreError, same_address},
     info::Info,
-    promotion::Occasion,
-    replica_login, role_file,
+    promotion, replica_login, role_file,
 };
 
 /// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
@@ -39,6 +40,9 @@ const LEASE: Duration = segue_upgrade::roles::TIMERS.lease;
 /// Maximum write pause per attempt.
 const PAUSE_TIME_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The checks that a hand-over makes.
+pub const WAIVERS: [CauseCode; 3] =
+    [CauseCode::MEMORY, CauseCode::MIN_REPLICAS, CauseCode::of(Code::RoleUnfit)];
 
 /// Options for `segue hand-over`. See the command's help for details.
 pub struct HandOverOptions {
@@ -51,10 +55,10 @@ pub struct HandOverOptions {
     pub save_roles: SaveRoles,
     /// The servers whose roles the caller will save on their own hosts.
     pub saved_by_caller: Vec<StoreAddress>,
-    /// Whether the role moves although the old master couldn't log in to its successor.
-    pub accepts_unlinked: bool,
-    /// Whether the role moves even if that evicts keys, or has writes refused or lost.
-    pub accepts_harm: bool,
+    /// [`Occasion::HandOver`] or [`Occasion::PreStop`].
+    pub occasion: Occasion,
+    pub waived: Vec<CauseCode>,
+    pub ignored_settings: Vec<String>,
     /// For each server that has one, the address at which its sidecar accepts replicas.
     pub dials: HashMap<StoreAddress, StoreAddress>,
 }
@@ -87,7 +91,7 @@ pub async fn run(
     progress: &Progress,
 ) -> Result<Outcome, Error> {
     let mut driver = RedisDriver::new(driver);
-    driver.tools.accepts_harm = options.accepts_harm;
+    driver.tools.occasion = options.occasion;
     driver.tools.forces_rewrite = options.save_roles == SaveRoles::Rewrite;
     driver.tools.saved_by_caller.clone_from(&options.saved_by_caller);
     driver.sentinels.set_login(options.sentinel_login.as_ref());
@@ -185,17 +189,16 @@ impl HandOver<'_> {
         let old = &self.own.address;
         let (of_old, of_successor) = tokio::join!(self.rejected_login(old, to), self.rejected_login(to, old));
         // An interrupted hand-over has to be finished.
-        if let Some(why) = &of_old
-            && own.is_master()
-            && !self.options.accepts_unlinked
-        {
-            return Err(Error::failed(format_args!(
-                "{why}, or accept that with SEGUE_LOGIN_CHECK=off; {old} is still the master"
-            )));
-        }
-        for why in of_old.into_iter().chain(of_successor) {
-            (self.progress)(Event::Warning(why));
-        }
+        let severity = if own.is_master() { Severity::Harm } else { Severity::Note };
+        let of_old = of_old.map(|why| Finding::harm(Code::RoleUnfit, why).with_severity(severity));
+        self.decide(of_old.into_iter().chain(of_successor.map(Finding::note)))
+            .map_err(|error| Error::failed(format_args!("{error}; {old} is still the master")))
+    }
+
+    fn decide(&self, findings: impl IntoIterator<Item = Finding>) -> Result<(), StepError> {
+        let HandOverOptions { occasion, waived, .. } = self.options;
+        let warnings = finding::decide(findings, *occasion, |code| waived.contains(code))?;
+        warnings.into_iter().for_each(|warning| (self.progress)(Event::Warning(warning)));
         Ok(())
     }
 
@@ -244,11 +247,10 @@ impl HandOver<'_> {
             )));
         }
         if !self.state.lock().has_paused && before.is_master() {
-            self.check_room(before, &to).await?;
-            self.check_quorum(&to).await?;
+            self.decide(self.judge_successor(before, &to).await?)?;
         }
         if before.is_of_cluster() {
-            let notes = cluster::fail_over([own, &self.options_of(&to)], self, Occasion::HandOver).await?;
+            let notes = cluster::fail_over([own, &self.options_of(&to)], self, self.options.occasion).await?;
             notes.into_iter().for_each(|note| (self.progress)(Event::Warning(note)));
             return Ok(to);
         }
@@ -278,32 +280,22 @@ impl HandOver<'_> {
         Ok(to)
     }
 
-    /// Refuses a successor whose release needs more memory for the data than it may use.
-    async fn check_room(&self, master: &Info, to: &StoreAddress) -> Result<(), StepError> {
-        let Ok(successor) = read(&self.options_of(to)).await else { return Ok(()) };
-        let Some(harm) = assess::overflow_by_release(&successor, master) else { return Ok(()) };
-        self.refuse_unless_accepted(format!("{to} {harm}"), "raise its maxmemory")
-    }
-
-    /// Refuses a successor that would lack the replicas for its `min-replicas-to-write`.
-    async fn check_quorum(&self, to: &StoreAddress) -> Result<(), StepError> {
-        let own = self.driver.status().await?;
-        let quorum = guard::quorum_of_successor(self.driver, to, &own).await;
-        let Some(harm) = guard::shortfall(&to.to_string().into(), &quorum) else { return Ok(()) };
-        if quorum.is_err() && !self.options.accepts_harm {
-            return Err(StepError::NotYet(harm));
+    /// Makes the checks that an upgrade's preflight and guard would make. The switchover itself compares the settings.
+    async fn judge_successor(&self, master: &Info, to: &StoreAddress) -> Result<Vec<Finding>, StepError> {
+        let options = self.options_of(to);
+        let successor = read(&options).await.map_err(crate::connection::not_yet(&options))?;
+        let mut findings = Vec::new();
+        for (options, info) in [(self.own, master), (&options, &successor)] {
+            findings.extend(promotion::judge_rights(options, info, &options.address.to_string()).await?);
         }
-        self.refuse_unless_accepted(harm.to_string(), "lower that setting")
-    }
-
-    fn refuse_unless_accepted(&self, harm: String, remedy: &str) -> Result<(), StepError> {
-        if !self.options.accepts_harm {
-            return Err(StepError::failed(format!(
-                "{harm}: {remedy}, or accept that with SEGUE_LOSS=degrade"
-            )));
+        if let Some(harm) = assess::overflow_by_release(&successor, master) {
+            findings.push(
+                Finding::harm(CauseCode::MEMORY, format!("{to} {harm}")).with_remedy("raise its maxmemory"),
+            );
         }
-        (self.progress)(Event::Warning(harm));
-        Ok(())
+        let quorum = guard::quorum_of_successor(self.driver, to, &self.driver.status().await?).await;
+        findings.extend(guard::judge_quorum(&to.to_string().into(), &quorum, "lower that setting"));
+        Ok(findings)
     }
 
     /// Returns the address from which the `others` will replicate: that of the successor's sidecar. A sidecar that is down is
@@ -494,6 +486,11 @@ impl SwitchoverControl for HandOver<'_> {
         if let Some(disconnections) = impact.disconnections() {
             (self.progress)(Event::Step(disconnections));
         }
+    }
+
+    fn ignored_settings(&self) -> Vec<String> {
+        let HandOverOptions { waived, ignored_settings, .. } = self.options;
+        waived.iter().map(ToString::to_string).chain(ignored_settings.iter().cloned()).collect()
     }
 
     fn relies_on_acknowledgements(&self) -> bool {

@@ -340,8 +340,9 @@ async fn is_accepted(options: &ConnectOptions, tcp: TcpStream) -> Result<bool, S
 /// Redis 7.0, `protected-mode` has no effect if `bind` lists explicit addresses.
 async fn ask_protection(options: &ConnectOptions) -> Result<Option<bool>, StoreError> {
     let mut connection = Connection::open(options).await?;
+    let config = crate::effective::config_command(&mut connection).await?;
     let mut setting = async |name: &str| {
-        let ask = redis::cmd("CONFIG").arg(&["GET", name]).take();
+        let ask = redis::Cmd::new().arg(&config).arg(&["GET", name]).take();
         let settings = connection.ask::<HashMap<String, String>>(&ask).await?;
         Ok::<_, StoreError>(settings.get(name).cloned().unwrap_or_default())
     };

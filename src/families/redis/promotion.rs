@@ -1,15 +1,23 @@
-//! Judges whether a replica's settings let it replace its master. The preflight, both kinds of switchover and `hand-over` all use
-//! [`judge`], and differ only in their [`Occasion`].
+//! Judges whether a replica can replace its master. The preflight, both kinds of switchover and `hand-over` all use [`Promotion`],
+//! and differ only in their [`Occasion`].
 //!
 //! Settings can differ because `CONFIG SET` isn't replicated, and applications do use it. Session stores, for example, enable
 //! keyspace events at startup.
 
-use segue_store::upkeep::{Obstacle, Settings};
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_config::StoreAddress;
+use segue_store::{
+    cause::StepError,
+    driver::{ConnectOptions, DriverError},
+    finding::{self, Finding, Occasion, Severity},
+};
 
 use crate::{
-    connection::{Connection, StoreError},
-    effective::{self, is_ignored, read_settings},
+    acl,
+    connection::{Connection, StoreError, not_yet},
+    effective::{self, Effective, config_command, is_ignored},
     info::Info,
+    role_file, survey,
 };
 
 /// The settings that are copied to the successor. Limits that depend on the host's size, such as `maxmemory`, are left to the
@@ -21,171 +29,263 @@ const COPIED: [&str; 5] = [
     "lua-time-limit",
     "timeout",
 ];
+/// The policy is never copied, because changing it can delete data.
 const EVICTION: &str = "maxmemory-policy";
 const CLIENTS_MAX: &str = "maxclients";
 /// The memory limit. A replica ignores it, but starts evicting keys or rejecting writes once it is promoted.
 const MEMORY_MAX: &str = "maxmemory";
+/// A difference in these is no choice of a rollout if the clients are carried, because they can't notice the new server.
+const LIMITS: [&str; 3] = [CLIENTS_MAX, MEMORY_MAX, EVICTION];
+/// Other settings whose difference is worth a note.
+const NOTED: [&str; 2] = ["min-replicas-to-write", "appendfsync"];
 const READ_ONLY: &str = "replica-read-only";
 
-/// An observation of one server. Without `CONFIG`, it has only the settings that `INFO` shows.
-#[derive(Debug)]
+/// An observation of one server.
+#[derive(Clone, Debug)]
 pub struct Observed {
     pub info: Info,
-    pub settings: Settings,
+    pub effective: Effective,
 }
 
 impl Observed {
-    pub async fn read(server: &mut Connection) -> Result<Self, StoreError> {
-        Ok(Self { info: server.info().await?, settings: read_settings(server, b"CONFIG").await?.0 })
+    pub async fn read(server: &mut Connection, options: &ConnectOptions) -> Result<Self, DriverError> {
+        Self::query(server, &options.address).await.map_err(not_yet(options))
+    }
+
+    async fn query(server: &mut Connection, address: &StoreAddress) -> Result<Self, StoreError> {
+        let config = config_command(server).await?;
+        let info = server.info().await?;
+        let mut effective = Effective::read(server, &config).await?;
+        if !effective.has_config {
+            let read_only = match info.get("slave_read_only") {
+                Some(flag) => Some(if flag == "0" { "no" } else { "yes" }.into()),
+                None => {
+                    role_file::local_files(server, address).await?.and_then(|files| files.value(READ_ONLY))
+                }
+            };
+            effective
+                .settings
+                .extend(read_only.map(|value| (READ_ONLY.to_owned(), value.to_ascii_lowercase())));
+        }
+        Ok(Self { info, effective })
     }
 
     fn text(&self, name: &str) -> Option<String> {
-        self.settings.get(name).map(|value| String::from_utf8_lossy(value).into_owned())
+        self.effective.settings.contains_key(name).then(|| self.effective.text(name))
     }
 
     /// Returns `u64::MAX` if there is no limit.
     fn limit(&self, name: &str) -> u64 {
         self.text(name).and_then(|value| value.parse().ok()).filter(|limit| *limit > 0).unwrap_or(u64::MAX)
     }
+
+    /// Judges a server that may have to give up the master role. A cluster redirects writes to a replica whatever its setting.
+    pub fn judge_demotion(&self, name: &str) -> Option<Finding> {
+        let is_writable = self.text(READ_ONLY)? == "no" && !self.info.is_of_cluster();
+        let problem = format!("once demoted, {name} would accept writes and lose them");
+        is_writable
+            .then(|| about(READ_ONLY, Severity::Harm, problem).with_remedy(correction(READ_ONLY, "yes")))
+    }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The old master would accept writes after its demotion.
-    Writable,
-    /// A limit of the successor is lower than the master's, and too low.
-    Room,
-    /// The successor would evict other keys. The policy is never copied, because changing it can delete data.
-    Eviction,
-    /// A setting on which clients may rely differs, and can be copied.
-    Copyable,
-    /// A setting differs without any effect yet.
-    Harmless,
+/// Checks that Segue may change the role of a server, which messages call `name`.
+pub async fn judge_rights(
+    options: &ConnectOptions,
+    info: &Info,
+    name: &str,
+) -> Result<Option<Finding>, DriverError> {
+    let missing = survey::missing_to_change_roles(options, info).await.map_err(not_yet(options))?;
+    if missing.is_empty() {
+        return Ok(None);
+    }
+    let problem = format!("Segue can't change the role of {name} without {}", survey::listed(&missing));
+    Ok(Some(Finding::harm(Code::RoleUnfit, problem).with_remedy(survey::remedy(options, &missing))))
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub kind: Kind,
-    /// The setting, which `ignore_settings` can list.
-    pub setting: &'static str,
-    server: String,
-    /// The value that it has on that server.
-    actual: String,
-    /// The value that it should have.
-    wanted: String,
-    pub problem: String,
+/// A master and the replica that is to replace it.
+pub struct Promotion {
+    pub master: Observed,
+    pub successor: Observed,
+    /// What messages call the successor.
+    pub name: String,
+    /// The entries of `ignore_settings`, and the codes of the waived checks.
+    pub accepted: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
-    Preflight,
-    /// A switchover in an upgrade, or a hand-over whose clients are carried and so can't notice the new server.
-    Seamless,
-    /// Any other hand-over. It may be part of a rollout that changes the settings on purpose.
-    HandOver,
-}
+impl Promotion {
+    /// Lists what would change for clients.
+    pub fn judge(&self) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.judge_demotion());
+        findings.extend(self.judge_users());
+        findings.extend(self.judge_modules());
+        findings.extend(self.judge_persistence());
+        findings.extend(self.judge_limits());
+        findings.extend(
+            NOTED.into_iter().chain(COPIED).filter_map(|setting| self.compare(setting, Severity::Note)),
+        );
+        if !(self.master.effective.has_config && self.successor.effective.has_config) {
+            let text =
+                format!("without CONFIG, most settings of {} can't be compared with the master's", self.name);
+            findings.push(Finding::note(text));
+        }
+        findings
+            .retain(|finding| !finding.setting.as_ref().is_some_and(|name| is_ignored(name, &self.accepted)));
+        findings
+    }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Response {
-    /// The preflight fails, and a switchover waits.
-    Refuse,
-    Copy,
-    Warn,
-}
-
-impl Finding {
-    pub const fn response(&self, occasion: Occasion) -> Response {
-        match (self.kind, occasion) {
-            (Kind::Writable, _) | (Kind::Room | Kind::Eviction, Occasion::Preflight | Occasion::Seamless) => {
-                Response::Refuse
+    /// Decides whether a switchover may take place, and returns its warnings except those of [`Self::copy_settings`].
+    pub fn permit(&self, occasion: Occasion, carries_clients: bool) -> Result<Vec<String>, StepError> {
+        let mut findings = self.judge();
+        findings.retain(|finding| !is_about(finding, &COPIED));
+        for finding in &mut findings {
+            if carries_clients && finding.severity == Severity::Difference && is_about(finding, &LIMITS) {
+                finding.severity = Severity::Harm;
             }
-            (Kind::Copyable, Occasion::Seamless) => Response::Copy,
-            _ => Response::Warn,
+        }
+        self.decide(findings, occasion)
+    }
+
+    /// Returns whether the result of [`Self::permit`] may depend on carried clients.
+    pub fn has_other_limits(&self) -> bool {
+        self.judge_limits().iter().any(|finding| finding.severity == Severity::Difference)
+    }
+
+    /// Gives the successor the master's settings on which clients may rely, and returns notes for the operator. A hand-over does
+    /// that only for carried clients, because it may be part of a rollout that changes those settings.
+    pub async fn copy_settings(
+        &self,
+        successor: &mut Connection,
+        occasion: Occasion,
+        carries_clients: bool,
+    ) -> Result<Vec<String>, StepError> {
+        let mut findings = Vec::new();
+        for setting in COPIED.into_iter().filter(|setting| !is_ignored(setting, &self.accepted)) {
+            let Some(difference) = self.compare(setting, Severity::Note) else { continue };
+            let is_copied = occasion == Occasion::Step || carries_clients;
+            findings.push(if is_copied {
+                self.copy(setting, difference, successor).await
+            } else {
+                difference
+            });
+        }
+        self.decide(findings, occasion)
+    }
+
+    async fn copy(&self, setting: &str, difference: Finding, successor: &mut Connection) -> Finding {
+        let [wanted, actual] = [&self.master, &self.successor].map(|server| server.effective.text(setting));
+        let copied = async {
+            let config = config_command(successor).await?;
+            effective::set(successor, &config, setting, wanted.as_bytes()).await
+        };
+        if let Err(error) = copied.await {
+            let text = format!("{}, which refuses the change ({error})", difference.text);
+            return Finding { text, severity: Severity::Harm, ..difference };
+        }
+        tracing::info!(setting, value = wanted, "a setting was copied to the successor");
+        Finding::note(format!(
+            "{setting} was changed from \"{actual}\" to the master's \"{wanted}\" on {}",
+            self.name
+        ))
+    }
+
+    fn decide(&self, findings: Vec<Finding>, occasion: Occasion) -> Result<Vec<String>, StepError> {
+        finding::decide(findings, occasion, |code| self.accepted.iter().any(|entry| entry == code.label()))
+    }
+
+    /// If the master's setting can't be read, its replica's is the best evidence.
+    fn judge_demotion(&self) -> Option<Finding> {
+        if self.master.text(READ_ONLY).is_some() {
+            return self.master.judge_demotion("the master");
+        }
+        self.successor.judge_demotion(&format!("the master, if it is configured like {},", self.name))
+    }
+
+    fn judge_users(&self) -> Vec<Finding> {
+        let (Some(wanted), Some(own)) = (&self.master.effective.users, &self.successor.effective.users)
+        else {
+            return Vec::new();
+        };
+        let judge = |(user, line): (&String, &String)| {
+            let problem =
+                format!("{} lacks the user {user} with {}", self.name, acl::shortfall(line, own.get(user))?);
+            let remedy =
+                format!("run ACL SETUSER {user} there with the rules that ACL LIST shows on the master");
+            Some(about(&format!("user {user}"), Severity::Difference, problem).with_remedy(remedy))
+        };
+        wanted.iter().filter_map(judge).collect()
+    }
+
+    /// Another release may have the same function under another name, or be meant to do without it.
+    fn judge_modules(&self) -> Vec<Finding> {
+        let [wanted, own] = [&self.master, &self.successor].map(|server| &server.effective.modules);
+        let [master, successor] = [&self.master, &self.successor].map(|server| server.info.release());
+        let is_same_release = master.zip(successor).is_none_or(|(one, other)| one.short() == other.short());
+        let severity = if is_same_release { Severity::Difference } else { Severity::Note };
+        let judge = |module: &String| {
+            about(&format!("module {module}"), severity, format!("{} lacks the module {module}", self.name))
+                .with_remedy("add its loadmodule and restart the server")
+        };
+        wanted.keys().filter(|module| !own.contains_key(*module)).map(judge).collect()
+    }
+
+    fn judge_persistence(&self) -> Option<Finding> {
+        let appends = |server: &Observed| server.effective.text("appendonly") == "yes";
+        let saves = |server: &Observed| !server.effective.text("save").is_empty();
+        if appends(&self.successor) {
+            None
+        } else if appends(&self.master) {
+            self.compare("appendonly", Severity::Difference)
+        } else if saves(&self.successor) {
+            None
+        } else {
+            self.compare("save", Severity::Difference)
         }
     }
 
-    /// Describes the finding with its remedy, for an upgrade.
-    pub fn obstacle(&self) -> Obstacle {
-        let remedy =
-            format!("{}, or add \"{}\" to ignore_settings in [upgrade]", self.correction(), self.setting);
-        Obstacle { problem: self.problem.clone(), remedy }
-    }
-
-    fn correction(&self) -> String {
-        let wanted = if self.wanted.is_empty() { "\"\"" } else { &self.wanted };
-        format!("run CONFIG SET {} {wanted} there", self.setting)
-    }
-
-    /// Acts on the finding before a switchover, and returns a note for the operator.
-    ///
-    /// # Errors
-    /// Why the switchover has to wait.
-    pub async fn settle(&self, occasion: Occasion, successor: &mut Connection) -> Result<String, String> {
-        let Self { setting, server, actual, wanted, problem, .. } = self;
-        match self.response(occasion) {
-            Response::Warn => Ok(problem.clone()),
-            Response::Refuse if occasion == Occasion::HandOver => {
-                Err(format!("{problem}: {}, or accept that with SEGUE_LOSS=degrade", self.correction()))
+    fn judge_limits(&self) -> Vec<Finding> {
+        let Self { master, successor, name, .. } = self;
+        let clients = master.info.number("connected_clients") + successor.info.number("connected_clients");
+        let used = successor.info.number("used_memory");
+        let memory = used.saturating_sub(successor.info.number("mem_not_counted_for_evict"));
+        let mut findings = Vec::new();
+        for (setting, needed) in [(CLIENTS_MAX, clients), (MEMORY_MAX, memory)] {
+            let limit = successor.limit(setting);
+            if limit < needed.min(master.limit(setting)) {
+                let problem = format!("{setting} is {limit} on {name}, which would need {needed} as master");
+                let wanted = master.text(setting).unwrap_or_else(|| needed.to_string());
+                findings.push(
+                    about(setting, Severity::Difference, problem).with_remedy(correction(setting, &wanted)),
+                );
+            } else {
+                findings.extend(self.compare(setting, Severity::Note));
             }
-            Response::Refuse => Err(format!("{problem}: {}", self.correction())),
-            Response::Copy => match effective::set(successor, b"CONFIG", setting, wanted.as_bytes()).await {
-                Ok(()) => {
-                    tracing::info!(setting, value = wanted, "a setting was copied to the successor");
-                    Ok(format!(
-                        "{setting} was changed from \"{actual}\" to the master's \"{wanted}\" on {server}"
-                    ))
-                }
-                Err(error) => {
-                    Err(format!("{problem}, which refuses the change ({error}): {}", self.correction()))
-                }
-            },
         }
+        let evicts = successor.limit(MEMORY_MAX) < u64::MAX;
+        findings.extend(self.compare(EVICTION, if evicts { Severity::Difference } else { Severity::Note }));
+        findings
+    }
+
+    /// Returns a finding if both servers are known to have different values.
+    fn compare(&self, setting: &str, severity: Severity) -> Option<Finding> {
+        let (wanted, own) = self.master.text(setting).zip(self.successor.text(setting))?;
+        let problem = format!("{setting} is \"{wanted}\" on the master, but \"{own}\" on {}", self.name);
+        (wanted != own).then(|| about(setting, severity, problem).with_remedy(correction(setting, &wanted)))
     }
 }
 
-/// Lists what would change for clients if `successor`, which is called `name`, replaced `master`. Whatever can stop a switchover
-/// comes first, so that nothing is copied for one that doesn't take place.
-pub fn judge(master: &Observed, successor: &Observed, name: &str, ignored: &[String]) -> Vec<Finding> {
-    let mut findings = Vec::from_iter(writable(master, "the master"));
-    let clients = master.info.number("connected_clients") + successor.info.number("connected_clients");
-    let memory = successor
-        .info
-        .number("used_memory")
-        .saturating_sub(successor.info.number("mem_not_counted_for_evict"));
-    for (setting, needed) in [(CLIENTS_MAX, clients), (MEMORY_MAX, memory)] {
-        let limit = successor.limit(setting);
-        if limit < needed.min(master.limit(setting)) {
-            let problem = format!("{setting} is {limit} on {name}, which would need {needed} as master");
-            let wanted = master.text(setting).unwrap_or_else(|| needed.to_string());
-            let (server, actual) = (name.to_owned(), limit.to_string());
-            findings.push(Finding { kind: Kind::Room, setting, server, actual, wanted, problem });
-        }
-    }
-    let evicts = successor.limit(MEMORY_MAX) < u64::MAX;
-    let policy = (EVICTION, if evicts { Kind::Eviction } else { Kind::Harmless });
-    for (setting, kind) in [policy].into_iter().chain(COPIED.map(|setting| (setting, Kind::Copyable))) {
-        if let (Some(wanted), Some(own)) = (master.text(setting), successor.text(setting))
-            && wanted != own
-        {
-            let problem = format!("{setting} is \"{wanted}\" on the master, but \"{own}\" on {name}");
-            findings.push(Finding { kind, setting, server: name.to_owned(), actual: own, wanted, problem });
-        }
-    }
-    findings.retain(|finding| !is_ignored(finding.setting, ignored));
-    findings
+/// Creates a finding about an entry that `ignore_settings` can list.
+fn about(setting: &str, severity: Severity, problem: String) -> Finding {
+    let code = if setting == MEMORY_MAX { CauseCode::MEMORY } else { Code::RoleUnfit.into() };
+    Finding { severity, setting: Some(setting.to_owned()), ..Finding::harm(code, problem) }
 }
 
-/// Judges a server that may have to give up the master role. A cluster redirects writes to a replica whatever its setting.
-pub fn writable(server: &Observed, name: &str) -> Option<Finding> {
-    let is_writable = server.text(READ_ONLY).as_deref() == Some("no") && !server.info.is_of_cluster();
-    is_writable.then(|| Finding {
-        kind: Kind::Writable,
-        setting: READ_ONLY,
-        server: name.to_owned(),
-        actual: "no".to_owned(),
-        wanted: "yes".to_owned(),
-        problem: format!("once demoted, {name} would accept writes and lose them"),
-    })
+fn is_about(finding: &Finding, settings: &[&str]) -> bool {
+    finding.setting.as_deref().is_some_and(|setting| settings.contains(&setting))
+}
+
+fn correction(setting: &str, wanted: &str) -> String {
+    let quote = if wanted.is_empty() || wanted.contains(' ') { "\"" } else { "" };
+    format!("run CONFIG SET {setting} {quote}{wanted}{quote} there")
 }
 
 #[cfg(test)]
@@ -196,11 +296,18 @@ mod tests {
 
     fn observed(fields: &str, settings: &[(&str, &str)]) -> Observed {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
-        Observed { info: fields.to_owned().into(), settings }
+        Observed {
+            info: fields.to_owned().into(),
+            effective: Effective { settings, has_config: true, ..Effective::default() },
+        }
     }
 
-    fn kinds(master: &Observed, successor: &Observed) -> Vec<Kind> {
-        judge(master, successor, "db2", &[]).iter().map(|finding| finding.kind).collect()
+    fn promotion(master: Observed, successor: Observed) -> Promotion {
+        Promotion { master, successor, name: "db2".to_owned(), accepted: Vec::new() }
+    }
+
+    fn is_permitted(master: Observed, successor: Observed) -> bool {
+        promotion(master, successor).permit(Occasion::Step, false).is_ok()
     }
 
     #[test]
@@ -208,41 +315,65 @@ mod tests {
         let with = |clients: u32, limit: &str| {
             observed(&format!("connected_clients:{clients}"), &[(CLIENTS_MAX, limit)])
         };
-        assert_eq!(kinds(&with(25, "100"), &with(5, "30")), []);
-        assert_eq!(kinds(&with(25, "100"), &with(6, "30")), [Kind::Room]);
-        assert_eq!(kinds(&with(25, "30"), &with(6, "30")), []);
+        assert!(is_permitted(with(25, "100"), with(5, "30")));
+        assert!(!is_permitted(with(25, "100"), with(6, "30")));
+        assert!(is_permitted(with(25, "30"), with(6, "30")));
     }
 
     #[test]
     fn only_a_server_outside_a_cluster_is_writable_as_a_replica() {
-        let successor = observed("", &[]);
-        assert_eq!(kinds(&observed("", &[(READ_ONLY, "no")]), &successor), [Kind::Writable]);
-        assert_eq!(kinds(&observed("cluster_enabled:1", &[(READ_ONLY, "no")]), &successor), []);
+        let writable = |fields| observed(fields, &[(READ_ONLY, "no")]);
+        assert!(!is_permitted(writable(""), observed("", &[])));
+        assert!(is_permitted(writable("cluster_enabled:1"), observed("", &[])));
+        assert!(is_permitted(observed("", &[(READ_ONLY, "yes")]), writable("")));
+        assert!(!is_permitted(observed("", &[]), writable("")), "the master's setting is unknown");
+    }
+
+    #[test]
+    fn a_missing_module_stops_a_switchover_only_within_a_release() {
+        let mut master = observed("redis_version:8.0.6", &[]);
+        master.effective.modules.insert("search".to_owned(), Vec::new());
+        assert!(!is_permitted(master.clone(), observed("redis_version:8.0.1", &[])));
+        assert!(is_permitted(master, observed("redis_version:7.0.15", &[])));
     }
 
     prop_compose! {
-        fn any_server()(used in 0..3u8, clients in 0..3u8, values in prop::array::uniform5(0..3usize)) -> Observed {
+        fn any_server()(used in 0..3u8, clients in 0..3u8, has_user: bool, values in prop::array::uniform7(0..3usize)) -> Observed {
             let choices = [
                 (READ_ONLY, ["yes", "yes", "no"]),
                 (CLIENTS_MAX, ["1", "3", "9"]),
                 (MEMORY_MAX, ["0", "1", "9"]),
                 (EVICTION, ["noeviction", "allkeys-lru", "volatile-ttl"]),
                 ("timeout", ["0", "30", "60"]),
+                ("appendonly", ["no", "no", "yes"]),
+                ("save", ["", "60 1", "3600 1"]),
             ];
             let settings: Vec<_> = choices.iter().zip(values).map(|((name, all), at)| (*name, all[at])).collect();
-            observed(&format!("used_memory:{used}\nconnected_clients:{clients}"), &settings)
+            let mut server = observed(&format!("used_memory:{used}\nconnected_clients:{clients}"), &settings);
+            let user = has_user.then(|| ("app".to_owned(), "user app on nopass ~* +@all".to_owned()));
+            server.effective.users = Some(user.into_iter().collect());
+            server
         }
     }
 
     proptest! {
         #[test]
-        fn whatever_makes_a_switchover_wait_fails_the_preflight(master in any_server(), successor in any_server()) {
-            for finding in judge(&master, &successor, "db2", &[]) {
-                let waits = [Occasion::Seamless, Occasion::HandOver].map(|occasion| finding.response(occasion));
-                prop_assert_eq!(waits.contains(&Response::Refuse), finding.response(Occasion::Preflight) == Response::Refuse);
-                let exempt = judge(&master, &successor, "db2", &[finding.setting.to_owned()]);
-                prop_assert!(!exempt.contains(&finding), "its remedy has no effect");
-            }
+        fn whatever_makes_a_switchover_wait_fails_the_preflight(master in any_server(), successor in any_server(), carries: bool) {
+            let promotion = promotion(master, successor);
+            let passes = promotion.decide(promotion.judge(), Occasion::Preflight).is_ok();
+            prop_assert_eq!(promotion.permit(Occasion::Step, carries).is_ok(), passes);
+            prop_assert!(promotion.permit(Occasion::HandOver, carries).is_ok() || !passes);
+            prop_assert!(promotion.permit(Occasion::PreStop, carries).is_ok());
+        }
+
+        #[test]
+        fn either_kind_of_waiver_leads_on(master in any_server(), successor in any_server()) {
+            let mut promotion = promotion(master, successor);
+            let findings = promotion.judge();
+            promotion.accepted = findings.iter().filter_map(|finding| finding.setting.clone()).collect();
+            prop_assert_eq!(promotion.judge(), []);
+            promotion.accepted = findings.iter().flat_map(|finding| &finding.waiver).map(ToString::to_string).collect();
+            prop_assert!(promotion.permit(Occasion::Step, true).is_ok());
         }
     }
 }

@@ -49,6 +49,14 @@ struct Local {
     account: Account,
 }
 
+/// Reads the config files of any server, if it is on this host and this process may.
+pub async fn local_files(
+    server: &mut Connection,
+    address: &StoreAddress,
+) -> Result<Option<ConfigFiles>, StoreError> {
+    Ok(read_if_local(server, address).await?.map(|local| local.files))
+}
+
 async fn read_if_local(server: &mut Connection, address: &StoreAddress) -> Result<Option<Local>, StoreError> {
     let mut resolved = tokio::net::lookup_host(address.to_string()).await.into_iter().flatten();
     if !resolved.any(|found| found.ip().is_loopback() || is_own_ip(found.ip())) {

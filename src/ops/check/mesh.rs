@@ -6,7 +6,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use segue_agent::checks::list;
 use segue_api::{
     cause_code::CauseCode,
     upgrade::{NodeProblem, UpgradeStatus},
@@ -15,14 +14,14 @@ use segue_base::{
     net,
     tls::{ClientFiles, Keys, TlsError, handshake, names},
 };
-use segue_config::{Config, Endpoint, Etcd, Mesh, MeshMember};
+use segue_config::{Endpoint, Etcd, Mesh, MeshMember};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
     time::timeout,
 };
 
-use super::{NO_ACTION, findings::Findings};
+use super::{Inspection, NO_ACTION, Report};
 use crate::client::{self, Sidecar};
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -34,44 +33,51 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_millis(500);
 const CERTIFICATE_REMEDY: &str =
     "issue certificates for serverAuth and clientAuth, signed by the CA in ca_file; see docs/mesh.md";
 
-pub async fn check(config: &Config, findings: &mut Findings) {
+pub async fn certificates(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) {
     let node = &*config.node.id;
     if let Some(keys) = &config.tls {
-        check_validity("[tls]", keys, node, findings);
+        check_validity("[tls]", keys, node, report);
         // The name counts only for servers, which are asked with the others.
-        check_own_certificate("[tls]", keys, false, node, findings).await;
+        check_own_certificate("[tls]", keys, false, node, report).await;
     }
-    if let Some(mesh) = &config.mesh {
-        if let Some(keys) = &mesh.keys {
-            check_validity("[mesh]", keys, node, findings);
-            check_own_certificate("[mesh]", keys, mesh.verify_name, node, findings).await;
-        }
-        for member in mesh.members.iter().filter(|member| member.id != config.node.id) {
-            check_member(mesh, member, findings).await;
-        }
+    if let Some(Mesh { keys: Some(keys), verify_name, .. }) = &config.mesh {
+        check_validity("[mesh]", keys, node, report);
+        check_own_certificate("[mesh]", keys, *verify_name, node, report).await;
     }
-    if let Some(etcd) = &config.etcd {
-        for endpoint in &etcd.endpoints {
-            let problem = dial_etcd(etcd, endpoint).await.err();
-            let remedy = "start it, or correct etcd and its certificates under [mesh]";
-            findings.result(&list::ETCD, node, problem, &format!("{endpoint} answers"), remedy);
-        }
+}
+
+pub async fn members(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) {
+    let Some(mesh) = &config.mesh else { return };
+    for member in mesh.members.iter().filter(|member| member.id != config.node.id) {
+        check_member(mesh, member, report).await;
     }
+}
+
+pub async fn etcd(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) {
+    let Some(etcd) = &config.etcd else { return };
+    for endpoint in &etcd.endpoints {
+        let problem = dial_etcd(etcd, endpoint).await.err();
+        let remedy = "start it, or correct etcd and its certificates under [mesh]";
+        report.result(&config.node.id, problem, &format!("{endpoint} answers"), remedy);
+    }
+}
+
+pub async fn sidecar(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) {
     let admin = Sidecar::of_config(config.admin.clone().into());
     match client::get(&admin, "/livez").await {
-        Ok(_) => {
-            findings.ok(&list::SIDECAR, node, format_args!("it answers at {admin}"));
-            check_problems(&admin, node, findings).await;
-        }
-        Err(_) => {
-            let text = format!("it does not answer at {admin}");
-            findings.note(&list::SIDECAR, node, text, "start it before the upgrade");
-        }
+        Ok(_) => report.ok(&config.node.id, format_args!("it answers at {admin}")),
+        Err(_) => report.note(
+            &config.node.id,
+            format_args!("it does not answer at {admin}"),
+            "start it before the upgrade",
+        ),
     }
 }
 
 /// Adds the problems that the running sidecar has detected, such as an external process that keeps changing its server's master.
-async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
+pub async fn problems(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) {
+    let node = &*config.node.id;
+    let admin = &Sidecar::of_config(config.admin.clone().into());
     let Ok(answer) = client::get(admin, "/v1/upgrade").await else { return };
     let Ok(status) = serde_json::from_value::<UpgradeStatus>(answer) else { return };
     let own = status.nodes.into_iter().filter(|found| found.id == node);
@@ -80,19 +86,19 @@ async fn check_problems(admin: &Sidecar, node: &str, findings: &mut Findings) {
     let problems = own.flat_map(|found| found.problems).filter(|problem| !has_own_check(&problem.reason));
     for problem in problems {
         if problem.is_notice() {
-            findings.note(&list::PROBLEM, node, problem.detail, NO_ACTION);
+            report.note(node, problem.detail, NO_ACTION);
         } else {
-            findings.failed(&list::PROBLEM, node, problem.detail, "see segue upgrade explain");
+            report.failed(node, problem.detail, "see segue upgrade explain");
         }
     }
 }
 
-fn check_validity(table: &str, keys: &Keys, node: &str, findings: &mut Findings) {
+fn check_validity(table: &str, keys: &Keys, node: &str, report: &mut Report) {
     for (key, validity) in keys.validities() {
         let fault = validity.fault(SystemTime::now()).map(|fault| format!("{table} {key}: {fault}"));
         let days = (validity.end_unix_s() - unix_s()) / (24 * 60 * 60);
         let fine = format!("{table} {key} is valid for {days} more days");
-        findings.result(&list::CERTIFICATE, node, fault, &fine, "renew it, and compare the clocks");
+        report.result(node, fault, &fine, "renew it, and compare the clocks");
     }
 }
 
@@ -102,16 +108,10 @@ fn unix_s() -> i64 {
 }
 
 /// Tests this node's certificate with a TLS handshake over loopback, using it as both the server and the client certificate.
-async fn check_own_certificate(
-    table: &str,
-    keys: &Keys,
-    verify_name: bool,
-    node: &str,
-    findings: &mut Findings,
-) {
+async fn check_own_certificate(table: &str, keys: &Keys, verify_name: bool, node: &str, report: &mut Report) {
     let (client, server) = match loopback_pair().await {
         Ok(pair) => pair,
-        Err(error) => return findings.failed(&list::CERTIFICATE, node, error, "free some ports on loopback"),
+        Err(error) => return report.failed(node, error, "free some ports on loopback"),
     };
     let (connected, accepted) = tokio::join!(
         handshake::connect(keys, "localhost", client, HANDSHAKE_TIME_MAX),
@@ -128,7 +128,7 @@ async fn check_own_certificate(
         _ => None,
     };
     let fine = format!("{table}: it serves as server and as client");
-    findings.result(&list::CERTIFICATE, node, problem, &fine, CERTIFICATE_REMEDY);
+    report.result(node, problem, &fine, CERTIFICATE_REMEDY);
 }
 
 async fn loopback_pair() -> io::Result<(TcpStream, TcpStream)> {
@@ -137,17 +137,17 @@ async fn loopback_pair() -> io::Result<(TcpStream, TcpStream)> {
     Ok((client?, server?.0))
 }
 
-async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings) {
+async fn check_member(mesh: &Mesh, member: &MeshMember, report: &mut Report) {
     let id = &*member.id;
     let address = &member.address;
     let tcp = match net::dial(&address.to_string(), DIAL_TIME_MAX).await {
         Ok(tcp) => tcp,
         Err(error) => {
-            return findings.unreachable(&list::MESH, (id, "sidecar"), (address, address.port()), &error);
+            return report.unreachable((id, "sidecar"), (address, address.port()), &error);
         }
     };
     let Some(keys) = &mesh.keys else {
-        return findings.ok(&list::MESH, id, format_args!("{address} answers"));
+        return report.ok(id, format_args!("{address} answers"));
     };
     let problem = match handshake::connect(keys, address.host(), tcp, HANDSHAKE_TIME_MAX).await {
         Err(error) => Some(error.to_string()),
@@ -167,7 +167,7 @@ async fn check_member(mesh: &Mesh, member: &MeshMember, findings: &mut Findings)
     };
     let problem = problem.map(|why| format!("{address} and this node don't accept each other: {why}"));
     let fine = format!("{address} answers, and both certificates are accepted");
-    findings.result(&list::MESH, id, problem, &fine, CERTIFICATE_REMEDY);
+    report.result(id, problem, &fine, CERTIFICATE_REMEDY);
 }
 
 async fn dial_etcd(etcd: &Etcd, endpoint: &Endpoint) -> Result<(), String> {
@@ -186,7 +186,7 @@ mod tests {
     use segue_lab::test_ca::{Certificate, TestCa};
 
     use super::{
-        super::findings::{Finding, Outcome},
+        super::{CheckResult, Outcome, list},
         *,
     };
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     /// Runs the mesh check against a fake sidecar `n2` that uses the keys in `theirs`.
-    async fn check_against(own: &Keys, theirs: Keys) -> Finding {
+    async fn check_against(own: &Keys, theirs: Keys) -> CheckResult {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let serving = tokio::spawn(async move {
@@ -215,10 +215,10 @@ mod tests {
             election_timeout: Duration::ZERO,
             propose_timeout: Duration::ZERO,
         };
-        let mut findings = Findings::default();
-        check_member(&mesh, &member, &mut findings).await;
+        let mut report = Report::of(list::MESH);
+        check_member(&mesh, &member, &mut report).await;
         serving.abort();
-        findings.0.remove(0)
+        report.results.remove(0)
     }
 
     #[tokio::test]
@@ -234,12 +234,12 @@ mod tests {
         let refused = check_against(&own, keys(mixed)).await;
         assert_eq!(refused.result, Outcome::Failed, "{refused:?}");
 
-        let mut findings = Findings::default();
-        check_own_certificate("[mesh]", &own, true, "n1", &mut findings).await;
-        check_own_certificate("[mesh]", &keys(ours.issue_expired("n1").unwrap()), true, "n1", &mut findings)
+        let mut report = Report::of(list::MESH);
+        check_own_certificate("[mesh]", &own, true, "n1", &mut report).await;
+        check_own_certificate("[mesh]", &keys(ours.issue_expired("n1").unwrap()), true, "n1", &mut report)
             .await;
-        check_own_certificate("[mesh]", &own, true, "n9", &mut findings).await;
-        let results: Vec<_> = findings.0.iter().map(|finding| finding.result).collect();
+        check_own_certificate("[mesh]", &own, true, "n9", &mut report).await;
+        let results: Vec<_> = report.results.iter().map(|finding| finding.result).collect();
         assert_eq!(results, [Outcome::Ok, Outcome::Failed, Outcome::Failed]);
     }
 }

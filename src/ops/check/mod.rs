@@ -3,33 +3,39 @@
 //!
 //! | module | checks |
 //! |---|---|
+//! | `list`, `report` | nothing; the checks in order, and their results |
+//! | `inspection`, `layout` | nothing; they observe the servers once, and plan from that |
 //! | `host` | the config's tables, and access to the admin API |
-//! | `stores` | credentials, permissions, roles, releases, clocks, links to the servers, and their managers |
-//! | `layout` | nothing; it plans from what `stores` has found |
-//! | `node` | those of [`segue_agent::checks`] that the preflight makes too, and that both releases start |
+//! | `stores` | credentials, permissions, releases, clocks, links to the servers, and their managers |
 //! | `start` | the preconditions for starting an upgrade |
+//! | `node` | that both releases start |
 //! | `mesh` | connectivity to the other sidecars, and certificates in both client and server roles |
 
-mod findings;
 mod host;
+mod inspection;
 mod layout;
+pub mod list;
 mod mesh;
 mod node;
+mod report;
 mod start;
 mod stores;
 
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
 
+use segue_agent::checks::{Check, Stage, Subject};
 use segue_config::{Config, LinkTarget, ReleaseSetting};
 use segue_core::{Protocol, Release};
 use segue_store::{
-    driver::{ConnectOptions, Probe},
+    driver::{ConnectOptions, DriverError, Probe},
     family::Wording,
 };
 
 use crate::{Error, Servers};
-pub use findings::{Finding, Findings, Outcome};
-pub use segue_agent::checks::NO_ACTION;
+use inspection::{Inspection, Observed};
+use list::Method;
+use report::Report;
+pub use report::{CheckResult, NO_ACTION, Outcome};
 
 /// Runs all `--live` checks. If `to` is set, this includes the checks for an upgrade to that release. Hook binaries are looked up
 /// in `search_path`.
@@ -38,13 +44,47 @@ pub async fn live(
     servers: &Servers,
     search_path: Option<&OsStr>,
     to: Option<&Release>,
-) -> Result<Findings, Error> {
-    let mut findings = Findings::default();
-    host::check(config, &mut findings);
-    let layout = stores::check(config, servers, to, &mut findings).await?;
-    node::check(config, servers, search_path, to, &layout, &mut findings).await?;
-    mesh::check(config, &mut findings).await;
-    Ok(findings)
+) -> Result<Vec<CheckResult>, Error> {
+    let driver = (servers.driver)(config)?;
+    let driver = driver.as_deref();
+    let (observed, status) = match (driver, &config.node.store) {
+        (Some(driver), Some(own)) => (
+            Observed::read(config, servers, driver, own).await,
+            driver.status().await.map(|own| (driver, own)),
+        ),
+        _ => (Observed::default(), Err(DriverError::Failed("its protocol has no driver".to_owned()))),
+    };
+    let mut subject = None;
+    if let (Some(_), Some(upgrade)) = (&config.node.store, &config.upgrade) {
+        let server = match &status {
+            Ok((driver, own)) => Ok(observed.layout.own_part(config, upgrade, *driver, own).await),
+            Err(error) => Err(error.clone()),
+        };
+        subject = Some(Subject::new(Stage::Live, (config, upgrade), search_path, to, server));
+    }
+    Ok(make_checks(&Inspection { config, servers, to, driver, observed: &observed, subject }).await)
+}
+
+async fn make_checks(inspection: &Inspection<'_>) -> Vec<CheckResult> {
+    let mut results = Vec::new();
+    for (check, method) in list::ALL {
+        let mut report = Report::of(*check);
+        match method {
+            Method::Judge(judge) => judge(inspection, &mut report),
+            Method::Query(query) => query(inspection, &mut report).await,
+        }
+        results.extend(report.results);
+    }
+    let Some(subject) = &inspection.subject else { return results };
+    for (check, method) in Check::of(Stage::Live) {
+        let mut report = Report::of(*check);
+        let is_explained = results.iter().any(CheckResult::makes_server_unusable);
+        for finding in check.run(method, subject).await {
+            report.record(&inspection.config.node.id, finding, is_explained);
+        }
+        results.extend(report.results);
+    }
+    results
 }
 
 /// Returns warnings about a config that is valid but may not work as intended.

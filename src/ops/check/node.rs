@@ -1,61 +1,22 @@
-//! Makes the checks that this node's preflight will make, with its part in the upgrade inferred from the servers.
-
-use std::ffi::OsStr;
+//! Checks that the releases would start on this node, and that its host isn't the only one of its shard.
 
 use segue_agent::{
-    checks::{CORRECT_IT, Check, NO_ACTION, Server, Stage, Subject, list},
+    checks::{Server, Subject},
     placeholders::ReleaseValues,
 };
 use segue_config::{Config, Upgrade};
-use segue_core::{PeerName, Release};
+use segue_core::PeerName;
 use segue_hosts::{
     helper::{Event, Request, Task},
     hooks,
 };
-use segue_store::driver::DriverError;
 
-use super::{
-    findings::{Findings, Outcome},
-    layout::Layout,
-};
-use crate::{Error, Servers};
-
-pub async fn check(
-    config: &Config,
-    servers: &Servers,
-    search_path: Option<&OsStr>,
-    to: Option<&Release>,
-    layout: &Layout,
-    findings: &mut Findings,
-) -> Result<(), Error> {
-    let (Some(_), Some(upgrade)) = (&config.node.store, &config.upgrade) else { return Ok(()) };
-    let driver = (servers.driver)(config)?;
-    let answer = match driver.as_deref() {
-        Some(driver) => driver.status().await.map(|own| (driver, own)),
-        None => Err(DriverError::Failed("its protocol has no driver".to_owned())),
-    };
-    let server = match &answer {
-        Ok((driver, own)) => Ok(layout.own_part(config, upgrade, *driver, own).await),
-        Err(error) => Err(error.clone()),
-    };
-    let subject = Subject { stage: Stage::Live, config, upgrade, search_path, to, server };
-    for check in Check::of(subject.stage) {
-        for verdict in check.run(&subject).await {
-            findings.record(check, &config.node.id, verdict);
-        }
-    }
-    let Ok(server) = &subject.server else { return Ok(()) };
-    note_shared_host(config, &server.group, server.master.as_ref(), findings);
-    check_start(&subject, server, servers, findings).await
-}
+use super::{Inspection, NO_ACTION, Outcome, Report, report::CORRECT_IT};
+use crate::Error;
 
 /// Checks that the running release and the target would start.
-async fn check_start(
-    subject: &Subject<'_>,
-    server: &Server<'_>,
-    servers: &Servers,
-    findings: &mut Findings,
-) -> Result<(), Error> {
+pub async fn start(Inspection { servers, subject, .. }: &Inspection<'_>, report: &mut Report) {
+    let Some(subject @ Subject { server: Ok(server), .. }) = subject else { return };
     let &Subject { config, upgrade, to, .. } = subject;
     let &Server { driver, status: own, .. } = server;
     let node = &*config.node.id;
@@ -69,7 +30,7 @@ async fn check_start(
         for (release, writer) in [(to, &from), (&from, to)] {
             let values =
                 ReleaseValues { release, from: &from, to, data: driver.data_plan(protocol, writer, release) };
-            try_start_hook(config, upgrade, &values, findings).await?;
+            try_start_hook(config, upgrade, &values, report).await;
         }
     }
     let Some(host) = &upgrade.host else {
@@ -77,17 +38,17 @@ async fn check_start(
             && upgrade.hooks.check_start.is_none()
         {
             let text = format!("{to} was not tried, because hooks install it");
-            findings.unchecked(&list::START, node, Outcome::Note, text, "add the hook check_start");
+            report.unchecked(node, Outcome::Note, text, "add the hook check_start");
         }
-        return Ok(());
+        return;
     };
-    let report = |event| {
+    let add_note = |event| {
         if let Event::Note(note) = event {
-            findings.note(&list::START, node, note, NO_ACTION);
+            report.note(node, note, NO_ACTION);
         }
     };
     let problem =
-        Request::outside_upgrade(Task::Check, to.map(ToString::to_string)).send(host, report).await.err();
+        Request::outside_upgrade(Task::Check, to.map(ToString::to_string)).send(host, add_note).await.err();
     let fine = match to {
         Some(to) => format!("{to} and the running build are available, and start with the server's settings"),
         None => {
@@ -96,26 +57,19 @@ async fn check_start(
     };
     // Further lines are for the config file.
     match problem.as_ref().and_then(|problem| problem.split_once('\n')) {
-        Some((problem, lines)) => {
-            findings.failed(&list::START, node, problem, format!("add the lines below\n{lines}"))
-        }
-        None => findings.result(&list::START, node, problem, &fine, CORRECT_IT),
+        Some((problem, lines)) => report.failed(node, problem, &format!("add the lines below\n{lines}")),
+        None => report.result(node, problem, &fine, CORRECT_IT),
     }
-    Ok(())
 }
 
 /// Runs the operator's `check_start` hook, if there is one.
-async fn try_start_hook(
-    config: &Config,
-    upgrade: &Upgrade,
-    values: &ReleaseValues<'_>,
-    findings: &mut Findings,
-) -> Result<(), Error> {
-    let Some(hook) = upgrade.hooks.check_start.as_ref().filter(|hook| !hook.is_built_in()) else {
-        return Ok(());
-    };
+async fn try_start_hook(config: &Config, upgrade: &Upgrade, values: &ReleaseValues<'_>, report: &mut Report) {
+    let Some(hook) = upgrade.hooks.check_start.as_ref().filter(|hook| !hook.is_built_in()) else { return };
     // In the state directory, this would stop a hook that the sidecar is running.
-    let notes = tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir()))?;
+    let notes = match tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir())) {
+        Ok(notes) => notes,
+        Err(error) => return report.unchecked(&config.node.id, Outcome::Failed, error, CORRECT_IT),
+    };
     let value =
         |placeholder| config.own_value(placeholder).or_else(|| values.get(placeholder)).unwrap_or_default();
     let (_output, ended) = hooks::run("check", hook, value, notes.path(), &|| upgrade.hooks.time_max).await;
@@ -123,12 +77,17 @@ async fn try_start_hook(
     let release = values.release;
     let problem = ended.err().map(|why| config.hide_secrets(&format!("{release} would not start: {why}")));
     let fine = format!("the hook check_start accepts {release}");
-    findings.result(&list::START, &config.node.id, problem, &fine, CORRECT_IT);
-    Ok(())
+    report.result(&config.node.id, problem, &fine, CORRECT_IT);
+}
+
+pub fn hosts(Inspection { config, subject, .. }: &Inspection<'_>, report: &mut Report) {
+    if let Some(Subject { server: Ok(server), .. }) = subject {
+        note_shared_host(config, &server.group, server.master.as_ref(), report);
+    }
 }
 
 /// Adds a note if this node is a master and all its replicas run on the same host, which then holds every copy of the data.
-fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerName>, findings: &mut Findings) {
+fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerName>, report: &mut Report) {
     let Some(own) = config.node.store.as_ref().filter(|_| master == Some(&config.node.id)) else { return };
     let replicas: Vec<_> = shard.iter().filter_map(|node| config.peer(node)).collect();
     let shares_host =
@@ -138,7 +97,7 @@ fn note_shared_host(config: &Config, shard: &[PeerName], master: Option<&PeerNam
             "the master and all its replicas run on {}, so a failure of that host takes them all",
             own.host()
         );
-        findings.note(&list::HOSTS, &config.node.id, text, "give it a replica on another host");
+        report.note(&config.node.id, text, "give it a replica on another host");
     }
 }
 
@@ -157,9 +116,9 @@ mod tests {
         let protocols = [KnownProtocol { name: "redis", releases: &[], bus_port_offset: None }];
         let config = Config::parse("segue.toml".as_ref(), &text, &protocols).unwrap();
         let replicas: Vec<_> = config.peers.iter().map(|peer| peer.id.clone()).collect();
-        let mut findings = Findings::default();
-        note_shared_host(&config, &replicas, Some(&config.node.id), &mut findings);
-        findings.0.len()
+        let mut report = Report::of(super::super::list::HOSTS);
+        note_shared_host(&config, &replicas, Some(&config.node.id), &mut report);
+        report.results.len()
     }
 
     #[test]

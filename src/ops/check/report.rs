@@ -2,9 +2,17 @@
 
 use std::{fmt::Display, io};
 
-use segue_agent::checks::{CORRECT_IT, Check, Verdict, list};
+use segue_agent::checks::{Check, list as preflight};
 use segue_config::StoreAddress;
+use segue_store::finding::{Finding, Occasion, Response, how_to_accept};
 use serde::{Deserialize, Serialize};
+
+use super::list;
+
+/// The remedy of a warning that is purely informational.
+pub const NO_ACTION: &str = "nothing, unless that is not what you want";
+/// The remedy of a problem whose description already includes one.
+pub(super) const CORRECT_IT: &str = "correct that before the upgrade";
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,100 +36,107 @@ impl Outcome {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
-    /// Stable name of the check.
-    pub check: &'static str,
-    /// The node that the finding is about.
+/// One line of the output, and its form in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckResult {
+    /// The node that made the check, if several did.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub from: String,
+    /// See [`Check::json_name`].
+    pub check: String,
+    /// See [`Check::name`]. Releases before 0.6 don't report it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// The node that the result is about.
     pub node: String,
     pub result: Outcome,
     /// Whether the check couldn't be made. This isn't a fourth [`Outcome`], because earlier releases could not read that.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchecked: bool,
     pub text: String,
     pub remedy: Option<String>,
 }
 
-/// Collects the findings, one for each check performed.
-#[derive(Default)]
-pub struct Findings(pub Vec<Finding>);
-
-impl Findings {
-    pub fn ok(&mut self, check: &Check, node: &str, text: impl Display) {
-        self.add(check, node, Outcome::Ok, text, None);
-    }
-
-    pub fn note(&mut self, check: &Check, node: &str, text: impl Display, remedy: &str) {
-        self.add(check, node, Outcome::Note, text, Some(remedy.to_owned()));
-    }
-
-    pub fn failed(&mut self, check: &Check, node: &str, text: impl Display, remedy: impl Into<String>) {
-        self.add(check, node, Outcome::Failed, text, Some(remedy.into()));
-    }
-
-    /// Records that a check couldn't be made. `result` determines whether that prevents an upgrade.
-    pub fn unchecked(
-        &mut self,
-        check: &Check,
-        node: &str,
-        result: Outcome,
-        text: impl Display,
-        remedy: &str,
-    ) {
-        let remedy = Some(remedy.to_owned());
-        self.0.push(Finding {
-            check: check.name,
-            node: node.to_owned(),
-            result,
-            unchecked: true,
-            text: text.to_string(),
-            remedy,
-        });
-    }
-
-    pub fn record(&mut self, check: &Check, node: &str, verdict: Verdict) {
-        match verdict {
-            Verdict::Passed(text) => self.ok(check, node, text),
-            Verdict::Warning(warning) => self.note(check, node, warning.problem, &warning.remedy),
-            Verdict::Failed(_, obstacle) => self.failed(check, node, obstacle.problem, obstacle.remedy),
-            Verdict::Unknown(cause) if self.has_unusable_server() => {
-                self.unchecked(check, node, Outcome::Note, cause, "fix the failed checks, and check again");
-            }
-            Verdict::Unknown(cause) => self.unchecked(check, node, Outcome::Failed, cause, CORRECT_IT),
-        }
-    }
-
-    /// Records a failed check if `problem` is set, or otherwise a passed check with the message `fine`.
-    pub fn result(&mut self, check: &Check, node: &str, problem: Option<String>, fine: &str, remedy: &str) {
-        match problem {
-            Some(problem) => self.failed(check, node, problem, remedy),
-            None => self.ok(check, node, fine),
-        }
-    }
-
-    fn add(
-        &mut self,
-        check: &Check,
-        node: &str,
-        result: Outcome,
-        text: impl Display,
-        remedy: Option<String>,
-    ) {
-        self.0.push(Finding {
-            check: check.name,
+impl CheckResult {
+    pub fn new(check: &str, node: &str, result: Outcome, text: impl Display) -> Self {
+        Self {
+            from: String::new(),
+            check: check.to_owned(),
+            name: check.to_owned(),
             node: node.to_owned(),
             result,
             unchecked: false,
             text: text.to_string(),
-            remedy,
-        });
+            remedy: None,
+        }
+    }
+
+    /// Returns whether this failure explains why a server can't be queried.
+    pub(super) fn makes_server_unusable(&self) -> bool {
+        let checks = [list::STORE, list::RIGHTS, list::DIAL, preflight::CONTROL];
+        self.result == Outcome::Failed && checks.iter().any(|check| check.name == self.name)
+    }
+}
+
+/// Collects the results of one check.
+pub struct Report {
+    check: Check,
+    pub(super) results: Vec<CheckResult>,
+}
+
+impl Report {
+    pub(super) const fn of(check: Check) -> Self {
+        Self { check, results: Vec::new() }
+    }
+
+    pub(super) fn ok(&mut self, node: &str, text: impl Display) {
+        self.add(node, Outcome::Ok, false, text, None);
+    }
+
+    pub(super) fn note(&mut self, node: &str, text: impl Display, remedy: &str) {
+        self.add(node, Outcome::Note, false, text, Some(remedy));
+    }
+
+    pub(super) fn failed(&mut self, node: &str, text: impl Display, remedy: &str) {
+        self.add(node, Outcome::Failed, false, text, Some(remedy));
+    }
+
+    /// Records that the check couldn't be made. `result` determines whether that prevents an upgrade.
+    pub(super) fn unchecked(&mut self, node: &str, result: Outcome, text: impl Display, remedy: &str) {
+        self.add(node, result, true, text, Some(remedy));
+    }
+
+    /// Records how the preflight would respond to a finding. `is_explained` if a check that has failed makes the server unusable.
+    pub(super) fn record(&mut self, node: &str, finding: Finding, is_explained: bool) {
+        let Finding { text, remedy, .. } = &finding;
+        let remedy_or = |default| remedy.as_deref().unwrap_or(default);
+        match finding.severity.response(Occasion::Preflight) {
+            Response::Pass => self.ok(node, text),
+            Response::Warn => self.note(node, text, remedy_or(NO_ACTION)),
+            Response::Wait if is_explained => {
+                self.unchecked(node, Outcome::Note, text, "fix the failed checks, and check again");
+            }
+            Response::Wait => self.unchecked(node, Outcome::Failed, text, remedy_or(CORRECT_IT)),
+            Response::Refuse => {
+                let waiver = how_to_accept(std::slice::from_ref(&finding), Occasion::Preflight);
+                let ways: Vec<_> = [remedy_or(CORRECT_IT)].into_iter().chain(waiver.as_deref()).collect();
+                self.failed(node, text, &ways.join("; "));
+            }
+        }
+    }
+
+    /// Records a failure if `problem` is set, or otherwise a pass with the message `fine`.
+    pub(super) fn result(&mut self, node: &str, problem: Option<String>, fine: &str, remedy: &str) {
+        match problem {
+            Some(problem) => self.failed(node, problem, remedy),
+            None => self.ok(node, fine),
+        }
     }
 
     /// Records a failure to connect to `node` at `address`. Depending on the error, the suggested fix is to open `port` in that
     /// node's firewall or to check that the `listener` process is running.
-    pub fn unreachable(
+    pub(super) fn unreachable(
         &mut self,
-        check: &Check,
         (node, listener): (&str, &str),
         (address, port): (&StoreAddress, u16),
         error: &io::Error,
@@ -136,16 +151,22 @@ impl Findings {
         } else {
             format!("start the {listener} of {node}; if it is running, check the address and the firewall")
         };
-        self.failed(check, node, format_args!("{address} can't be reached: {error}"), remedy);
+        self.failed(node, format_args!("{address} can't be reached: {error}"), &remedy);
     }
 
-    /// Returns whether a failure has been reported that explains why a server can't be queried.
-    fn has_unusable_server(&self) -> bool {
-        let checks = [list::STORE.name, list::RIGHTS.name, list::CONTROL.name, list::DIAL.name];
-        self.0.iter().any(|finding| finding.result == Outcome::Failed && checks.contains(&finding.check))
-    }
-
-    pub fn failures(&self) -> usize {
-        self.0.iter().filter(|finding| finding.result == Outcome::Failed).count()
+    fn add(
+        &mut self,
+        node: &str,
+        result: Outcome,
+        unchecked: bool,
+        text: impl Display,
+        remedy: Option<&str>,
+    ) {
+        self.results.push(CheckResult {
+            check: self.check.json_name.to_owned(),
+            unchecked,
+            remedy: remedy.map(str::to_owned),
+            ..CheckResult::new(self.check.name, node, result, text)
+        });
     }
 }

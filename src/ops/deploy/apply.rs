@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use segue_core::Release;
 
 use super::{
-    Deployment, Finding, Job, Shell,
+    Deployment, Job, Shell,
     discover::ask,
     node::Request,
     rules::{self, Situation},
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
+    check::CheckResult,
     check::Outcome,
     init::{
         self, CA_DIRECTORY, CONFIG_FILE,
@@ -26,7 +27,7 @@ impl Deployment {
     ///
     /// # Errors
     /// At least one host could not be set up. Others may have succeeded.
-    pub fn apply(mut self, progress: &Progress) -> Result<Vec<Finding>, Error> {
+    pub fn apply(mut self, progress: &Progress) -> Result<Vec<CheckResult>, Error> {
         // First, so that an interrupted deployment can be completed or removed.
         self.remember()?;
         self.issue_certificates()?;
@@ -97,7 +98,7 @@ impl Deployment {
         })
     }
 
-    fn check_and_intercept(&mut self) -> Result<Vec<Finding>, Error> {
+    fn check_and_intercept(&mut self) -> Result<Vec<CheckResult>, Error> {
         let situation = self.situation();
         let mut findings = rules::check_and_install(&mut self.fleet, situation)?;
         if findings.iter().all(|finding| finding.result != Outcome::Failed) {

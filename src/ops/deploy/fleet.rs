@@ -6,11 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use segue_agent::checks::list::ACCESS;
 use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
     access,
@@ -19,7 +18,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    check::Outcome,
+    check::{CheckResult, Outcome, list::ACCESS},
     init::{Questions, set_up::PROGRAM},
 };
 
@@ -32,27 +31,9 @@ const POLL_PERIOD: Duration = Duration::from_millis(250);
 /// Open root shells for a cluster's nodes, each paired with its node name.
 pub struct Fleet(pub(super) Vec<(String, Shell)>);
 
-/// A [`Finding`](crate::check::Finding) reported by the check on a remote node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Finding {
-    /// The node that ran the check.
-    #[serde(default)]
-    pub from: String,
-    pub check: String,
-    pub node: String,
-    pub result: Outcome,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unchecked: bool,
-    pub text: String,
-    pub remedy: Option<String>,
-}
-
-impl Finding {
+impl CheckResult {
     pub(super) fn failure(node: &str, check: &str, text: String) -> Self {
-        let from = node.to_owned();
-        let node = node.to_owned();
-        let check = check.to_owned();
-        Self { from, check, node, result: Outcome::Failed, unchecked: false, text, remedy: None }
+        Self { from: node.to_owned(), ..Self::new(check, node, Outcome::Failed, text) }
     }
 
     pub(super) fn note(node: &str, check: &str, text: &str) -> Self {
@@ -75,7 +56,7 @@ impl Fleet {
     /// Opens a root shell on each host. Logins are sequential because each may prompt the operator. Also returns a finding for
     /// every host where the login failed.
     #[must_use]
-    pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<Finding>) {
+    pub fn open(hosts: &[&Host], questions: &dyn Questions) -> (Self, Vec<CheckResult>) {
         let mut shells = Vec::new();
         let mut failures = Vec::new();
         let mut password = None;
@@ -86,7 +67,7 @@ impl Fleet {
                     shell.instance = *instance;
                     shells.push((id.clone(), shell));
                 }
-                Err(error) => failures.push(Finding::failure(id, "ssh", error.to_string())),
+                Err(error) => failures.push(CheckResult::failure(id, "ssh", error.to_string())),
             }
         }
         (Self(shells), failures)
@@ -103,10 +84,10 @@ impl Fleet {
     }
 
     /// Runs `segue check --live` on every node, which tests connectivity between every pair of nodes.
-    pub fn check(&mut self, to: Option<&Release>) -> Vec<Finding> {
+    pub fn check(&mut self, to: Option<&Release>) -> Vec<CheckResult> {
         #[derive(Deserialize)]
         struct Answer {
-            checks: Vec<Finding>,
+            checks: Vec<CheckResult>,
         }
         let to = to.map(|to| format!("--to {}", quote(&to.to_string()))).unwrap_or_default();
         let check = |id: &str, shell: &mut Shell| {
@@ -118,16 +99,16 @@ impl Fleet {
             match answer {
                 Ok(Answer { mut checks }) => {
                     // Segue 0.3 lacks this check.
-                    let has_reported = checks.iter().any(|finding| finding.check == ACCESS.name);
+                    let has_reported = checks.iter().any(|finding| finding.check == ACCESS.json_name);
                     if !has_reported
                         && access::installed_members(shell).is_ok_and(|members| members.admin.is_open())
                     {
-                        checks.push(Finding::open_admin(id));
+                        checks.push(CheckResult::open_admin(id));
                     }
-                    checks.into_iter().map(|finding| Finding { from: id.to_owned(), ..finding }).collect()
+                    checks.into_iter().map(|finding| CheckResult { from: id.to_owned(), ..finding }).collect()
                 }
                 Err(why) => {
-                    vec![Finding::failure(id, "sidecar", format!("{why}; run segue deploy to repair it"))]
+                    vec![CheckResult::failure(id, "sidecar", format!("{why}; run segue deploy to repair it"))]
                 }
             }
         };
@@ -149,12 +130,12 @@ impl Fleet {
     }
 
     /// Waits until the mesh is ready for an upgrade. Returns a finding if it doesn't form in time.
-    pub(super) fn await_mesh(&mut self) -> Option<Finding> {
+    pub(super) fn await_mesh(&mut self) -> Option<CheckResult> {
         if self.await_nodes(MESH_TIME_MAX, |_| true) {
             return None;
         }
         let text = "the sidecars have not formed a mesh; see segue upgrade explain".to_owned();
-        Some(Finding::failure(&self.0.first()?.0, "mesh", text))
+        Some(CheckResult::failure(&self.0.first()?.0, "mesh", text))
     }
 
     /// Waits until the mesh has a leader and every node is reachable and satisfies `is_ready`. Returns false on timeout.

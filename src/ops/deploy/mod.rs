@@ -52,7 +52,7 @@ use serde::Serialize;
 use crate::init;
 use access::Token;
 pub use access::fetch_token;
-pub use fleet::{Finding, Fleet};
+pub use fleet::Fleet;
 pub use hand_over::{HandOverOrder, SAVED_BY_CALLER};
 pub use inventory::{Cluster, Host, Inventory, parse_name};
 pub use naming::is_numbered;

@@ -3,13 +3,17 @@
 //!
 //! These steps are plain shell commands, because a host may still have an older Segue package.
 
-use segue_agent::checks::list::{BUS, MESH, RULES, STORE};
 use std::{collections::BTreeSet, time::Instant};
 
-use super::{Finding, Fleet, Shell, fleet::RECONNECT_TIME_MAX};
+use segue_agent::checks::list::RULES;
+
+use super::{Fleet, Shell, fleet::RECONNECT_TIME_MAX};
 use crate::{
     Error,
-    check::Outcome,
+    check::{
+        CheckResult, Outcome,
+        list::{BUS, MESH, STORE},
+    },
     init::set_up::{PROGRAM, WITHHELD},
 };
 
@@ -50,7 +54,7 @@ pub enum Situation {
 }
 
 impl Situation {
-    fn check(self, fleet: &mut Fleet) -> Vec<Finding> {
+    fn check(self, fleet: &mut Fleet) -> Vec<CheckResult> {
         fleet.await_replicas();
         if self != Self::Upgrading {
             return fleet.check(None);
@@ -69,7 +73,7 @@ impl Situation {
     /// Checks the nodes after interception rules have been installed, repeating until the checks pass or the replicas have had
     /// enough time to reconnect. On an idle cluster, new rules don't break a replication link until the replica's next
     /// acknowledgement, so a link can go down in the middle of a check.
-    fn check_after_installing(self, fleet: &mut Fleet) -> Vec<Finding> {
+    fn check_after_installing(self, fleet: &mut Fleet) -> Vec<CheckResult> {
         let reconnected_by = Instant::now() + RECONNECT_TIME_MAX;
         loop {
             let is_final = Instant::now() >= reconnected_by;
@@ -80,15 +84,15 @@ impl Situation {
         }
     }
 
-    fn forbids_rules(self, finding: &Finding) -> bool {
+    fn forbids_rules(self, finding: &CheckResult) -> bool {
         let counts = self == Self::Uniform || is_of_path(finding);
-        finding.result == Outcome::Failed && finding.check != RULES.name && counts
+        finding.result == Outcome::Failed && finding.check != RULES.json_name && counts
     }
 }
 
 /// Returns whether a finding concerns the connection to another node's server, cluster bus or sidecar.
-fn is_of_path(finding: &Finding) -> bool {
-    [STORE.name, BUS.name, MESH.name].contains(&&*finding.check)
+fn is_of_path(finding: &CheckResult) -> bool {
+    [STORE.json_name, BUS.json_name, MESH.json_name].contains(&&*finding.check)
 }
 
 /// Returns the nodes that the upgrade is working on, or whose server is down.
@@ -101,16 +105,16 @@ fn restarting_nodes(fleet: &mut Fleet) -> BTreeSet<String> {
 
 /// Returns whether a failed check can be attributed to the running upgrade. A connectivity failure qualifies only if the upgrade
 /// is restarting the server in question.
-fn is_due_to_upgrade(finding: &Finding, restarting: &BTreeSet<String>) -> bool {
-    if finding.result != Outcome::Failed || [MESH.name, RULES.name].contains(&&*finding.check) {
+fn is_due_to_upgrade(finding: &CheckResult, restarting: &BTreeSet<String>) -> bool {
+    if finding.result != Outcome::Failed || [MESH.json_name, RULES.json_name].contains(&&*finding.check) {
         return false;
     }
     !is_of_path(finding) || restarting.contains(&finding.node)
 }
 
 /// Checks all nodes, then lets the newly deployed sidecars install their interception rules unless a finding makes that unsafe.
-pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<Finding>, Error> {
-    let forbids_rules = |finding: &Finding| situation.forbids_rules(finding);
+pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<CheckResult>, Error> {
+    let forbids_rules = |finding: &CheckResult| situation.forbids_rules(finding);
     let mut new = BTreeSet::new();
     for (id, shell) in &mut fleet.0 {
         new.extend(are_withheld(shell)?.then(|| id.clone()));
@@ -133,9 +137,9 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
         }
         on_new(fleet, withdraw)?;
     }
-    findings.retain(|finding| finding.check != RULES.name);
+    findings.retain(|finding| finding.check != RULES.json_name);
     let text = "the sidecar intercepts nothing until all checks pass, so replication doesn't depend on it";
-    findings.extend(new.iter().map(|id| Finding::note(id, RULES.name, text)));
+    findings.extend(new.iter().map(|id| CheckResult::note(id, RULES.json_name, text)));
     Ok(findings)
 }
 
@@ -154,7 +158,7 @@ mod tests {
             ("mesh", "n2", false),
         ];
         for (check, node, is_excused) in cases {
-            let finding = Finding::failure(node, check, "timed out".to_owned());
+            let finding = CheckResult::failure(node, check, "timed out".to_owned());
             assert_eq!(is_due_to_upgrade(&finding, &restarting), is_excused, "{check} of {node}");
             assert!(Situation::Upgrading.forbids_rules(&finding));
         }

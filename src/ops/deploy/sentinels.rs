@@ -5,11 +5,13 @@ use segue_config::StoreAddress;
 use segue_core::Release;
 
 use super::{
-    Cluster, Finding, Fleet, Host, Shell,
+    Cluster, Fleet, Host, Shell,
     ssh::{Output, quote},
 };
 use crate::{
-    Error, Event, Progress, escape_control,
+    Error, Event, Progress,
+    check::CheckResult,
+    escape_control,
     init::{Questions, set_up::PROGRAM},
 };
 
@@ -30,7 +32,7 @@ fn is_unknown_hook(output: &Output) -> bool {
 
 impl Fleet {
     /// Checks that the witness hosts can install the release `to` for their Sentinels.
-    pub fn check_sentinels(&mut self, cluster: &Cluster, to: &Release) -> Vec<Finding> {
+    pub fn check_sentinels(&mut self, cluster: &Cluster, to: &Release) -> Vec<CheckResult> {
         let check = |id: &str, shell: &mut Shell| {
             cluster.host(id).filter(|host| host.is_witness())?;
             let why = match run_hook(shell, "check", cluster, to) {
@@ -38,7 +40,7 @@ impl Fleet {
                 Ok(output) => output.reason(),
                 Err(error) => error.to_string(),
             };
-            Some(Finding::note(
+            Some(CheckResult::note(
                 id,
                 "sentinels",
                 &format!("finalize could not upgrade the Sentinel there: {why}"),

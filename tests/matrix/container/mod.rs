@@ -91,16 +91,8 @@ fn a_mistyped_masterauth_is_reported_in_both_directions() -> Result<()> {
 
     let (is_done, output) = segue("hand-over", &old, &["--to", &new.address()])?;
     ensure!(!is_done && output.contains(&warning) && output.contains("is still the master"), "{output}");
-    let mut accepting = Command::new(env!("CARGO_BIN_EXE_segue"));
-    accepting.env("SEGUE_LOGIN_CHECK", "off").args([
-        "hand-over",
-        "--store",
-        &old.address(),
-        "--to",
-        &new.address(),
-    ]);
-    let accepted = accepting.output()?;
-    let (is_done, output) = (accepted.status.success(), String::from_utf8(accepted.stderr)?);
+    ensure!(output.contains("--waive role-unfit"), "{output}");
+    let (is_done, output) = segue("hand-over", &old, &["--to", &new.address(), "--waive", "role-unfit"])?;
     ensure!(is_done && output.contains(&warning) && output.matches("can't log in").count() == 1, "{output}");
     let (is_done, output) = segue("hand-over", &new, &["--to", &old.address(), "--timeout", "1s"])?;
     ensure!(!is_done && output.contains(&warning), "{output}");

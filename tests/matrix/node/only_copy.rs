@@ -216,7 +216,9 @@ fn obstruct_saves(server: &Node) -> Result<PathBuf> {
 
 #[test]
 fn a_server_whose_last_save_fails_keeps_serving_and_counts_as_unchanged() -> Result<()> {
-    for (stop, disabled) in [(Stop::BuiltIn, &[][..]), (Stop::Killing, &["CONFIG"]), (Stop::Killing, &["SAVE"])] {
+    for (stop, disabled) in
+        [(Stop::BuiltIn, &[][..]), (Stop::Killing, &["CONFIG"]), (Stop::Killing, &["SAVE"])]
+    {
         let site = Case::new("redis-7.0", SAVE_POINTS, disabled, stop).start(&[])?;
         let server = &site.nodes[0];
         let (before, writers) = (run_id(server)?, write_to(server)?);

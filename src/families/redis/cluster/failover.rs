@@ -11,12 +11,13 @@ use std::time::{Duration, Instant};
 use segue_config::StoreAddress;
 use segue_core::StreamPosition;
 use segue_store::driver::{ConnectOptions, DriverError, SwitchoverControl};
+use segue_store::finding::Occasion;
 
 use super::{
     super::{
         connection::{Connection, connect, not_yet},
         info::{Info, ReplicaLine},
-        promotion::{self, Observed, Occasion},
+        promotion::{Observed, Promotion},
     },
     client, read_view,
 };
@@ -74,13 +75,14 @@ pub async fn fail_over(
 
 impl Pair<'_> {
     async fn prepare_successor(&mut self, occasion: Occasion) -> Result<Vec<String>, DriverError> {
-        let master = Observed::read(&mut self.own).await.map_err(not_yet(self.own_options))?;
-        let successor = Observed::read(&mut self.replica).await.map_err(not_yet(self.replica_options))?;
-        let name = self.replica_options.address.to_string();
-        let mut notes = Vec::new();
-        for finding in promotion::judge(&master, &successor, &name, &self.control.ignored_settings()) {
-            notes.push(finding.settle(occasion, &mut self.replica).await.map_err(DriverError::NotYet)?);
-        }
+        let promotion = Promotion {
+            master: Observed::read(&mut self.own, self.own_options).await?,
+            successor: Observed::read(&mut self.replica, self.replica_options).await?,
+            name: self.replica_options.address.to_string(),
+            accepted: self.control.ignored_settings(),
+        };
+        let mut notes = promotion.permit(occasion, false)?;
+        notes.extend(promotion.copy_settings(&mut self.replica, occasion, false).await?);
         Ok(notes)
     }
 

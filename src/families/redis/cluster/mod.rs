@@ -28,6 +28,7 @@ use segue_store::{
     driver::{
         ClusterDriver, ClusterLimits, ClusterNode, ConnectOptions, DriverError, Shard, SwitchoverControl,
     },
+    finding::Occasion,
 };
 use tokio::time::timeout;
 
@@ -137,7 +138,7 @@ impl ClusterDriver for RedisCluster {
     ) -> Result<(), DriverError> {
         let own = self.directory.own_options().await?;
         let replica = self.directory.connect_options(to).await;
-        failover::fail_over([&own, &replica], control, crate::promotion::Occasion::Seamless).await.map(drop)
+        failover::fail_over([&own, &replica], control, Occasion::Step).await.map(drop)
     }
 }
 

@@ -36,7 +36,9 @@ const EXIT_TIME_MAX: Duration = Duration::from_secs(60);
 pub enum Unproven {
     #[error("the server was not stopped, because it can't be made to save every write: {0}")]
     Refused(#[from] StoreError),
-    #[error("the server was not stopped, because it can't write its data files: correct the cause in its log")]
+    #[error(
+        "the server was not stopped, because it can't write its data files: correct the cause in its log"
+    )]
     Unsaved,
     #[error("somebody lifted the pause of writes, and the server was stopped before it had saved again")]
     Lifted,
@@ -70,8 +72,14 @@ impl Pause {
     /// `command` looks up the name that a command has on this server.
     pub(super) fn new(info: &Info, saves_snapshot: bool, command: impl Fn(&str) -> String) -> Self {
         let is_partial = info.can_pause_writes_only();
-        let save = saves_snapshot.then(|| Save { foreground: command("SAVE"), background: command("BGSAVE") });
+        let save =
+            saves_snapshot.then(|| Save { foreground: command("SAVE"), background: command("BGSAVE") });
         Self { is_partial, client: command("CLIENT"), save }
+    }
+
+    /// Returns how long the pause can outlast this process, unless it is as long as [`Paused::lasting`] asks.
+    pub fn time_without_sidecar(&self) -> Option<Duration> {
+        (!self.is_partial).then_some(FULL_PAUSE_TIME)
     }
 
     /// Returns the commands and rights that are lacking for this pause.
@@ -94,7 +102,14 @@ impl Pause {
         let mut server = Connection::open(options).await?;
         let info = await_idle(&mut server).await?;
         let run_id = info.get("run_id").map(str::to_owned);
-        let mut paused = Paused { pause: self, options, server, run_id, files: Files::Behind, lasts_until: Instant::now() };
+        let mut paused = Paused {
+            pause: self,
+            options,
+            server,
+            run_id,
+            files: Files::Behind,
+            lasts_until: Instant::now(),
+        };
         while paused.files != Files::Complete {
             if let Err(why) = paused.renew().await {
                 paused.lift().await;
@@ -221,7 +236,9 @@ impl Paused<'_> {
                 Ok(()) => Files::Saving,
                 // A save point has been reached just now.
                 Err(error) if error.is_busy_saving() => Files::Behind,
-                Err(StoreError::Redis(error)) if error.code() == Some("ERR") => return Err(Unproven::Unsaved),
+                Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
+                    return Err(Unproven::Unsaved);
+                }
                 Err(error) => return Err(error.into()),
             },
             Files::Saving if is_saving => Files::Saving,

@@ -29,7 +29,7 @@ use super::{
     config_rewrite::{self, NotRewritten},
     connection::{StoreError, not_yet, same_address},
     info::Info,
-    promotion::{self, Finding, Kind, Observed, Occasion},
+    promotion::{Observed, Promotion},
     role_file, role_notice, sentinels, served, survey,
     write_refusal::{self, Refusal},
 };
@@ -393,44 +393,27 @@ impl StorePair<'_> {
     /// Does the client-related work that precedes the write pause: checks the successor's limits, has the sidecars prepare their
     /// proxied connections, and copies client-visible settings to the successor.
     async fn prepare_clients(&mut self, successor_run: &str) -> Result<(), StepError> {
-        let (limits, settings): (Vec<_>, Vec<_>) =
-            self.judge_successor().await?.into_iter().partition(|finding| finding.kind == Kind::Room);
-        // The sidecars' connections count towards the limits.
-        let may_carry = !limits.is_empty() && links::are_listening(&mut self.own.connection).await;
-        self.settle(limits, may_carry).await?;
+        let Self { own, secondary, .. } = self;
+        let promotion = Promotion {
+            master: Observed::read(&mut own.connection, &own.options).await?,
+            successor: Observed::read(&mut secondary.connection, &secondary.options).await?,
+            name: self.switchover.to.to_string(),
+            accepted: self.control.ignored_settings(),
+        };
+        let occasion = self.shared.tools.occasion;
+        // The sidecars' connections count towards the limits, so those come first.
+        let may_carry = promotion.has_other_limits() && links::are_listening(&mut self.own.connection).await;
+        self.notes.extend(promotion.permit(occasion, may_carry)?);
         let applications = clients::count_applications(&mut self.own.connection).await.unwrap_or_default();
         let pause_time_max = self.switchover.pause_time_max;
         self.links
             .prepare(&mut self.own.connection, &self.secondary.options, successor_run, pause_time_max)
             .await?;
         self.direct_clients = applications.saturating_sub(self.links.connections().unwrap_or_default());
-        self.settle(settings, self.links.connections() > Some(0)).await
-    }
-
-    async fn judge_successor(&mut self) -> Result<Vec<Finding>, StepError> {
-        let Self { own, secondary, .. } = self;
-        let master = Observed::read(&mut own.connection).await.map_err(not_yet(&own.options))?;
-        let successor =
-            Observed::read(&mut secondary.connection).await.map_err(not_yet(&secondary.options))?;
-        Ok(promotion::judge(
-            &master,
-            &successor,
-            &self.switchover.to.to_string(),
-            &self.control.ignored_settings(),
-        ))
-    }
-
-    async fn settle(&mut self, findings: Vec<Finding>, carries_clients: bool) -> Result<(), StepError> {
-        let is_seamless = carries_clients || self.control.agreement().is_some();
-        let occasion = if is_seamless { Occasion::Seamless } else { Occasion::HandOver };
-        for finding in findings {
-            let note = if finding.kind == Kind::Writable && self.shared.tools.accepts_harm {
-                finding.problem
-            } else {
-                finding.settle(occasion, &mut self.secondary.connection).await.map_err(StepError::not_yet)?
-            };
-            self.notes.push(note);
-        }
+        let carries_clients = self.links.connections() > Some(0);
+        self.notes.extend(
+            promotion.copy_settings(&mut self.secondary.connection, occasion, carries_clients).await?,
+        );
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use std::{
 
 use segue_base::{net, tls::TlsOptions};
 use segue_config::StoreAddress;
-use segue_store::driver::ConnectOptions;
+use segue_store::{driver::ConnectOptions, finding::Occasion};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     process::{Child, Command},
@@ -36,8 +36,7 @@ pub struct Tools {
     pub settings: TemporarySettings,
     /// The path of the `segue` binary, which runs the guard process. Without it, writes are never blocked this way.
     pub program: Option<PathBuf>,
-    /// Whether the role moves even if the old master would go on accepting writes.
-    pub accepts_harm: bool,
+    pub occasion: Occasion,
     /// Whether the operator vouches that `CONFIG REWRITE` is safe.
     pub forces_rewrite: bool,
     /// The servers whose roles somebody else will save on their hosts, so that failing to do so here is not worth a warning.

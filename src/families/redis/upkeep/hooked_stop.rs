@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use segue_api::cause_code::CauseCode;
-use segue_store::{cause::StepError, driver::ConnectOptions, upkeep::Restart};
+use segue_store::{cause::StepError, driver::ConnectOptions, finding::Finding, upkeep::Restart};
 
 use crate::{
     effective::config_files,
@@ -11,8 +11,26 @@ use crate::{
     pool,
 };
 
+/// See [`Upkeep::check_only_copy`](segue_store::upkeep::Upkeep::check_only_copy).
+pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Finding> {
+    match plan(options, restart).await {
+        Err(refusal) => Some(Finding::harm(CauseCode::ONLY_COPY, refusal)),
+        Ok(pause) => {
+            let text = format!(
+                "if the sidecar dies during the stop hook, this release resumes writes within {} s, and loses those that it doesn't \
+                 save when the hook stops it",
+                pause?.time_without_sidecar()?.as_secs()
+            );
+            Some(
+                Finding::note(text)
+                    .with_remedy("use [upgrade.host], or a hook that stops the server at once"),
+            )
+        }
+    }
+}
+
 /// Returns `None` if the server is down.
-pub async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Option<Pause>, Refusal> {
+async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Option<Pause>, Refusal> {
     let files = pool::info(options, "server").await.ok().and_then(|info| config_files(&info));
     match OnlyCopy::observe(options, files.as_ref()).await? {
         Some(server) => server.pause(restart).await.map(Some),

@@ -23,8 +23,9 @@ use segue_store::{
     cause::StepError,
     control::StartRole,
     driver::{ConnectOptions, DriverError},
+    finding::Finding,
     switchover::parking_address,
-    upkeep::{Activity, Readiness, Restart, Restored, Roles, Settings, Tolerance, Upkeep, Work},
+    upkeep::{Activity, Restart, Restored, Roles, Settings, Tolerance, Upkeep, Work},
 };
 use serde::{Deserialize, Serialize};
 
@@ -74,8 +75,11 @@ impl RedisDriver {
     }
 
     fn unsaved(&self) -> Unsaved {
-        atomic_file::read_json_or_log(&self.unsaved_file(), "check repl-backlog-size and stop-writes-on-bgsave-error on the server")
-            .unwrap_or_default()
+        atomic_file::read_json_or_log(
+            &self.unsaved_file(),
+            "check repl-backlog-size and stop-writes-on-bgsave-error on the server",
+        )
+        .unwrap_or_default()
     }
 
     fn change_unsaved(&self, change: impl FnOnce(&mut Unsaved)) -> Result<(), DriverError> {
@@ -156,7 +160,7 @@ impl Upkeep for RedisDriver {
             .filter(|tail| !tail.is_empty())
     }
 
-    async fn readiness(&self, roles: &Roles<'_>) -> Result<Readiness, DriverError> {
+    async fn readiness(&self, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError> {
         readiness::check(self, roles).await
     }
 
@@ -293,9 +297,11 @@ impl Upkeep for RedisDriver {
         Ok(())
     }
 
-    async fn check_only_copy(&self, restart: &Restart<'_>) -> Result<(), String> {
-        let options = self.directory.own_options().await.map_err(|error| error.to_string())?;
-        hooked_stop::plan(&options, restart).await.map(drop).map_err(|refusal| refusal.to_string())
+    async fn check_only_copy(&self, restart: &Restart<'_>) -> Option<Finding> {
+        match self.directory.own_options().await {
+            Ok(options) => hooked_stop::judge(&options, restart).await,
+            Err(error) => Some(StepError::from(error).into()),
+        }
     }
 
     async fn temporary_snapshot(&self) -> Option<PathBuf> {
