@@ -18,7 +18,7 @@ mod tests {
     use crate::consent::tests::{MIB, assessed, evidence};
 
     /// The FNV-1a hash of the verdicts of Segue 0.5 on [`all_evidence`].
-    const DIGEST: u64 = 0;
+    const DIGEST: u64 = 7_856_831_167_620_022_295;
 
     /// Returns evidence on both sides of every threshold, and for every finding.
     fn all_evidence() -> Vec<Evidence> {

@@ -114,9 +114,14 @@ pub struct Promotion {
 
 impl Promotion {
     /// Lists what would change for clients.
-    pub fn judge(&self) -> Vec<Finding> {
-        let mut findings = Vec::from_iter(self.judge_demotion());
-        findings.extend(self.judge_users());
+    fn judge(&self) -> Vec<Finding> {
+        let demotion = self.judge_demotion().filter(|finding| !is_exempt(finding, &self.accepted));
+        demotion.into_iter().chain(self.judge_successor()).collect()
+    }
+
+    /// Like [`Self::judge`], for a preflight, in which the master's own node judges its demotion.
+    pub fn judge_successor(&self) -> Vec<Finding> {
+        let mut findings = self.judge_users();
         findings.extend(self.judge_modules());
         findings.extend(self.judge_persistence());
         findings.extend(self.judge_limits());
@@ -128,8 +133,7 @@ impl Promotion {
                 format!("without CONFIG, most settings of {} can't be compared with the master's", self.name);
             findings.push(Finding::note(text));
         }
-        findings
-            .retain(|finding| !finding.setting.as_ref().is_some_and(|name| is_ignored(name, &self.accepted)));
+        findings.retain(|finding| !is_exempt(finding, &self.accepted));
         findings
     }
 
@@ -277,6 +281,11 @@ impl Promotion {
 fn about(setting: &str, severity: Severity, problem: String) -> Finding {
     let code = if setting == MEMORY_MAX { CauseCode::MEMORY } else { Code::RoleUnfit.into() };
     Finding { severity, setting: Some(setting.to_owned()), ..Finding::harm(code, problem) }
+}
+
+/// Returns whether `ignore_settings` lists what a finding is about.
+pub fn is_exempt(finding: &Finding, ignored: &[String]) -> bool {
+    finding.setting.as_ref().is_some_and(|name| is_ignored(name, ignored))
 }
 
 fn is_about(finding: &Finding, settings: &[&str]) -> bool {

@@ -109,7 +109,10 @@ fn a_hand_over_that_would_lose_or_refuse_writes_is_refused() -> Result<()> {
     {
         command!("CONFIG", "SET", setting, harmful).exec(&mut server.client()?)?;
         let (is_done, output) = segue("hand-over", old, &["--to", &new.address(), "--timeout", "1s"])?;
-        ensure!(!is_done && output.contains(setting) && output.contains("SEGUE_LOSS=degrade"), "{output}");
+        ensure!(
+            !is_done && output.contains(setting) && output.contains("accept that with --waive"),
+            "{output}"
+        );
         command!("SET", "key", 1).exec(&mut old.client()?)?;
         command!("CONFIG", "SET", setting, harmless).exec(&mut server.client()?)?;
     }

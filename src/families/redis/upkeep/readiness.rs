@@ -16,7 +16,7 @@ use crate::{
     connection::{StoreError, connect, not_yet},
     effective::{Effective, is_ignored},
     probe::binds_remotely,
-    promotion::{Observed, Promotion, judge_rights},
+    promotion::{Observed, Promotion, is_exempt, judge_rights},
     replica_login::{self, Login},
     write_refusal,
 };
@@ -54,7 +54,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
             "only the JSON writes in docs/redis.md are replicated, and {JSON_CAVEAT}"
         )));
     }
-    found.retain(|finding| !finding.setting.as_ref().is_some_and(|name| is_ignored(name, roles.ignored)));
+    found.retain(|finding| !is_exempt(finding, roles.ignored));
     if let Some(master) = roles.peers.iter().find(|peer| Some(&peer.node) == roles.replaces.as_ref())
         && may_lead(&own)
     {
@@ -64,7 +64,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
             name: "this node".to_owned(),
             accepted: roles.ignored.to_vec(),
         };
-        found.extend(promotion.judge());
+        found.extend(promotion.judge_successor());
     }
     Ok(found)
 }
