@@ -122,7 +122,12 @@ pub fn judge_quorum(
     remedy: &str,
 ) -> Option<Finding> {
     let finding = Finding::harm(CauseCode::MIN_REPLICAS, shortfall(master, quorum)?);
-    Some(if quorum.is_ok() { finding.with_remedy(remedy) } else { finding.with_severity(Severity::Unknown) })
+    Some(match quorum {
+        Ok(_) => finding.with_remedy(remedy),
+        // Waiting wouldn't help.
+        Err(DriverError::Failed(_)) => finding,
+        Err(_) => finding.with_severity(Severity::Unknown),
+    })
 }
 
 /// Returns whether an interruption has lasted so long that a restart can't make it worse, and may be its repair.

@@ -33,7 +33,7 @@ use super::{
     acl,
     cluster::RedisCluster,
     compare,
-    connection::{Connection, connect, not_yet, status},
+    connection::{Connection, StoreError, connect, not_yet, status},
     foreign_orders::ForeignOrders,
     info::Info,
     origin, pool, role_notice,
@@ -234,7 +234,15 @@ impl Store for RedisDriver {
 
     async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
         let options = self.options_of(store).await?;
-        write_refusal::quorum(&options).await.map_err(not_yet(&options))
+        write_refusal::quorum(&options).await.map_err(|error| match &error {
+            StoreError::Redis(reply) if reply.code() == Some("NOPERM") || acl::is_unknown(reply) => {
+                DriverError::Failed(format!(
+                    "{}: CONFIG is disabled, or the sidecar may not run it",
+                    options.address
+                ))
+            }
+            _ => not_yet(&options)(error),
+        })
     }
 
     async fn write_role(&self, role: StartRole<'_>) -> Result<(), DriverError> {
