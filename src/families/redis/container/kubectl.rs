@@ -1,10 +1,8 @@
 //! Runs the user's own `kubectl`, so that their kubeconfig and credentials apply.
 
-use std::{
-    io::{self, Write},
-    process::{Command, Stdio},
-};
+use std::process::Command;
 
+use segue_base::tool::{self, ToolError};
 use segue_ops::Error;
 use serde_json::Value;
 
@@ -21,20 +19,14 @@ impl Kubectl {
         let mut command = Command::new("kubectl");
         command.args(self.namespace.iter().map(|name| format!("--namespace={name}")));
         command.args(self.context.iter().map(|name| format!("--context={name}")));
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let cannot_run = |error: io::Error| Error::failed(format_args!("cannot run kubectl: {error}"));
-        let mut child = command.spawn().map_err(cannot_run)?;
-        // If it exits before it has read this, its own message says why.
-        let _unread = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
-        let output = child.wait_with_output().map_err(cannot_run)?;
-        if !output.status.success() {
-            let printed = String::from_utf8_lossy(&output.stderr);
-            let own =
-                printed.rsplit_once("command terminated with exit code").map_or(&*printed, |(own, _)| own);
-            let own = if own.trim().is_empty() { &printed } else { own.trim_start_matches("segue: ") };
-            return Err(Error::failed(segue_hosts::command::tail(own)));
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        tool::run(command.args(arguments), Some(input)).map_err(|error| match error {
+            ToolError::NotStarted(error) => Error::failed(format_args!("cannot run kubectl: {error}")),
+            ToolError::Failed(printed) => {
+                let own = printed.rsplit_once("command terminated with exit code").map_or("", |(own, _)| own);
+                let own = if own.trim().is_empty() { &printed } else { own.trim_start_matches("segue: ") };
+                Error::failed(segue_hosts::command::tail(own))
+            }
+        })
     }
 
     pub(crate) fn json(&self, arguments: &[&str], input: &str) -> Result<Value, Error> {
