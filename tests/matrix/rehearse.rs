@@ -124,6 +124,21 @@ fn settings(live: &Server) -> Result<BTreeMap<String, String>> {
 }
 
 #[test]
+fn a_copy_that_exceeds_the_limit_of_the_control_group_is_refused() -> Result<()> {
+    let node = Node::new(Server::start(&Store::want("redis-8.0")?, Options::new())?, "")?;
+    command!("SETRANGE", "large", 8 << 20, "x").exec(&mut node.live.client()?)?;
+    // Only this command sees the limit, in either version of the hierarchy. Mounting needs root.
+    let limit = r#"cd /sys/fs && mount -t tmpfs limit cgroup && mkdir cgroup/memory &&
+        echo 4194304 | tee cgroup/memory.max >cgroup/memory/memory.limit_in_bytes && exec "$@""#;
+    let rehearse = node.command(&scratch(OLDER)?);
+    let mut limited = Command::new("unshare");
+    limited.args(["--mount", "sh", "-c", limit, "sh"]).arg(rehearse.get_program());
+    let output = limited.args(rehearse.get_args()).output()?;
+    ensure!(!output.status.success() && errors(&output).contains("4.00 MiB are available"), "{output:?}");
+    node.assert_nothing_left()
+}
+
+#[test]
 fn what_6_0_would_lack_of_a_live_8_0_is_reported() -> Result<()> {
     let live = Server::start(&Store::want("redis-8.0")?, Options::new())?;
     let mut client = live.client()?;

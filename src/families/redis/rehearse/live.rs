@@ -1,11 +1,12 @@
 //! The live server that the scratch server replicates from.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use indicatif::BinaryBytes;
 use parking_lot::Mutex;
 use segue_config::Config;
 use segue_core::{Protocol, Release, Verdict};
+use segue_hosts::process::spare_bytes;
 use segue_ops::{Error, Servers};
 use segue_redis::Redis;
 use segue_store::{
@@ -115,7 +116,7 @@ impl Live {
             if !self.has_memory_for(copies) {
                 return Err(Error::failed(format_args!(
                     "{stores} would need about {needed} of memory on this host, and {} are available: run this on a host \
-                     with more, with a copy of the config file",
+                     or in a control group with more, with a copy of the config file",
                     BinaryBytes(available)
                 )));
             }
@@ -131,11 +132,9 @@ impl Live {
     }
 }
 
-/// Returns the memory available without swapping (`MemAvailable`), if the system reports it.
+/// Returns the memory that the scratch servers can get. They inherit the control groups of this process.
 fn available_memory() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
+    spare_bytes(std::process::id().into(), 0)
 }
 
 /// Monitors the live server's load in the background until dropped.
