@@ -11,12 +11,13 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use segue_base::atomic_file;
+use segue_base::{atomic_file, tls::Files};
 use segue_config::{
-    ADMIN_DEFAULT, Config, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress, admin::TOKEN_FILE,
+    ADMIN_DEFAULT, Config, Credentials, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress,
+    admin::TOKEN_FILE,
 };
 use segue_container::{
-    Access, Environment, Given, Login, ServerCommand, buffers::BufferLimits, converted::Converted,
+    Access, Environment, Given, ServerCommand, buffers::BufferLimits, converted::Converted,
 };
 use segue_ops::{Error, Event, Progress, token};
 use toml::{Table, Value, toml};
@@ -126,15 +127,19 @@ impl PodArgs {
         let mut config = toml! { node = node state = { dir = "." } metrics = { listen = metrics } translation = { loss = loss } };
         provide_token(&dir.join(TOKEN_FILE))?;
         config.extend(toml! { admin = { listen = admin, token_file = TOKEN_FILE, hide_keys = true } });
-        if let Some(tls) = access.tls {
-            let cwd = std::env::current_dir().unwrap_or_default();
-            let value = |key: &str, text: String| {
-                if key.ends_with("_file") { cwd.join(text).display().to_string() } else { text }
-            };
-            config.insert(
-                "tls".into(),
-                Table::from_iter(tls.map(|(key, text)| (key.into(), value(key, text).into()))).into(),
-            );
+        if let Some((files, auth_clients)) = access.tls {
+            match files.for_sidecar(auth_clients, self.front.is_some()) {
+                Ok(Files { certificate, key, ca }) => {
+                    let cwd = std::env::current_dir().unwrap_or_default();
+                    let [certificate, key, ca] =
+                        [certificate, key, ca].map(|file| cwd.join(file).display().to_string());
+                    let auth_clients = auth_clients.label();
+                    config.extend(toml! {
+                        tls = { certificate_file = certificate, key_file = key, ca_file = ca, auth_clients = auth_clients }
+                    });
+                }
+                Err(why) => progress(Event::Warning(format!("nothing is translated, because {why}"))),
+            }
         }
         if self.front.is_some() {
             // A config needs a link, so it waits at a port that nobody uses.
@@ -222,11 +227,11 @@ impl PodArgs {
 pub(super) fn set_login(
     node: &mut Table,
     dir: &Path,
-    login: Option<&Login>,
+    login: Option<&Credentials>,
     sentinel_password: Option<&Secret>,
 ) -> Result<(), Error> {
     node.remove("username");
-    node.extend(login.and_then(|login| login.user.clone()).map(|user| ("username".into(), user.into())));
+    node.extend(login.and_then(|login| login.username.clone()).map(|user| ("username".into(), user.into())));
     let password = login.map(|login| &login.password);
     for (key, secret) in
         [("password_file", password), ("sentinel_password_file", sentinel_password.or(password))]

@@ -10,9 +10,10 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::{ChildProcess, wait_for},
-    command,
+    command, port,
     server::{Options, SYNC_TIME_MAX, Server},
     stores::Store,
+    test_ca::TestCa,
 };
 use tempfile::TempDir;
 
@@ -119,6 +120,33 @@ fn a_replica_that_cannot_be_queried_syncs_as_it_would_without_segue() -> Result<
     let has_key = || Ok(command!("GET", "key").query::<u8>(&mut client).ok());
     wait_for(SYNC_TIME_MAX, has_key)?.with_context(|| pod.read("log"))?;
     ensure!(pod.read("log").contains("its link is not translated"), "{}", pod.read("log"));
+    Ok(())
+}
+
+#[test]
+fn the_client_certificate_is_used_if_the_servers_own_is_only_for_servers() -> Result<()> {
+    let (ca, port) = (TestCa::new("ca")?, port::free()?.to_string());
+    let client = ca.issue("client")?;
+    let mut options = Options::new().arguments(&["--tls-port", &port, "--tls-replication", "yes"]);
+    options.arguments.extend(ca.issue_for_servers("server")?.store_arguments());
+    for (name, file) in
+        [("--tls-client-cert-file", &client.certificate), ("--tls-client-key-file", &client.key)]
+    {
+        options.arguments.extend([name.to_owned(), file.display().to_string()]);
+    }
+    let _server = Server::start(&Store::want("redis-7.0")?, options.clone())?;
+
+    // Only the sidecar's config is needed. It intercepts at a fixed port, so it gets a network of its own.
+    let state = tempfile::tempdir()?;
+    let mut sidecar = Command::new("unshare");
+    sidecar.args(["--net", env!("CARGO_BIN_EXE_segue"), "run", "--state-dir"]).arg(state.path());
+    sidecar.arg("--").args(&options.arguments);
+    let _sidecar = ChildProcess::spawn(sidecar.env("SEGUE_METRICS_PORT", free_metrics_port()?.to_string()))?;
+    let config = state.path().join("segue.toml");
+    wait_for(SYNC_TIME_MAX, || Ok(config.exists().then_some(())))?.context("there is no config")?;
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_segue")).args(["describe-pod", "--config"]).arg(config).output()?;
+    ensure!(output.status.success(), "{output:?}");
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use crate::{
     RedisDriver,
     connection::{connect, not_yet},
     effective::{config_command, read_settings},
-    files::path_of,
+    files::{access::TlsFiles, path_of},
     pool,
 };
 pub use writer::PROBE_NAME;
@@ -77,11 +77,7 @@ fn listeners(settings: &Settings) -> Listeners {
 }
 
 pub fn tls_files(settings: &Settings) -> Option<Files> {
-    Some(Files {
-        certificate: path(settings, "tls-cert-file")?,
-        key: path(settings, "tls-key-file")?,
-        ca: path(settings, "tls-ca-cert-file")?,
-    })
+    TlsFiles::of(|name| path(settings, name)).ok().map(|files| files.server)
 }
 
 fn path(settings: &Settings, name: &str) -> Option<std::path::PathBuf> {

@@ -7,12 +7,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use segue_config::{Secret, StoreAddress};
+use segue_base::tls::AuthClients;
+use segue_config::{Credentials, Secret, StoreAddress};
 use segue_ops::Error;
 use segue_redis::releases::settings::portable_name;
 use segue_store::upkeep::Settings;
 
-use segue_family_redis::files::{ConfigFiles, Word, path_of, split};
+use segue_family_redis::files::{
+    ConfigFiles, Word,
+    access::{self, TlsFiles},
+    path_of, split,
+};
 
 use crate::Environment;
 
@@ -22,6 +27,13 @@ const PORT_DEFAULT: u16 = 6379;
 /// Environment variables that may hold the password, in the order in which they are tried. Each also has a `_FILE` variant that
 /// points to a file.
 const PASSWORDS: [&str; 4] = ["REDIS_PASSWORD", "VALKEY_PASSWORD", "AUTH", "REDISCLI_AUTH"];
+
+/// The variables, after `REDIS_` or `VALKEY_`, that stand for the TLS files if a start script hides the options.
+const TLS_VARIABLES: [(&str, &str); 3] = [
+    ("tls-cert-file", "TLS_CERT_FILE"),
+    ("tls-key-file", "TLS_KEY_FILE"),
+    ("tls-ca-cert-file", "TLS_CA_FILE"),
+];
 
 /// The server's binary and options, as parsed from a container's command. All of them are unknown if the command only runs a
 /// start script.
@@ -44,18 +56,12 @@ pub struct ServerCommand {
 pub struct Access {
     pub address: StoreAddress,
     /// All candidate credentials found in the container, most likely first.
-    pub logins: Vec<Login>,
+    pub logins: Vec<Credentials>,
     /// The password for Sentinel. If unset, the server's password is used.
     pub sentinel_password: Option<Secret>,
-    /// The entries for a `[tls]` config table, if the port uses TLS and the certificate files are known.
-    pub tls: Option<[(&'static str, String); 4]>,
+    /// The files and the `tls-auth-clients`, if the port uses TLS and the files are known.
+    pub tls: Option<(TlsFiles, AuthClients)>,
     pub warnings: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Login {
-    pub user: Option<String>,
-    pub password: Secret,
 }
 
 /// Connection settings given explicitly by the operator. They override the server's command line, which overrides the
@@ -203,22 +209,21 @@ impl ServerCommand {
             address.unwrap_or_else(|| std::net::SocketAddr::from(([127, 0, 0, 1], own_port)).into());
 
         let mut warnings = Vec::new();
-        let file = |option: &str, name: &str| {
-            setting(option, name).ok_or_else(|| format!(
-            "the server uses TLS, but its {option} is unknown, so nothing is translated; if it replicates over TLS, set REDIS_{name}"
-        ))
-        };
         let tls = || {
-            Ok([
-                ("certificate_file", file("tls-cert-file", "TLS_CERT_FILE")?),
-                ("key_file", file("tls-key-file", "TLS_KEY_FILE")?),
-                ("ca_file", file("tls-ca-cert-file", "TLS_CA_FILE")?),
-                (
-                    "auth_clients",
-                    setting("tls-auth-clients", "TLS_AUTH_CLIENTS")
-                        .map_or("yes".into(), |value| value.to_lowercase()),
-                ),
-            ])
+            let stand_in =
+                |option: &str| TLS_VARIABLES.iter().find(|(own, _)| *own == option).map(|(_, name)| *name);
+            let files = TlsFiles::of(|option| {
+                Some(self.text(option).or_else(|| variable(stand_in(option)?))?.into())
+            });
+            let files = files.map_err(|option| format!(
+                "the server uses TLS, but its {option} is unknown, so nothing is translated; if it replicates over TLS, set REDIS_{}",
+                stand_in(option).unwrap_or_default()
+            ))?;
+            let demand = setting("tls-auth-clients", "TLS_AUTH_CLIENTS");
+            Ok((
+                files,
+                demand.and_then(|value| AuthClients::named(&value.to_lowercase())).unwrap_or_default(),
+            ))
         };
         let tls = if tls_port == Some(address.port()) {
             tls().map_err(|why| warnings.push(why)).ok()
@@ -229,7 +234,7 @@ impl ServerCommand {
         let mut from_environment = |names: &[&str]| secrets(names, environment, &mut warnings);
         let mut passwords = Vec::from_iter(password_file.map(read_secret).transpose()?);
         passwords.extend(from_environment(&["SEGUE_PASSWORD"]));
-        passwords.extend(self.text("requirepass").map(Secret::new));
+        passwords.extend(access::own_password(|name| self.text(name)));
         passwords.extend(from_environment(&PASSWORDS));
         let sentinel_password =
             from_environment(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"]).into_iter().next();
@@ -241,10 +246,8 @@ impl ServerCommand {
         let trimmed: Vec<_> = padded.map(|password| Secret::new(password.trim().to_owned())).collect();
         passwords.extend(trimmed);
         let mut logins: Vec<_> =
-            passwords.into_iter().map(|password| Login { user: user.clone(), password }).collect();
-        // The servers of a set have the same users, so the login for the master usually works here too.
-        let for_master = self.text("masterauth").map(Secret::new);
-        logins.extend(for_master.map(|password| Login { user: self.text("masteruser"), password }));
+            passwords.into_iter().map(|password| access::login(user.clone(), password)).collect();
+        logins.extend(access::master_login(|name| self.text(name)));
         logins.dedup();
         Ok(Access { address, logins, sentinel_password, tls, warnings })
     }
@@ -401,7 +404,7 @@ mod tests {
         let words = ["--requirepass", "b", "--masteruser", "replica", "--masterauth", "c"];
         let own = access(&words, &[("AUTH", "a"), ("REDIS_PASSWORD_FILE", "/nowhere")]).unwrap();
         let logins: Vec<_> =
-            own.logins.iter().map(|login| (login.user.as_deref(), login.password.reveal())).collect();
+            own.logins.iter().map(|login| (login.username.as_deref(), login.password.reveal())).collect();
         assert_eq!(logins, [(None, "b"), (None, "a"), (Some("replica"), "c")]);
         assert!(own.warnings[0].contains("/nowhere"));
 
@@ -409,7 +412,9 @@ mod tests {
             vec![("VALKEY_TLS_ENABLED", "yes"), ("VALKEY_TLS_CERT_FILE", "c"), ("VALKEY_TLS_KEY_FILE", "k")];
         assert!(access(&[], &tls).unwrap().warnings[0].ends_with("set REDIS_TLS_CA_FILE"));
         tls.push(("VALKEY_TLS_CA_FILE", "a"));
-        assert_eq!(access(&[], &tls).unwrap().tls.unwrap().map(|setting| setting.1), ["c", "k", "a", "yes"]);
+        let (TlsFiles { client, .. }, auth_clients) = access(&[], &tls).unwrap().tls.unwrap();
+        assert_eq!([client.certificate, client.key, client.ca], ["c", "k", "a"].map(PathBuf::from));
+        assert_eq!(auth_clients, AuthClients::Yes);
         assert_eq!(access(&["--tls-port", "7000"], &tls).unwrap().tls, None, "replicas use the plain port");
         let variable = |name: &str| tls.iter().find(|entry| entry.0 == name).map(|entry| entry.1.to_owned());
         let given = Given { address: "db1:7000".parse().ok(), ..Given::default() };

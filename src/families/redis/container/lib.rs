@@ -34,6 +34,6 @@ pub mod ready;
 pub mod shield;
 pub mod survey;
 
-pub use command::{Access, Given, Login, ServerCommand};
+pub use command::{Access, Given, ServerCommand};
 pub use fuzz::fuzz_answer;
 pub use segue_family_redis::container::Environment;

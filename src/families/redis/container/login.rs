@@ -1,13 +1,11 @@
 //! Finds credentials that the server accepts. Without them, the sidecar can't detect releases and must pass traffic through
 //! unchanged.
 
-use std::path::PathBuf;
-
 use segue_config::Credentials;
 use segue_family_redis::connection::StoreError;
 use segue_store::driver::ConnectOptions;
 
-use crate::{Login, ready::read};
+use crate::ready::read;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
@@ -16,23 +14,16 @@ pub enum Found {
     /// The server is busy or shutting down, so the credentials couldn't be tested.
     NoAnswer,
     /// The server accepted these credentials, or needs none if this is `None`.
-    Accepted(Option<Login>),
+    Accepted(Option<Credentials>),
     /// None of the credentials allow querying the server. Holds the reason.
     Refused(String),
 }
 
-impl From<Login> for Credentials {
-    fn from(Login { user, password }: Login) -> Self {
-        Self { username: user, password_file: PathBuf::new(), password }
-    }
-}
-
 /// Tries each set of credentials in order, and finally tries connecting without any.
-pub async fn find(own: &ConnectOptions, logins: &[Login]) -> Found {
+pub async fn find(own: &ConnectOptions, logins: &[Credentials]) -> Found {
     let mut first_error = None;
     for login in logins.iter().map(Some).chain([None]) {
-        let credentials = login.cloned().map(Credentials::from);
-        let options = ConnectOptions { credentials, ..own.clone() };
+        let options = ConnectOptions { credentials: login.cloned(), ..own.clone() };
         match read(&options).await {
             Ok(_) => return Found::Accepted(login.cloned()),
             Err(StoreError::Dial(_)) => return Found::NoServer,

@@ -5,6 +5,7 @@
 //! | `grammar` | splitting and quoting of config lines |
 //! | `config` | parses config and ACL files, and edits lines while preserving all other bytes |
 //! | `fit` | adapts config files, `sentinel.conf` and `nodes.conf` to a release or role |
+//! | [`access`] | the logins and TLS files in a server's settings |
 //! | `data` | the names of the snapshot and the append-only files |
 //! | [`judge`] | finds out whether a server can load them |
 //! | [`modules`] | detects the data types that its modules provide |
@@ -13,6 +14,7 @@
 //! | `refit` | carries that out on a host |
 //! | `header` | detects which release wrote a snapshot |
 
+pub mod access;
 mod config;
 mod data;
 pub mod decide;

@@ -6,9 +6,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
-use segue_base::{accounts::user_name, tls::Files};
-use segue_config::{Credentials, Secret, StoreAddress};
+use anyhow::{Context, Result, anyhow, bail};
+use segue_base::{accounts::user_name, tls::AuthClients};
+use segue_config::{Secret, StoreAddress};
 use segue_hosts::{process::Process, supervisor::Supervisor, systemd::Unit};
 use segue_ops::{
     deploy::node::{Found, Login, Search, Server},
@@ -18,7 +18,10 @@ use segue_store::driver::ConnectOptions;
 
 use crate::{
     describe::describe,
-    files::ConfigFiles,
+    files::{
+        ConfigFiles,
+        access::{self, TlsFiles},
+    },
     node::{PRODUCTS, is_sentinel, watched},
     probe::auth_clients,
 };
@@ -57,13 +60,6 @@ impl Settings {
             .rfind(|pair| pair[0].strip_prefix("--") == Some(name))
             .map(|pair| pair[1].clone());
         given.or_else(|| String::from_utf8(self.files.value(name)?).ok()).filter(|value| !value.is_empty())
-    }
-
-    fn path(&self, name: &str) -> Result<PathBuf> {
-        Ok(self.files.dir.join(
-            self.get(name)
-                .with_context(|| format!("the server uses TLS without {name}: use segue init instead"))?,
-        ))
     }
 }
 
@@ -116,10 +112,9 @@ fn sentinel_password(sentinels: &[Process], port: u16) -> Option<String> {
     let all: Vec<_> = sentinels.iter().filter_map(|sentinel| Settings::of(*sentinel).ok()).collect();
     let watches_port =
         |sentinel: &&Settings| watched(&sentinel.files).iter().any(|(_, server)| server.port() == port);
-    match all.iter().find(watches_port) {
-        Some(sentinel) => sentinel.get("requirepass"),
-        None => all.iter().find_map(|sentinel| sentinel.get("requirepass")),
-    }
+    let password = |sentinel: &Settings| access::own_password(|name| sentinel.get(name));
+    let found = all.iter().find(watches_port).map_or_else(|| all.iter().find_map(password), password);
+    found.map(|password| password.reveal().to_owned())
 }
 
 /// Reads the master's address from a Sentinel's config file. Sentinel keeps that file up to date, and reading it needs no
@@ -155,23 +150,24 @@ async fn log_in(
         .with_context(|| format!("the server doesn't listen on port {port}, which its config specifies"))?;
     // The server's user controls these paths, so root doesn't read them.
     let read_keys = || {
-        let certificate = settings.path("tls-cert-file")?;
-        let key = settings.path("tls-key-file")?;
-        let keys = tls::keys(&Files { certificate, key, ca: settings.path("tls-ca-cert-file")? })?;
+        let files = TlsFiles::of(|name| Some(settings.files.dir.join(settings.get(name)?)))
+            .map_err(|name| anyhow!("the server uses TLS without {name}: use segue init instead"))?;
+        let demand =
+            settings.get("tls-auth-clients").and_then(|value| AuthClients::named(&value.to_lowercase()));
+        let keys =
+            tls::keys(&files.for_sidecar(demand.unwrap_or_default(), true).map_err(|why| anyhow!(why))?)?;
         Ok((tls::copies(&keys)?.into_iter().map(|(name, text, _)| (name, text)).collect(), keys))
     };
     let (tls_files, keys): (Option<Vec<_>>, _) =
         if uses_tls { Some(account.run(read_keys)?) } else { None }.unzip();
-    let own = [(None, settings.get("requirepass")), (settings.get("masteruser"), settings.get("masterauth"))];
-    let own = own
-        .into_iter()
-        .filter_map(|(username, password)| Some(Some(Login { username, password: password? })));
+    let get = |name: &str| settings.get(name);
+    let own = access::own_password(get).map(|password| access::login(None, password));
+    let own = own.into_iter().chain(access::master_login(get));
+    let own =
+        own.map(|own| Some(Login { username: own.username, password: own.password.reveal().to_owned() }));
     for login in search.logins.iter().cloned().chain(own.filter(|_| search.may_guess)) {
-        let credentials = login.clone().map(|Login { username, password }| Credentials {
-            username,
-            password_file: PathBuf::new(),
-            password: Secret::new(password),
-        });
+        let credentials =
+            login.clone().map(|login| access::login(login.username, Secret::new(login.password)));
         let options = ConnectOptions {
             address: address.into(),
             credentials,

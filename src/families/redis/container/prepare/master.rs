@@ -2,13 +2,14 @@
 
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
-use segue_base::{
-    net,
-    tls::{AuthClients, Files, Keys, TlsOptions},
-};
-use segue_config::{Credentials, Secret, StoreAddress, intercept::OUTBOUND_LISTEN_PORT_DEFAULT};
+use segue_base::{net, tls::Keys};
+use segue_config::{StoreAddress, intercept::OUTBOUND_LISTEN_PORT_DEFAULT};
 use segue_core::Release;
-use segue_family_redis::connection::Connection;
+use segue_family_redis::{
+    connection::Connection,
+    files::access::{self, TlsFiles},
+};
+use segue_ops::init::tls;
 use segue_store::driver::ConnectOptions;
 
 use super::{MasterCheck, Siblings, observe::Target};
@@ -81,13 +82,8 @@ pub(crate) async fn examine_at(master: &ConnectOptions, own: &Release) -> Master
 fn options(command: &ServerCommand) -> Option<ConnectOptions> {
     let master = command.text("replicaof")?;
     let (host, port) = master.split_once(' ')?;
-    let credentials = command.text("masterauth").map(|password| Credentials {
-        username: command.text("masteruser"),
-        password_file: PathBuf::new(),
-        password: Secret::new(password),
-    });
     Some(ConnectOptions {
-        credentials,
+        credentials: access::master_login(|name| command.text(name)),
         keys: if command.flag("tls-replication") == Some(true) { keys(command) } else { None },
         ..plain(StoreAddress::from_parts(host, port)?)
     })
@@ -105,16 +101,7 @@ pub(super) const fn plain(address: StoreAddress) -> ConnectOptions {
 }
 
 fn keys(command: &ServerCommand) -> Option<Arc<Keys>> {
-    let file = |option: &str| command.text(option).map(PathBuf::from);
-    keys_in(Files {
-        certificate: file("tls-client-cert-file").or_else(|| file("tls-cert-file"))?,
-        key: file("tls-client-key-file").or_else(|| file("tls-key-file"))?,
-        ca: file("tls-ca-cert-file")?,
-    })
-}
-
-pub(super) fn keys_in(files: Files) -> Option<Arc<Keys>> {
-    Keys::read(TlsOptions { files, auth_clients: AuthClients::Yes, verify_name: false }).ok().map(Arc::new)
+    tls::keys(&TlsFiles::of(|name| command.text(name).map(PathBuf::from)).ok()?.client).ok()
 }
 
 /// Returns whether a connection to the master arrives at a sidecar in this network namespace.

@@ -6,13 +6,12 @@ use std::{
     ffi::OsString,
     fs,
     net::{IpAddr, SocketAddr},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
-use segue_base::tls::Files;
-use segue_config::Credentials;
 use segue_core::Release;
 use segue_family_redis::connection::StoreError;
+use segue_ops::init::tls;
 use segue_store::driver::ConnectOptions;
 use tokio::net::lookup_host;
 
@@ -49,10 +48,7 @@ impl Siblings {
         let Ok(addresses) = lookup_host((&*self.service, self.access.address.port())).await else {
             return found;
         };
-        let keys = self.access.tls.clone().and_then(|entries| {
-            let [certificate, key, ca, _auth_clients] = entries.map(|(_, value)| PathBuf::from(value));
-            master::keys_in(Files { certificate, key, ca })
-        });
+        let keys = self.access.tls.as_ref().and_then(|(files, _)| tls::keys(&files.client).ok());
         for address in addresses.filter(|address| address.ip() != self.own_ip) {
             let sibling =
                 self.log_in(ConnectOptions { keys: keys.clone(), ..master::plain(address.into()) }).await;
@@ -76,7 +72,7 @@ impl Siblings {
 
     async fn log_in(&self, mut sibling: ConnectOptions) -> ConnectOptions {
         if let Found::Accepted(login) = login::find(&sibling, &self.access.logins).await {
-            sibling.credentials = login.map(Credentials::from);
+            sibling.credentials = login;
         }
         sibling
     }
