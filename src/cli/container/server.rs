@@ -184,8 +184,12 @@ impl PodArgs {
 
     pub(super) fn access(&self, environment: Environment<'_>) -> Result<Access, Error> {
         let ServerArgs { store, user, password_file } = &self.server;
-        let given =
-            Given { address: store.clone(), user: user.clone(), password_file: password_file.as_deref() };
+        let given = Given {
+            address: store.clone(),
+            user: user.clone(),
+            password_file: password_file.as_deref(),
+            remote: None,
+        };
         self.server_command().access(given, environment)
     }
 

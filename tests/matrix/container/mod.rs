@@ -7,6 +7,7 @@ mod pod;
 mod prepare;
 mod recorded;
 mod sidecar;
+mod survey;
 
 use std::process::Command;
 

@@ -35,6 +35,9 @@ const TLS_VARIABLES: [(&str, &str); 3] = [
     ("tls-ca-cert-file", "TLS_CA_FILE"),
 ];
 
+/// Reads a file of a container that runs on another machine.
+pub type Remote<'a> = &'a dyn Fn(&Path) -> Option<String>;
+
 /// The server's binary and options, as parsed from a container's command. All of them are unknown if the command only runs a
 /// start script.
 #[derive(Clone, Debug, Default)]
@@ -71,13 +74,13 @@ pub struct Given<'a> {
     pub address: Option<StoreAddress>,
     pub user: Option<String>,
     pub password_file: Option<&'a Path>,
+    pub remote: Option<Remote<'a>>,
 }
 
 impl ServerCommand {
     /// Parses a container command. It may invoke the server directly, invoke it through an entrypoint script, or consist only of
     /// that script's arguments. Unreadable config files are skipped, since the server will report them itself.
-    #[must_use]
-    pub fn parse(command: &[OsString], cwd: &Path) -> Self {
+    fn parse(command: &[OsString], cwd: &Path, remote: Option<Remote<'_>>) -> Self {
         let words: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
         let is_program = |word: &&[u8]| PROGRAMS.iter().any(|name| path_of(word).ends_with(name));
         let is_argument = |word: &&[u8]| word.starts_with(b"--") || word.ends_with(b".conf");
@@ -88,7 +91,7 @@ impl ServerCommand {
         let program = program.map(|at| path_of(words[at]).to_owned());
         let mut parsed = Self { program, dir: cwd.to_owned(), ..Self::default() };
         if let Some(file) = arguments.next_if(|word| !word.starts_with(b"-")) {
-            parsed.config = parsed.include(file);
+            parsed.config = parsed.include(file, remote);
         }
         // A server reads its config from standard input if the first or last argument is a dash.
         parsed.is_incomplete |= words.contains(&&b"-"[..]);
@@ -101,7 +104,7 @@ impl ServerCommand {
             let Some((name, values)) = words.split_first() else { continue };
             let name = portable_name(String::from_utf8_lossy(name).trim_start_matches('-'));
             match &*name {
-                "include" => drop(parsed.include(&values.concat())),
+                "include" => drop(parsed.include(&values.concat(), remote)),
                 "dir" => parsed.dir.push(path_of(&values.concat())),
                 _ => {}
             }
@@ -110,11 +113,16 @@ impl ServerCommand {
         parsed
     }
 
-    /// Like [`Self::parse`], but also finds the server invocation inside an inline script, such as one passed to `sh -c`. Options
+    /// Like `parse`, but also finds the server invocation inside an inline script, such as one passed to `sh -c`. Options
     /// that use a shell variable stay unknown, unless the script assigns that variable exactly once, to a literal.
     #[must_use]
     pub fn parse_with_script(command: &[OsString], cwd: &Path) -> Self {
-        let parsed = Self::parse(command, cwd);
+        Self::parse_at(command, cwd, None)
+    }
+
+    /// Like [`Self::parse_with_script`]. With `remote`, no local file is read, nor are the includes of a config file.
+    pub(crate) fn parse_at(command: &[OsString], cwd: &Path, remote: Option<Remote<'_>>) -> Self {
+        let parsed = Self::parse(command, cwd, remote);
         let lines: Vec<_> = command.iter().map(|word| word.to_string_lossy().replace("\\\n", " ")).collect();
         let statements = lines.iter().flat_map(|line| line.split(['\n', ';', '&', '|']));
         let constants = constants(&lines.join("\n"));
@@ -122,7 +130,7 @@ impl ServerCommand {
         let calls: Vec<_> = statements
             .filter_map(|statement| split(statement.as_bytes()))
             .map(|words| words.into_iter().map(expand).collect::<Vec<_>>())
-            .map(|words| Self::parse(&words, cwd))
+            .map(|words| Self::parse(&words, cwd, remote))
             .filter(|call| call.program.is_some())
             .collect();
         let (None, Ok([mut call])) = (&parsed.program, <[Self; 1]>::try_from(calls)) else { return parsed };
@@ -132,7 +140,11 @@ impl ServerCommand {
         Self { program: call.program.filter(|program| program.is_absolute() && program.exists()), ..call }
     }
 
-    fn include(&mut self, file: &[u8]) -> Option<ConfigFiles> {
+    fn include(&mut self, file: &[u8], remote: Option<Remote<'_>>) -> Option<ConfigFiles> {
+        if let Some(read) = remote {
+            directives(read(path_of(file))).into_iter().for_each(|(name, values)| self.set(name, &values));
+            return None;
+        }
         let Ok(files) = ConfigFiles::read(path_of(file), &self.dir) else {
             self.is_incomplete = true;
             return None;
@@ -172,10 +184,10 @@ impl ServerCommand {
     }
 
     /// Returns the plaintext passwords in the ACL rules for `user`.
-    fn acl_passwords(&self, user: &str) -> Vec<Secret> {
-        let file = self.text("aclfile").and_then(|file| ConfigFiles::read_acl(&self.dir.join(file)).ok());
-        let in_file: Vec<_> =
-            file.iter().flat_map(ConfigFiles::directives).map(|line| line.arguments().to_vec()).collect();
+    fn acl_passwords(&self, user: &str, remote: Option<Remote<'_>>) -> Vec<Secret> {
+        let read = remote.unwrap_or(&|file: &Path| std::fs::read_to_string(file).ok());
+        let file = self.text("aclfile").and_then(|file| read(&self.dir.join(file)));
+        let in_file: Vec<_> = directives(file).into_iter().map(|(_, arguments)| arguments).collect();
         let rules = self.all("user").chain(in_file.iter().map(Vec::as_slice));
         let own = rules.filter(|words| words.first().is_some_and(|name| name == user.as_bytes())).flatten();
         let passwords = own.filter_map(|word| word.strip_prefix(b">"));
@@ -187,7 +199,7 @@ impl ServerCommand {
     /// # Errors
     /// Fails if the given password file can't be read.
     pub fn access(&self, given: Given<'_>, environment: Environment<'_>) -> Result<Access, Error> {
-        let Given { address, user, password_file } = given;
+        let Given { address, user, password_file, remote } = given;
         let variable = |name: &str| {
             ["REDIS", "VALKEY"].iter().find_map(|product| environment(&format!("{product}_{name}")))
         };
@@ -231,7 +243,7 @@ impl ServerCommand {
             None
         };
 
-        let mut from_environment = |names: &[&str]| secrets(names, environment, &mut warnings);
+        let mut from_environment = |names: &[&str]| secrets(names, environment, remote, &mut warnings);
         let mut passwords = Vec::from_iter(password_file.map(read_secret).transpose()?);
         passwords.extend(from_environment(&["SEGUE_PASSWORD"]));
         passwords.extend(access::own_password(|name| self.text(name)));
@@ -240,7 +252,7 @@ impl ServerCommand {
             from_environment(&["SEGUE_SENTINEL_PASSWORD", "SENTINELAUTH"]).into_iter().next();
 
         let user = user.or_else(|| environment("SEGUE_USER"));
-        passwords.extend(self.acl_passwords(user.as_deref().unwrap_or("default")));
+        passwords.extend(self.acl_passwords(user.as_deref().unwrap_or("default"), remote));
         // A start script that doesn't quote its variable drops the newline at the end of a Secret.
         let padded = passwords.iter().map(Secret::reveal).filter(|password| password.trim() != *password);
         let trimmed: Vec<_> = padded.map(|password| Secret::new(password.trim().to_owned())).collect();
@@ -251,6 +263,16 @@ impl ServerCommand {
         logins.dedup();
         Ok(Access { address, logins, sentinel_password, tls, warnings })
     }
+}
+
+/// Returns the name and the arguments of each line of a config or ACL file.
+fn directives(text: Option<String>) -> Vec<(String, Vec<Word>)> {
+    let directive = |line: &str| {
+        let words = split(line.as_bytes())?;
+        let (name, arguments) = words.split_first().filter(|(name, _)| !name.starts_with(b"#"))?;
+        Some((portable_name(&String::from_utf8_lossy(name)), arguments.to_vec()))
+    };
+    text.iter().flat_map(|text| text.lines()).filter_map(directive).collect()
 }
 
 /// Finds the shell variables that a script assigns exactly once, unconditionally and to a literal. The result maps both `$NAME` and `${NAME}` to the
@@ -301,10 +323,18 @@ fn statements(script: &str) -> Vec<(&str, bool)> {
 }
 
 /// Reads the secret from each of the environment variables that is set. A variable's `_FILE` variant takes precedence.
-fn secrets(names: &[&str], environment: Environment<'_>, warnings: &mut Vec<String>) -> Vec<Secret> {
-    let read = |name: &&str| match environment(&format!("{name}_FILE")) {
-        Some(file) => read_secret(file.as_ref()).map_err(|error| warnings.push(error.to_string())).ok(),
-        None => environment(name).map(Secret::new),
+fn secrets(
+    names: &[&str],
+    environment: Environment<'_>,
+    remote: Option<Remote<'_>>,
+    warnings: &mut Vec<String>,
+) -> Vec<Secret> {
+    let read = |name: &&str| match (environment(&format!("{name}_FILE")), remote) {
+        (Some(file), Some(read)) => segue_config::secret::from_text(&read(file.as_ref())?),
+        (Some(file), None) => {
+            read_secret(file.as_ref()).map_err(|error| warnings.push(error.to_string())).ok()
+        }
+        (None, _) => environment(name).map(Secret::new),
     };
     names.iter().filter_map(read).collect()
 }
@@ -321,7 +351,7 @@ mod tests {
     use super::*;
 
     fn parse(words: &[&str], cwd: &Path) -> ServerCommand {
-        ServerCommand::parse(&words.iter().map(OsString::from).collect::<Vec<_>>(), cwd)
+        ServerCommand::parse(&words.iter().map(OsString::from).collect::<Vec<_>>(), cwd, None)
     }
 
     fn access(words: &[&str], variables: &[(&str, &str)]) -> Result<Access, Error> {

@@ -39,7 +39,15 @@ impl Kubectl {
         Ok(crate::inject::items(&self.json(&["get", kinds], "")?["items"]).to_vec())
     }
 
-    pub(crate) fn exec(&self, pod: &str, container: &str, command: &[&str]) -> Result<String, Error> {
-        self.run(&[&["exec", pod, &format!("--container={container}"), "--"], command].concat(), "")
+    pub(crate) fn exec(
+        &self,
+        pod: &str,
+        container: &str,
+        command: &[&str],
+        input: &str,
+    ) -> Result<String, Error> {
+        let (container, stdin) =
+            (format!("--container={container}"), format!("--stdin={}", !input.is_empty()));
+        self.run(&[&["exec", pod, &container, &stdin, "--"], command].concat(), input)
     }
 }

@@ -109,9 +109,12 @@ pub(super) fn cel_port() -> String {
     cel_annotation("port", &format!("size({ports}) == 0 ? {option} : ({declared})"))
 }
 
+pub(super) fn words(container: &Value) -> impl Iterator<Item = &str> {
+    super::own_command(container).iter().chain(items(&container["args"])).filter_map(Value::as_str)
+}
+
 fn command_line(container: &Value) -> String {
-    let words = super::own_command(container).iter().chain(items(&container["args"]));
-    words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
+    words(container).collect::<Vec<_>>().join(" ")
 }
 
 fn cel_command_line(container: &str) -> String {

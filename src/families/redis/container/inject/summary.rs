@@ -12,6 +12,8 @@ use super::{
 pub(crate) struct Summary {
     pub container: String,
     pub image: String,
+    /// The server's own command, followed by its arguments.
+    pub command: Vec<String>,
     /// The memory limit of the server's container.
     pub memory_limit: Option<String>,
     pub port: String,
@@ -57,6 +59,7 @@ impl Summary {
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
             image: server["image"].as_str().unwrap_or_default().to_owned(),
+            command: recognize::words(server).map(str::to_owned).collect(),
             memory_limit: server["resources"]["limits"]["memory"].as_str().map(str::to_owned),
             segue_image: image_of(INIT),
             prepare_image: image_of(PREPARE).filter(|_| own_command(server) == items(&server["command"])),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | this file | checks the servers and their data |
 //! | [`in_pod`] | the part that runs inside each sidecar |
+//! | `client` | queries a server that has no sidecar |
 //! | `assessment` | judges their memory, commands and translation |
 //! | `masters` | finds masters whose data diverges |
 //! | `means` | checks Segue's image, filtered templates, and the revision that a rollback restores |
@@ -14,6 +15,7 @@
 
 pub(crate) mod admission;
 mod assessment;
+mod client;
 mod front;
 pub mod in_pod;
 mod masters;
@@ -25,7 +27,6 @@ use std::collections::BTreeSet;
 
 use segue_api::assessment::{Answer, Assessment, Finding, Topic};
 use segue_core::Release;
-use segue_family_redis::info::Info;
 use segue_ops::{Error, Event, Progress};
 use serde::Serialize;
 use serde_json::Value;
@@ -34,13 +35,6 @@ use crate::inject::{self, Summary};
 pub use crate::kubectl::Kubectl;
 use admission::Admission;
 use in_pod::{Report, Role, State};
-
-/// A shell script that prints `INFO` in a container without Segue, using the password variables of the common Helm charts. It
-/// takes the port as its argument.
-const INFO_SCRIPT: &str = r#"file=${REDIS_PASSWORD_FILE:-$VALKEY_PASSWORD_FILE}
-password=${REDIS_PASSWORD:-${VALKEY_PASSWORD:-${file:+$(cat "$file")}}}
-[ -z "$password" ] || export REDISCLI_AUTH="$password"
-exec "$(command -v valkey-cli || echo redis-cli)" -p "$1" info"#;
 
 const NO_POLICY: &str = "its manifest was not filtered, and the namespace lacks the label segue=enabled or the policy is not installed";
 const UNKNOWN_POLICY: &str = "no pod has it, and your rights don't show whether the namespace enables it";
@@ -355,12 +349,7 @@ impl Surveyor<'_> {
     /// Queries a server's state through its sidecar, falling back to the CLI client in the server's image. If both fail, the
     /// sidecar's error is returned.
     fn query(&self, name: &str, pod: &Summary) -> Result<State, Error> {
-        let with_client = || {
-            let info =
-                self.kubectl.exec(name, &pod.container, &["sh", "-c", INFO_SCRIPT, "sh", &pod.port])?;
-            let first_line = info.lines().next().unwrap_or("no answer").to_owned();
-            State::of(&Info::from(info)).ok_or_else(|| Error::failed(first_line))
-        };
+        let with_client = || client::query(self.kubectl, name, pod);
         if !pod.has_segue {
             return with_client();
         }
@@ -537,7 +526,7 @@ impl Surveyor<'_> {
 
     fn ask_sidecar(&self, pod: &str, options: &[&str]) -> Result<Report, Error> {
         let command = [&[inject::BINARY, "describe-pod", "--config", inject::CONFIG], options].concat();
-        serde_json::from_str(&self.kubectl.exec(pod, inject::NAME, &command)?).map_err(Error::failed)
+        serde_json::from_str(&self.kubectl.exec(pod, inject::NAME, &command, "")?).map_err(Error::failed)
     }
 
     fn report(&mut self, kind: ProblemKind, object: String, text: String, remedy: &str) {
