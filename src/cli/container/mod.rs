@@ -34,8 +34,8 @@ use segue_agent::checks;
 use segue_api::{Status, cause_code::CauseCode};
 use segue_config::{Config, KnownProtocol, admin::TOKEN_FILE, time::time};
 use segue_container::{
-    Environment,
-    prepare::pod::Record,
+    Environment, is_off,
+    prepare::{pod::Record, stand_in},
     ready::{self, Readiness},
 };
 use segue_core::Protocol;
@@ -128,11 +128,6 @@ pub struct SetUpPodArgs {
     /// Redirect outgoing connections to this port, and to its cluster bus, to the sidecar.
     #[arg(long, value_name = "PORT")]
     pub intercept: Option<u16>,
-}
-
-/// Returns whether an environment variable turns a feature off. YAML reads an unquoted `off` as false.
-fn is_off(variable: &str, environment: Environment<'_>) -> bool {
-    environment(variable).is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
 }
 
 pub(super) fn save_roles(environment: Environment<'_>) -> SaveRoles {
@@ -357,6 +352,8 @@ fn load(
 pub fn set_up_pod(args: &SetUpPodArgs, program: &Path) -> Result<(), Failure> {
     let copy = args.dir.join("segue");
     fs::copy(program, &copy).map_err(Error::cannot("write", &copy))?;
+    // The link may exist from an earlier run. Without it, the image's entrypoint is started directly.
+    let _optional = fs::hard_link(&copy, args.dir.join(stand_in::ENTRYPOINT));
     let Some(port) = args.intercept else { return Ok(()) };
     let bus_port = Redis.bus_port_offset().and_then(|offset| port.checked_add(offset));
     segue_intercept::pod::install(&Vec::from_iter([port].into_iter().chain(bus_port))).map_err(|error| {

@@ -6,7 +6,7 @@ use std::{
     fs::File,
     io::{self, IsTerminal, Write},
     os::unix::process::CommandExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
     sync::Arc,
     time::{Duration, Instant},
@@ -146,12 +146,14 @@ fn install_stand_ins(args: &PrepareArgs, loss: LossChoice, search_path: &OsStrin
     stand_in::install(&env::current_exe().ok()?, arguments, search_path).ok()
 }
 
-/// Detects whether a start script invoked this binary through a symlink with the server's name. If so, returns a future that
-/// prepares the data directory and execs the real server.
+/// Detects whether this binary was invoked in place of the server or of the image's entrypoint. If so, returns a future that
+/// prepares the data directory and execs the real one.
 pub(crate) fn as_stand_in(environment: Environment<'_>) -> Option<impl Future<Output = Result<(), Failure>>> {
     let command: Vec<_> = env::args_os().collect();
-    let call = stand_in::call(command.first()?.as_ref(), &env::var_os("PATH").unwrap_or_default())?;
-    Some(async move {
+    let (called_as, search_path) = (Path::new(command.first()?), env::var_os("PATH").unwrap_or_default());
+    let call = stand_in::call(called_as, &search_path);
+    (call.is_some() || called_as.ends_with(stand_in::ENTRYPOINT)).then_some(async move {
+        let Some(call) = call else { return as_entrypoint(command, &search_path, environment).await };
         let parser = PrepareArgs::augment_args(clap::Command::new("prepare").no_binary_name(true));
         let given = parser.try_get_matches_from(&call.arguments).map_err(Failure::failed)?;
         let args = PrepareArgs::from_arg_matches(&given).map_err(Failure::failed)?;
@@ -167,6 +169,25 @@ pub(crate) fn as_stand_in(environment: Environment<'_>) -> Option<impl Future<Ou
             .exec();
         Err(cannot_run(&call.program, &error))
     })
+}
+
+async fn as_entrypoint(
+    mut command: Vec<OsString>,
+    search_path: &OsString,
+    environment: Environment<'_>,
+) -> Result<(), Failure> {
+    let real = stand_in::real_entrypoint(search_path).ok_or_else(|| {
+        Failure::failed(format_args!(
+            "the image has no {} in PATH: give the container a command",
+            stand_in::ENTRYPOINT
+        ))
+    })?;
+    command.splice(..1, [real.into()]);
+    let dir = Record::read(environment).and_then(|record| record.variable("SEGUE_DATA_DIR", environment));
+    let Some(dir) = dir.filter(|_| !stand_in::is_tool(&command)) else { return execute(&command) };
+    let args =
+        PrepareArgs { dir: dir.into(), program: None, loss: None, modules: None, only: false, command };
+    prepare(&args, environment).await
 }
 
 async fn make_fit(

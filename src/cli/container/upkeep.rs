@@ -72,12 +72,7 @@ pub(super) fn start(
         let rest = async {
             let Some(environment) = environment else { return };
             let room = keep_room(&live.directory, data_dir.as_deref(), environment);
-            tokio::join!(
-                keep_login(&live, &args, environment),
-                hold_lock(environment),
-                room,
-                follow_start(&live, environment)
-            );
+            tokio::join!(keep_login(&live, &args, environment), room, follow_start(&live, environment));
         };
         tokio::join!(front, shield.keep(), rest);
     };
@@ -90,10 +85,6 @@ pub(super) fn start(
 /// Holds a shared lock on the data directory so that no other pod can convert the files. This covers the server's whole lifetime,
 /// because the sidecar starts before it and stops after it.
 async fn hold_lock(environment: fn(&str) -> Option<String>) {
-    // A server that `prepare` starts holds the lock itself, and its conversion would wait for the sidecar.
-    if pod::is_wrapped(&environment) {
-        return;
-    }
     let (Some(_), Some(dir)) = (environment("SEGUE_POD"), environment("SEGUE_DATA_DIR")) else { return };
     let lock = Lock::open(dir.as_ref());
     while !lock.try_shared() {
@@ -102,20 +93,36 @@ async fn hold_lock(environment: fn(&str) -> Option<String>) {
     std::future::pending().await
 }
 
-/// Follows the starts of a pod's server, which may have another release or loss policy than the pod had at first.
+/// Does the work of the server's container in a pod where that doesn't run `prepare`. Where it does, it holds the lock itself, and
+/// its conversion would wait for the sidecar's.
 async fn follow_start(live: &LiveConfig, environment: fn(&str) -> Option<String>) {
-    let Some(dir) = environment("SEGUE_DATA_DIR") else { return };
-    while let (Some(record), Ok(own)) = (Record::read(&environment), live.directory.own_options().await) {
-        let is_settled = if pod::is_wrapped(&environment) {
-            record.accepts_losses && live.edit(accept_losses).await.is_ok()
-        } else {
-            record.observe_server(dir.as_ref(), &own).await
-        };
-        if is_settled {
-            return;
+    if !pod::is_wrapped(&environment) {
+        tokio::join!(hold_lock(environment), observe_start(live, environment));
+    } else if observe_start(live, environment).await {
+        hold_lock(environment).await;
+    }
+}
+
+/// Follows the starts of a pod's server, which may have another release or loss policy than the pod had at first. Returns true
+/// once it has started without `prepare`.
+async fn observe_start(live: &LiveConfig, environment: fn(&str) -> Option<String>) -> bool {
+    let Some(dir) = environment("SEGUE_DATA_DIR") else { return false };
+    let read = || Record::read(&environment);
+    while let (Some(record), Ok(own)) = (read(), live.directory.own_options().await) {
+        if record.accepts_losses && live.edit(accept_losses).await.is_ok() {
+            break;
+        }
+        // The record is read again, because the server may have started since.
+        if !record.server_has_prepared
+            && let Some(release) = ready::release(&own).await
+            && read().is_some_and(|record| !record.server_has_prepared)
+        {
+            record.note_server(dir.as_ref(), &release.to_string());
+            return true;
         }
         tokio::time::sleep(RECORD_PERIOD).await;
     }
+    false
 }
 
 fn accept_losses(config: &mut Table, _dir: &Path) -> Result<(), String> {

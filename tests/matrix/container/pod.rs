@@ -1,16 +1,17 @@
 //! Tests a pod whose init container has another image than its server, as after `kubectl set image`.
 
-use std::process::Command;
+use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::{ChildProcess, wait_for},
     command, port,
     server::START_TIME_MAX,
+    stores::Store,
 };
 use tempfile::TempDir;
 
-use super::prepare::Volume;
+use super::prepare::{APPENDS, Volume};
 
 /// The containers of one pod, with the variables that `segue inject` gives them.
 struct Pod<'a> {
@@ -27,6 +28,8 @@ impl<'a> Pod<'a> {
             ("SEGUE_POD_RECORD", record),
             ("SEGUE_POD", "redis-0".to_owned()),
             ("SEGUE_REVISION", revision.to_owned()),
+            ("SEGUE_IN_TEMPLATE", "true".to_owned()),
+            ("SEGUE_DATA_DIR", volume.0.path().display().to_string()),
         ];
         variables.extend(has_command.then(|| ("SEGUE_SERVER_PREPARES", "true".to_owned())));
         Ok(Self { volume, state, variables })
@@ -44,12 +47,22 @@ impl<'a> Pod<'a> {
         self.volume.prepare_with(release, &["--", "true"], &variables)
     }
 
+    /// Starts the pod with a server that only the sidecar sees.
+    fn run_unwrapped(&self, init: &str, server: &str) -> Result<()> {
+        ensure!(self.init(init)?);
+        let (server, sighting) =
+            (super::start(server)?, || fs::read(self.volume.0.path().join(".segue-images")).ok());
+        let before = sighting();
+        let _sidecar = self.sidecar(&server.address())?;
+        wait_for(START_TIME_MAX, || Ok((sighting() != before).then_some(())))?.context("nothing is recorded")
+    }
+
     fn sidecar(&self, server: &str) -> Result<ChildProcess> {
         let mut sidecar = Command::new(env!("CARGO_BIN_EXE_segue"));
         sidecar
             .args(["run", "--store", server, "--front", "127.0.0.2", "--state-dir"])
             .arg(self.state.path());
-        sidecar.envs(self.variables.clone()).env("SEGUE_DATA_DIR", self.volume.0.path());
+        sidecar.envs(self.variables.clone());
         ChildProcess::spawn(sidecar.env("SEGUE_METRICS_PORT", super::free_metrics_port()?.to_string()))
     }
 }
@@ -69,11 +82,11 @@ fn an_outdated_init_container_neither_stops_the_server_nor_converts_its_files_ag
     ensure!(first.init("redis-7.0")? && first.reach_command("redis-8.0", "")? == (true, String::new()));
 
     let snapshot = volume.0.path().join("dump.rdb");
-    let before = std::fs::read(&snapshot)?;
+    let before = fs::read(&snapshot)?;
     let mut second = Pod::new(&volume, "2", true)?;
     second.variables.push(("SEGUE_LOSS", "degrade".to_owned()));
     ensure!(second.init("redis-7.0")? && second.reach_command("redis-8.0", "degrade")?.0);
-    ensure!(std::fs::read(&snapshot)? == before);
+    ensure!(fs::read(&snapshot)? == before);
     Ok(())
 }
 
@@ -85,10 +98,8 @@ fn the_servers_container_converts_for_its_own_release_beside_the_sidecar() -> Re
     let _sidecar = pod.sidecar(&format!("127.0.0.1:{}", port::free()?))?;
     let await_config = |line: &str| {
         let config = pod.state.path().join("segue.toml");
-        wait_for(START_TIME_MAX, || {
-            Ok(std::fs::read_to_string(&config).ok().filter(|text| text.contains(line)))
-        })?
-        .with_context(|| format!("the sidecar's config lacks {line}"))
+        wait_for(START_TIME_MAX, || Ok(fs::read_to_string(&config).ok().filter(|text| text.contains(line))))?
+            .with_context(|| format!("the sidecar's config lacks {line}"))
     };
     await_config("loss = \"refuse\"")?;
 
@@ -99,27 +110,60 @@ fn the_servers_container_converts_for_its_own_release_beside_the_sidecar() -> Re
 }
 
 #[test]
-fn without_a_command_the_sidecar_records_the_servers_release_for_the_next_pod() -> Result<()> {
-    let volume = with_field_ttl()?;
-    ensure!(!Pod::new(&volume, "1", false)?.init("redis-7.0")?, "a real rollback is stopped");
+fn the_stand_in_converts_for_its_own_image_and_then_runs_the_real_entrypoint() -> Result<()> {
+    let (volume, image) = (Volume::new()?, tempfile::tempdir()?);
+    volume.add("redis-8.0", false, &[])?;
+    let [sbin, bin] = ["sbin", "bin"].map(|name| image.path().join(name));
+    [&sbin, &bin].into_iter().try_for_each(fs::create_dir)?;
+    ensure!(Command::new(env!("CARGO_BIN_EXE_segue")).arg("set-up-pod").arg(&sbin).status()?.success());
+    let real = bin.join("docker-entrypoint.sh");
+    fs::write(&real, "#!/bin/sh\nprintf '%s|' \"$0\" \"$@\"")?;
+    fs::set_permissions(&real, fs::Permissions::from_mode(0o755))?;
+    let server = Store::want("redis-7.0")?.server;
+    let path =
+        std::env::join_paths([&sbin, &bin, server.parent().context("no directory")?, "/usr/bin".as_ref()])?;
+
+    let pod = Pod::new(&volume, "1", false)?;
+    ensure!(pod.init("redis-8.0")?);
+    let mut entrypoint = Command::new("docker-entrypoint.sh");
+    entrypoint.env("PATH", path).env("SEGUE_POD_RECORD", &pod.variables[0].1).current_dir(volume.0.path());
+    let output = entrypoint.args(["redis-server", "--save", "60 1"]).output()?;
+    ensure!(
+        output.stdout == format!("{}|redis-server|--save|60 1|", real.display()).as_bytes(),
+        "{output:?}"
+    );
+    ensure!(volume.add("redis-7.0", false, &[])? == 2);
+    Ok(())
+}
+
+#[test]
+fn without_a_stand_in_files_are_converted_only_in_a_revision_whose_images_have_matched() -> Result<()> {
+    ensure!(!Pod::new(&with_field_ttl()?, "1", false)?.init("redis-7.0")?, "a real rollback is stopped");
 
     let volume = Volume::new()?;
-    let (first, server) = (Pod::new(&volume, "2", false)?, super::start("redis-8.0")?);
-    ensure!(first.init("redis-7.0")?);
-    let sidecar = first.sidecar(&server.address())?;
-    let mismatch = volume.0.path().join(".segue-image-mismatch");
-    wait_for(START_TIME_MAX, || Ok(mismatch.exists().then_some(())))?.context("nothing is recorded")?;
-    drop(sidecar);
+    Pod::new(&volume, "1", false)?.run_unwrapped("redis-7.0", "redis-7.0")?;
+    Pod::new(&volume, "2", false)?.run_unwrapped("redis-7.0", "redis-8.0")?;
+    for (revision, check, is_converted) in
+        [("2", "", false), ("3", "", false), ("3", "off", true), ("1", "", true)]
+    {
+        volume.add("redis-8.0", false, &[])?;
+        let (mut pod, before) = (Pod::new(&volume, revision, false)?, volume.files());
+        pod.variables.push(("SEGUE_IMAGE_CHECK", check.to_owned()));
+        ensure!(pod.init("redis-7.0")? && (volume.files() != before) == is_converted, "{revision} {check}");
+    }
+    Ok(())
+}
 
-    volume.add("redis-8.0", false, &[])?;
+#[test]
+fn a_release_that_might_start_empty_is_stopped_while_the_images_may_differ() -> Result<()> {
+    let volume = Volume::new()?;
+    Pod::new(&volume, "1", false)?.run_unwrapped("redis-6.2", "redis-8.0")?;
+    volume.add("redis-8.0", false, &APPENDS)?;
     let before = volume.files();
-    ensure!(Pod::new(&volume, "2", false)?.init("redis-7.0")? && volume.files() == before);
-
-    // Another revision may have either image.
-    volume.run("redis-8.0", false, &[], |server| {
-        command!("HSETEX", "cart", "EX", 9999, "FIELDS", 1, "f", "v").exec(server)
-    })?;
-    let before = volume.files();
-    ensure!(Pod::new(&volume, "3", false)?.init("redis-7.0")? && volume.files() == before);
+    ensure!(
+        Pod::new(&volume, "1", false)?.init("redis-6.2")?
+            && !Pod::new(&volume, "2", false)?.init("redis-6.2")?
+    );
+    ensure!(volume.files() == before);
     Ok(())
 }

@@ -299,6 +299,8 @@ fn the_policy_and_the_filter_make_the_same_pod() -> Result<()> {
          resources: {limits: {cpu: 1, memory: 1Gi}}}]}".to_owned(),
         "}, spec: {volumes: [{name: v, emptyDir: {}}], containers: [{name: db, image: redis, command: [redis-server], \
          args: [--dir, /data], env: [{name: A, value: b}], volumeMounts: [{name: v, mountPath: /data}]}]}".to_owned(),
+        "}, spec: {volumes: [{name: v, emptyDir: {}}], containers: [{name: db, image: 'redis:7', \
+         volumeMounts: [{name: v, mountPath: /data}]}]}".to_owned(),
         "}, spec: {containers: [{name: db, image: redis, args: [s.conf, --sentinel]}]}".to_owned(),
         ", annotations: {segue/container: db, segue/port: '7000', segue/data-dir: /db}}, spec: {containers: [{name: db, image: own}]}".to_owned(),
     ];

@@ -37,3 +37,9 @@ pub mod survey;
 pub use command::{Access, Given, ServerCommand};
 pub use fuzz::fuzz_answer;
 pub use segue_family_redis::container::Environment;
+
+/// Returns whether an environment variable turns a feature off. YAML reads an unquoted `off` as false.
+#[must_use]
+pub fn is_off(variable: &str, environment: Environment<'_>) -> bool {
+    environment(variable).is_some_and(|value| ["off", "false"].contains(&&*value.to_lowercase()))
+}

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use segue_core::Release;
 use segue_family_redis::{
     assess,
     connection::{Connection, StoreError},
@@ -131,6 +132,10 @@ pub async fn overflow(own: &ConnectOptions) -> Option<String> {
 /// Returns whether the server has loaded its files. One that can't be queried is taken to have, once it accepts connections.
 pub async fn has_loaded(own: &ConnectOptions) -> bool {
     read(own).await.map_or_else(|error| !matches!(error, StoreError::Dial(_)), |info| !info.is_set("loading"))
+}
+
+pub async fn release(own: &ConnectOptions) -> Option<Release> {
+    read(own).await.ok()?.release()
 }
 
 pub(crate) async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {

@@ -5,10 +5,13 @@ use serde_json::Value;
 
 use super::{
     Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term, annotations,
-    input::{Pod, items},
+    input::{Input, Pod, items},
     own_command, patch, predecessor,
 };
-use crate::prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE};
+use crate::{
+    prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE},
+    survey::admission,
+};
 
 #[derive(Debug, Default)]
 pub struct Filtered {
@@ -78,11 +81,19 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Ve
             return listed.map(|item| inject(item, patch, is_front, warnings)).sum();
         }
     };
+    let object = admission::label(resource);
     let Some(target) = resource.pointer_mut(path) else { return 0 };
     warnings.extend(annotations::mistakes(target));
     remove_injection(target);
     let original = target.clone();
     let Some(pod) = Pod::of(&original, is_front) else { return 0 };
+    if pod.lacks_command() && pod.value(Input::HasStandIn) == false {
+        warnings.push(format!(
+            "{object}: after kubectl set image, nothing would convert the server's files, because its container has no command and \
+             Segue doesn't know the entrypoint of {}. Copy that entrypoint into command, or change the image only through this filter",
+            pod.value(Input::Image)
+        ));
+    }
     for Add { path, value, .. } in
         patch.iter().filter(|add| add.condition.is_none_or(|condition| pod.value(condition) == true))
     {
@@ -222,6 +233,17 @@ spec:
         assert_eq!(injected(&once), once);
         let removed = injected(&once.replace("mode: \"0755\"", "segue/inject: 'false'"));
         assert!(!removed.contains("SEGUE_") && !removed.contains(BINARY), "{removed}");
+    }
+
+    #[test]
+    fn without_a_command_an_official_image_gets_a_stand_in_and_any_other_a_warning() {
+        let warnings = |manifest: &str| filter(manifest, "segue:1", false).unwrap().warnings;
+        assert!(warnings(SET)[0].contains("kubectl set image") && !injected(SET).contains("subPath"));
+        let official = SET.replace("example.org/valkey:8", "valkey/valkey:8");
+        let server = &spec(&official)["containers"][1];
+        assert_eq!(server["volumeMounts"][4]["mountPath"], "/usr/local/sbin/docker-entrypoint.sh");
+        assert!(server["command"].is_null() && warnings(&official).is_empty());
+        assert_eq!(injected(&injected(&official)), injected(&official));
     }
 
     #[test]

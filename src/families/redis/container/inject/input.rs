@@ -46,6 +46,10 @@ pub(super) enum Input {
     HasOwnData,
     /// Whether `segue prepare` can precede the server's command. The entrypoint of an image isn't known.
     Wraps,
+    /// Whether the container has no command, but its image's entrypoint can get a stand-in.
+    HasStandIn,
+    /// Whether this is a workload's template, in which `kubectl set image` can outdate the copies of the server's image.
+    IsTemplate,
     IsFront,
     Intercepts,
     HandsOver,
@@ -121,6 +125,13 @@ impl Input {
             Self::Command => format!("({} + {})", field("command", "[]"), field("args", "[]")),
             Self::Entrypoint => field("command", "[]"),
             Self::Wraps => format!("{} && size({}) > 0", Self::HasData.cel(), Self::Entrypoint.cel()),
+            Self::HasStandIn => format!(
+                "{} && size({}) == 0 && {}",
+                Self::HasData.cel(),
+                Self::Entrypoint.cel(),
+                recognize::cel_is_official()
+            ),
+            Self::IsTemplate => "false".to_owned(),
             Self::Lifecycle => field("lifecycle", "{}"),
             Self::PreStop => field(
                 "lifecycle.preStop.sleep.seconds.optMap(s, ['sleep', string(s)])",
@@ -195,6 +206,8 @@ impl<'a> Pod<'a> {
             Input::Command => [items(&server["command"]), items(&server["args"])].concat().into(),
             Input::Entrypoint => items(&server["command"]).into(),
             Input::Wraps => (!self.data_dir().is_empty() && !items(&server["command"]).is_empty()).into(),
+            Input::HasStandIn => (self.lacks_command() && recognize::is_official(server)).into(),
+            Input::IsTemplate => (pod["kind"] != "Pod").into(),
             Input::Lifecycle => object(&server["lifecycle"]),
             Input::PreStop => match hook["sleep"]["seconds"].as_u64() {
                 Some(seconds) => json!(["sleep", seconds.to_string()]),
@@ -216,6 +229,12 @@ impl<'a> Pod<'a> {
                 (is_wanted && hook["httpGet"].is_null()).into()
             }
         }
+    }
+
+    /// Returns whether the server has files to prepare, and is started by its image's entrypoint.
+    pub fn lacks_command(&self) -> bool {
+        !self.data_dir().is_empty()
+            && items(&self.pod["spec"]["containers"][self.index]["command"]).is_empty()
     }
 
     fn metrics_port(&self) -> u16 {

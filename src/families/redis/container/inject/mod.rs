@@ -23,7 +23,10 @@ use serde_json::{Value, json};
 
 use crate::{
     buffers::MEMORY_LIMIT_VARIABLE,
-    prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE, REVISION_VARIABLE, WRAPPED_VARIABLE},
+    prepare::{
+        pod::{LOSS_VARIABLE, RECORD_VARIABLE, REVISION_VARIABLE, TEMPLATE_VARIABLE, WRAPPED_VARIABLE},
+        stand_in::ENTRYPOINT,
+    },
 };
 use input::Input;
 pub(crate) use input::items;
@@ -41,6 +44,8 @@ pub(crate) const BINARY: &str = "/segue/segue";
 const STATE: &str = "/segue/state";
 /// The path of the sidecar's config in every container that mounts the state volume.
 pub const CONFIG: &str = "/segue/state/segue.toml";
+/// The first directory in the `PATH` of the official images.
+const STAND_IN_DIR: &str = "/usr/local/sbin";
 const RECORD: &str = "/segue/state/preparation.json";
 
 /// Returns a container's command without the `segue prepare` that precedes it in an injected pod.
@@ -109,7 +114,8 @@ struct Add {
 
 /// Builds the JSON patch that injects Segue into a pod. Segue's containers are placed after the pod's own init containers, which
 /// may generate the server's config. All of Segue's containers except `segue-init` run the server's image with the server's user,
-/// volumes and environment. That copy of the image can become outdated, so the server's own command is preceded by `segue prepare` too.
+/// volumes and environment. That copy of the image can become outdated, so `segue prepare` also precedes the server's own command, or
+/// the entrypoint of an official image.
 fn patch(image: &str) -> Vec<Add> {
     use Input::*;
     let mounts = json!([{ "name": NAME, "mountPath": HOME }, { "name": STATE_VOLUME, "mountPath": STATE }]);
@@ -139,6 +145,8 @@ fn patch(image: &str) -> Vec<Add> {
         settings,
         choose(IsFront, list![object! { "name": "SEGUE_FRONT_PORT", "value": Port }], list![]),
         choose(Wraps, json!([{ "name": WRAPPED_VARIABLE, "value": "true" }]), list![]),
+        choose(HasStandIn, json!([{ "name": WRAPPED_VARIABLE, "value": STAND_IN_DIR }]), list![]),
+        choose(IsTemplate, json!([{ "name": TEMPLATE_VARIABLE, "value": "true" }]), list![]),
     ];
     let like_server = |own: Term| {
         let shared = object! {
@@ -185,6 +193,10 @@ fn patch(image: &str) -> Vec<Add> {
     // The password is in the state directory.
     let volumes = json!([{ "name": NAME, "emptyDir": {} }, { "name": STATE_VOLUME, "emptyDir": { "medium": "Memory" } }]);
 
+    // If an earlier Segue doesn't create that file, the mount is a directory, which a search of `PATH` skips.
+    let stand_in = json!([{ "name": NAME, "subPath": ENTRYPOINT, "mountPath": format!("{STAND_IN_DIR}/{ENTRYPOINT}"), "readOnly": true }]);
+    let server_env = join![Env, json!([record, loss(LOSS_VARIABLE)])];
+
     let add = |condition, path: Term, value: Term| Add { condition, path, value };
     let next = |rest: &str| join!["/initContainers/", InitCount, rest];
     let server = |rest: &str| join!["/containers/", Index, rest];
@@ -198,9 +210,10 @@ fn patch(image: &str) -> Vec<Add> {
         ),
         add(Some(HasData), next(""), prepare),
         add(None, next(""), init),
-        add(None, server("/volumeMounts"), join![Mounts, mounts]),
+        add(None, server("/volumeMounts"), join![Mounts, mounts, choose(HasStandIn, stand_in, list![])]),
         add(Some(Wraps), server("/command"), join![list![BINARY, "prepare", DataDir, "--"], Entrypoint]),
-        add(Some(Wraps), server("/env"), join![Env, json!([record, loss(LOSS_VARIABLE)])]),
+        add(Some(Wraps), server("/env"), server_env.clone()),
+        add(Some(HasStandIn), server("/env"), server_env),
         add(Some(HandsOver), server("/lifecycle"), Lifecycle.into()),
         add(
             Some(HandsOver),

@@ -13,6 +13,9 @@ const PRODUCTS: [&str; 3] = ["redis", "valkey", "redict"];
 /// The suffixes that can follow the product name in an image that runs only a server, as in `redis-stack`.
 const VARIANTS: [&str; 5] = ["", "-stack", "-stack-server", "-bundle", "-cluster"];
 
+/// The official images, also as a mirror lists them. They look up their entrypoint in a `PATH` that begins with an empty directory.
+const OFFICIAL: [&str; 2] = ["library/redis", "valkey/valkey"];
+
 /// Returns the index of the server's container. In order of preference, that is the annotated container, one that declares the
 /// server's port, or one that runs a server image.
 pub(super) fn index(pod: &Value) -> Option<usize> {
@@ -130,6 +133,21 @@ pub(super) fn cel_has_only_products() -> String {
     format!("object.spec.containers.all(c, {})", cel_is_of_product())
 }
 
+pub(super) fn is_official(container: &Value) -> bool {
+    let image = container["image"].as_str().unwrap_or_default();
+    let path = image.rsplit_once('/').map(|(path, _)| path).filter(|path| *path != "docker.io");
+    let owner = path.and_then(|path| path.rsplit('/').next()).unwrap_or("library");
+    let name = image_name(container).split([':', '@']).next().unwrap_or_default();
+    OFFICIAL.contains(&&*format!("{owner}/{name}"))
+}
+
+pub(super) fn cel_is_official() -> String {
+    format!(
+        "variables.server.image.matches('^((docker[.]io/)?redis|(.*/)?({}))([:@][^/]*)?$')",
+        OFFICIAL.join("|")
+    )
+}
+
 fn is_of_product(container: &Value) -> bool {
     PRODUCTS.iter().any(|product| image_name(container).contains(product))
 }
@@ -149,6 +167,19 @@ fn ports(container: &Value) -> impl Iterator<Item = u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_official_image_is_recognized_in_any_registry() {
+        let is_official = |image: &str| is_official(&serde_json::json!({ "image": image }));
+        for image in
+            ["redis", "docker.io/redis:7", "a.org:1/b/library/redis@sha256:1", "valkey/valkey:8-alpine"]
+        {
+            assert!(is_official(image), "{image}");
+        }
+        for image in ["bitnami/redis", "a.org/redis:7", "valkey", "redis-stack", "valkey/valkey-bundle"] {
+            assert!(!is_official(image), "{image}");
+        }
+    }
 
     #[test]
     fn a_server_is_recognized_with_any_port_or_none() {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    INIT, NAME, PREPARE, annotations,
+    INIT, NAME, PREPARE, STAND_IN_DIR, annotations,
     input::{Input, Pod, annotation, items},
     own_command, recognize, resources,
 };
@@ -56,13 +56,17 @@ impl Summary {
             |name: &str| items(&spec["initContainers"]).iter().find(|container| container["name"] == name);
         let image_of = |name| injected(name)?["image"].as_str().map(str::to_owned);
         let sidecar = injected(NAME);
+        let is_stand_in =
+            |mount: &Value| mount["mountPath"].as_str().is_some_and(|path| path.starts_with(STAND_IN_DIR));
+        let prepares_itself = own_command(server) != items(&server["command"])
+            || recognize::is_official(server) && items(&server["volumeMounts"]).iter().any(is_stand_in);
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
             image: server["image"].as_str().unwrap_or_default().to_owned(),
             command: recognize::words(server).map(str::to_owned).collect(),
             memory_limit: server["resources"]["limits"]["memory"].as_str().map(str::to_owned),
             segue_image: image_of(INIT),
-            prepare_image: image_of(PREPARE).filter(|_| own_command(server) == items(&server["command"])),
+            prepare_image: image_of(PREPARE).filter(|_| !prepares_itself),
             port: recognize::port(pod, server),
             has_segue: sidecar.is_some(),
             is_front: sidecar

@@ -3,10 +3,10 @@
 //! The init container has a copy of the server's image, which `kubectl set image` doesn't change, and it can't see the pod's spec.
 //! Its work is therefore provisional:
 //!
-//! * If the server's container has a command, `segue prepare` precedes that command too, and has the last word. It does nothing if
-//!   the init container has succeeded for the same release.
-//! * Whoever sees the server run another release than the init container leaves a `Mismatch` on the volume, so that the next
-//!   pod's init container doesn't convert the files for the wrong one.
+//! * `segue prepare` also precedes the server's command, or the entrypoint of an official image, and has the last word. It does
+//!   nothing if the init container has succeeded for the same release.
+//! * Whoever sees the server run leaves a `Sighting` on the volume. Once the images have differed, an init container converts nothing,
+//!   except in a revision of the template in which they were seen to match.
 
 use std::{
     collections::BTreeMap,
@@ -18,21 +18,24 @@ use segue_base::atomic_file;
 use segue_core::LossPolicy;
 use segue_ops::{Error, Event, Progress};
 use segue_redis::aof::Layout;
-use segue_store::driver::ConnectOptions;
 use serde::{Deserialize, Serialize};
 
-use super::{Lock, Options, observe::Target, run};
-use crate::{Environment, ready};
+use super::{Lock, Options, observe::Target, run, stand_in};
+use crate::{Environment, is_off};
 
 /// The path of the [`Record`].
 pub(crate) const RECORD_VARIABLE: &str = "SEGUE_POD_RECORD";
-/// Set in Segue's containers if `segue prepare` also precedes the server's command.
+/// Set in Segue's containers: `true` if `segue prepare` also precedes the server's command, or the directory of the entrypoint's
+/// stand-in.
 pub(crate) const WRAPPED_VARIABLE: &str = "SEGUE_SERVER_PREPARES";
+/// Set if the filter has added Segue to a template, rather than to the pod itself.
+pub(crate) const TEMPLATE_VARIABLE: &str = "SEGUE_IN_TEMPLATE";
 /// The annotation `segue/loss` in the server's container, which may have a `SEGUE_LOSS` of its own.
 pub(crate) const LOSS_VARIABLE: &str = "SEGUE_POD_LOSS";
 pub(crate) const REVISION_VARIABLE: &str = "SEGUE_REVISION";
 /// The init container's variables that the server's container lacks.
-const PASSED_ON: [&str; 7] = [
+const PASSED_ON: [&str; 9] = [
+    "SEGUE_DATA_DIR",
     "SEGUE_POD",
     "SEGUE_NAMESPACE",
     "SEGUE_POD_IP",
@@ -40,8 +43,9 @@ const PASSED_ON: [&str; 7] = [
     "SEGUE_TEMPLATE_HASH",
     "SEGUE_VOLUME_FREE_AFTER",
     REVISION_VARIABLE,
+    TEMPLATE_VARIABLE,
 ];
-const MISMATCH_FILE: &str = ".segue-image-mismatch";
+const SIGHTING_FILE: &str = ".segue-images";
 
 /// What the containers of one pod know about its preparation. It lasts as long as the pod.
 #[derive(Default, Serialize, Deserialize)]
@@ -52,24 +56,31 @@ pub struct Record {
     init_release: Option<String>,
     /// The release for which the files are ready.
     prepared_for: Option<String>,
+    /// Whether the server's container has done its part.
+    pub server_has_prepared: bool,
     /// Whether the server's container was started with `degrade`, which the sidecar may have started too early to see.
     pub accepts_losses: bool,
     variables: BTreeMap<String, String>,
 }
 
-/// The last pod's server had another release than its init container.
+/// The releases in the images of the last pod.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct Mismatch {
+struct Sighting {
     init_release: String,
     server_release: String,
     /// The revision of the pod's template.
     revision: Option<String>,
+    /// The latest revision in which both were `init_release`. `kubectl rollout undo` restores it.
+    matching_revision: Option<String>,
 }
 
-/// Returns whether the server's container prepares the files too, and then holds the lock on them.
+/// Returns whether the server's container is set up to prepare the files too, and then to hold the lock on them.
 #[must_use]
 pub fn is_wrapped(environment: Environment<'_>) -> bool {
-    environment(WRAPPED_VARIABLE).is_some()
+    let search_path = environment("PATH").unwrap_or_default();
+    environment(WRAPPED_VARIABLE).is_some_and(|how| {
+        how == "true" || stand_in::would_precede_entrypoint(how.as_ref(), search_path.as_ref())
+    })
 }
 
 impl Record {
@@ -94,7 +105,8 @@ impl Record {
     /// Does the init container's part.
     ///
     /// # Errors
-    /// Fails like [`run`], unless the server's container has the last word or probably runs another release.
+    /// Fails like [`run`], unless the server's container has the last word. Also fails if the images may differ, and the server
+    /// would start empty if they don't.
     pub async fn prepare_provisionally(
         mut self,
         options: &Options,
@@ -103,46 +115,54 @@ impl Record {
     ) -> Result<(), Error> {
         let is_wrapped = is_wrapped(environment);
         let target = identify(options);
-        self.variables =
-            PASSED_ON.iter().filter_map(|name| Some(((*name).to_owned(), environment(name)?))).collect();
-        self.init_release = target.as_ref().map(|target| target.release.to_string());
-        self.prepared_for = None;
-        let mismatch = Mismatch::read(&options.dir)
-            .filter(|last| Some(&last.init_release) == self.init_release.as_ref());
+        self = Self {
+            file: self.file,
+            init_release: target.as_ref().map(|target| target.release.to_string()),
+            variables: PASSED_ON
+                .iter()
+                .filter_map(|name| Some(((*name).to_owned(), environment(name)?)))
+                .collect(),
+            ..Self::default()
+        };
+        let is_own_revision = |revision: &Option<String>| revision.is_some() && *revision == self.revision();
+        let mismatch = self.last_sighting(&options.dir).filter(|last| {
+            last.server_release != last.init_release
+                && !is_own_revision(&last.matching_revision)
+                && !is_off("SEGUE_IMAGE_CHECK", environment)
+        });
         let warn = |text: String| progress(Event::Warning(text));
-        let way_out = format!(
-            "If both have the same image again, delete {} and the pod",
-            options.dir.join(MISMATCH_FILE).display()
-        );
+        let for_all = "give the server's image to the containers segue-prepare and segue too";
 
-        if let Some(last) = &mismatch
-            && (is_wrapped || last.revision.is_some() && last.revision == self.revision())
-        {
-            let next = if is_wrapped { "The server's container checks them" } else { &way_out };
-            warn(format!("{last}, so this container leaves the files as they are. {next}"));
-            return self.write();
-        }
-        // A release that keeps its log in one file would start empty instead of failing.
-        let fails_safely = target.is_some_and(|target| target.server.layout == Layout::Folder);
-        match (run(options, progress).await, mismatch) {
-            (Ok(_lock), _) => self.prepared_for.clone_from(&self.init_release),
-            (Err(error), _) if is_wrapped => {
-                warn(format!(
-                    "{error}\nThe server's container checks this again, in case it has another image."
-                ));
-            }
-            (Err(error), Some(last)) if fails_safely => {
-                warn(format!(
-                    "{error}\nHowever, {last}, so the server starts with its files as they are. {way_out}"
-                ));
-            }
-            (Err(error), _) => {
+        if let Some(last) = mismatch {
+            let way_out = format!(
+                "If the images still differ, {for_all}. If they are the same again, set SEGUE_IMAGE_CHECK=off"
+            );
+            // A release that keeps its log in one file doesn't fail on a directory, but ignores it.
+            let might_start_empty = target.is_some_and(|target| {
+                target.server.layout == Layout::File && target.dir.join(target.files().append_dir).is_dir()
+            });
+            if might_start_empty && !is_wrapped && !is_own_revision(&last.revision) {
                 return Err(Error::failed(format_args!(
-                    "{error}\nIf you change the server's image with kubectl set image, give it to the containers segue-prepare and segue too."
+                    "{last}, which would start empty on these files. {way_out}"
                 )));
             }
+            let next = if is_wrapped { "The server's container checks them" } else { &way_out };
+            warn(format!("{last}, so this container leaves the files as they are. {next}"));
+        } else {
+            match run(options, progress).await {
+                Ok(_lock) => self.prepared_for.clone_from(&self.init_release),
+                Err(error) if is_wrapped => {
+                    warn(format!(
+                        "{error}\nThe server's container checks this again, in case it has another image."
+                    ));
+                }
+                Err(error) => {
+                    return Err(Error::failed(format_args!("{error}\nAfter kubectl set image, {for_all}.")));
+                }
+            }
         }
-        self.write()
+        self.write(progress);
+        Ok(())
     }
 
     /// Does the part of the server's container, and returns the lock that the server should hold.
@@ -151,10 +171,11 @@ impl Record {
     /// Fails like [`run`].
     pub async fn prepare_finally(mut self, options: &Options, progress: &Progress) -> Result<Lock, Error> {
         let release = identify(options).map(|target| target.release.to_string());
+        self.server_has_prepared = true;
         if let Some(release) = &release {
             self.note_server(&options.dir, release);
         }
-        let lock = if release.is_some() && release != self.prepared_for {
+        let lock = if release.is_none() || release != self.prepared_for {
             run(options, progress).await?
         } else {
             let lock = Lock::open(&options.dir);
@@ -163,28 +184,42 @@ impl Record {
         };
         self.prepared_for = release;
         self.accepts_losses = options.loss == LossPolicy::Degrade;
-        let _checked_again_at_a_restart = self.write();
+        self.write(progress);
         Ok(lock)
     }
 
-    /// Does the sidecar's part, for a server whose own container can't. Returns whether the server has reported its release.
-    pub async fn observe_server(&self, dir: &Path, server: &ConnectOptions) -> bool {
-        let release = ready::read(server).await.ok().and_then(|info| info.release());
-        release.inspect(|release| self.note_server(dir, &release.to_string())).is_some()
-    }
-
-    fn note_server(&self, dir: &Path, release: &str) {
+    /// Tells the next pod's init container which release the server runs. The sidecar does so if the server's container hasn't.
+    pub fn note_server(&self, dir: &Path, release: &str) {
         let Some(init_release) = self.init_release.clone() else { return };
-        let file = dir.join(MISMATCH_FILE);
-        if init_release == release {
+        let file = dir.join(SIGHTING_FILE);
+        let is_match = init_release == release;
+        if !self.variables.contains_key(TEMPLATE_VARIABLE) || is_match && self.server_has_prepared {
             let _read_only = atomic_file::remove(&file);
             return;
         }
-        let mismatch =
-            Mismatch { init_release, server_release: release.to_owned(), revision: self.revision() };
-        if Mismatch::read(dir).as_ref() != Some(&mismatch) {
-            let _read_only = atomic_file::write_json(dir, &file, &mismatch);
+        let last = self.last_sighting(dir);
+        let matching_revision = if is_match {
+            self.revision()
+        } else {
+            last.as_ref().and_then(|last| last.matching_revision.clone())
+        };
+        let sighting = Sighting {
+            init_release,
+            server_release: release.to_owned(),
+            revision: self.revision(),
+            matching_revision,
+        };
+        if last.as_ref() != Some(&sighting) {
+            let _read_only = atomic_file::write_json(dir, &file, &sighting);
         }
+    }
+
+    /// Reads the sighting on the volume, if this pod may have the same outdated image.
+    fn last_sighting(&self, dir: &Path) -> Option<Sighting> {
+        let last: Sighting = atomic_file::read_json(&dir.join(SIGHTING_FILE)).ok()??;
+        let is_relevant = self.variables.contains_key(TEMPLATE_VARIABLE)
+            && self.init_release.as_ref() == Some(&last.init_release);
+        is_relevant.then_some(last)
     }
 
     fn revision(&self) -> Option<String> {
@@ -193,19 +228,15 @@ impl Record {
             .find_map(|name| self.variables.get(name).cloned())
     }
 
-    fn write(&self) -> Result<(), Error> {
+    fn write(&self, progress: &Progress) {
         let dir = self.file.parent().unwrap_or(&self.file);
-        atomic_file::write_json(dir, &self.file, self).map_err(Error::cannot("write", &self.file))
+        if let Err(error) = atomic_file::write_json(dir, &self.file, self) {
+            progress(Event::Warning(Error::cannot("write", &self.file)(error).to_string()));
+        }
     }
 }
 
-impl Mismatch {
-    fn read(dir: &Path) -> Option<Self> {
-        atomic_file::read_json(&dir.join(MISMATCH_FILE)).ok()?
-    }
-}
-
-impl std::fmt::Display for Mismatch {
+impl std::fmt::Display for Sighting {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { init_release, server_release, .. } = self;
         write!(

@@ -11,7 +11,7 @@ use std::{
     ffi::{OsStr, OsString},
     fs::{self, File, Permissions},
     io::{self, Read},
-    os::unix::fs::{PermissionsExt, symlink},
+    os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     path::{Path, PathBuf},
 };
 
@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::PROGRAMS;
 
+/// The entrypoint of the official images. In a pod, this binary is mounted under that name, earlier in `PATH`.
+pub const ENTRYPOINT: &str = "docker-entrypoint.sh";
 const RECORD: &str = "segue-stand-in.json";
 /// Limits on the size and number of scripts to analyze. If either is exceeded, no stand-in is used.
 const SCRIPT_BYTES_MAX: u64 = 64 << 10;
@@ -154,6 +156,22 @@ fn find(name: &Path, search_path: &OsStr) -> Option<PathBuf> {
         fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
     env::split_paths(search_path).map(|dir| dir.join(name)).find(is_executable)
+}
+
+/// Returns the image's entrypoint, as a search of `PATH` would find it without this binary.
+#[must_use]
+pub fn real_entrypoint(search_path: &OsStr) -> Option<PathBuf> {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    let own = env::current_exe().ok().and_then(|own| identity(&own));
+    let mut found = env::split_paths(search_path).filter_map(|dir| find(ENTRYPOINT.as_ref(), dir.as_ref()));
+    found.find(|path| identity(path) != own)
+}
+
+/// Returns whether this image has that entrypoint, and a stand-in in `dir` would be found first.
+pub(super) fn would_precede_entrypoint(dir: &Path, search_path: &OsStr) -> bool {
+    real_entrypoint(search_path).is_some_and(|real| {
+        env::split_paths(search_path).take_while(|own| Some(&**own) != real.parent()).any(|own| own == dir)
+    })
 }
 
 /// Creates the stand-in symlinks to `segue`, and returns a `PATH` with their directory first. When invoked, a stand-in runs

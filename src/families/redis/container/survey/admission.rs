@@ -108,7 +108,7 @@ pub(super) fn check_quota(quota: &Value, sidecars: &[&Value]) -> Vec<Problem> {
 }
 
 /// Returns an object's `kind/name`, as used by `kubectl`.
-pub(super) fn label(object: &Value) -> String {
+pub(crate) fn label(object: &Value) -> String {
     format!("{}/{}", object["kind"].as_str().unwrap_or_default().to_lowercase(), name_of(object))
 }
 

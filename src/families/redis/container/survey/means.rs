@@ -151,6 +151,8 @@ mod tests {
         let check = |pod: &Value| check_template(pod, &Summary::of(pod).unwrap(), &[]);
         assert!(check(&pod).is_none());
         pod["spec"]["containers"][0]["image"] = "redis:7.0".into();
+        assert!(check(&pod).is_none(), "its entrypoint has a stand-in");
+        pod["spec"]["containers"][0]["image"] = "bitnami/redis:7.0".into();
         assert!(check(&pod).unwrap().text.ends_with("prepared for redis:8.0"));
     }
 
