@@ -175,7 +175,7 @@ pub async fn ready(
             }
             match ready::overflow(&own).await {
                 Some(harm) if !accepts_losses(environment) => Err(format!(
-                    "the replica {harm}. Raise maxmemory, return to the previous image, or accept that with the annotation segue/loss=degrade"
+                    "the replica {harm}. Raise maxmemory, return to the previous image, or accept that with the annotation segue/loss=degrade on the pod's template"
                 )),
                 _ => Ok(()),
             }
@@ -209,6 +209,12 @@ pub async fn ready(
             ),
             Err(_) => *reason += &format!("; the sidecar of {} does not answer", config.node.id),
         }
+    }
+    if is_off("SEGUE_READY_CHECK", environment) {
+        std::mem::replace(&mut checked, Ok(()))
+            .unwrap_or_else(|reason| progress::on_stderr()(Event::Warning(reason)));
+    } else if let (Err(reason), Some(_)) = (&mut checked, environment("SEGUE_POD")) {
+        *reason += ". To let the rollout continue regardless, set SEGUE_READY_CHECK=off";
     }
     if let Some(file) = &args.reason_file {
         let _only_a_copy = fs::write(file, checked.clone().err().unwrap_or_default());

@@ -21,7 +21,7 @@ use segue_ops::{
 use segue_redis::{Redis, releases};
 use serde_json::json;
 
-use super::{TargetArgs, load, server::prepared_dir};
+use super::{TargetArgs, is_off, load, server::prepared_dir};
 use crate::cli::{
     Failure, print, progress,
     table::{Align, escape_control, table},
@@ -47,6 +47,9 @@ pub struct PodsArgs {
     /// Don't require evidence that Segue's image can be pulled.
     #[arg(long)]
     assume_pullable: bool,
+    /// Report checks that could not be made as notes, not as problems.
+    #[arg(long, requires = "to")]
+    allow_unchecked: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -79,7 +82,7 @@ pub fn run(args: PodsArgs) -> Result<(), Failure> {
         let message = format!("--to {unknown}: unknown release; `segue verdicts redis` lists the known ones");
         return Err(Error::invalid(message).into());
     }
-    let target = to.map(|release| Target { release, modules });
+    let target = to.map(|release| Target { release, modules, allows_unchecked: args.allow_unchecked });
     let kubectl = Kubectl { namespace: args.namespace, context: args.context };
     let survey = survey::run(&kubectl, target.as_ref(), args.assume_pullable, &progress::on_stderr())?;
     let Survey { servers, problems, notes, assessment } = &survey;
@@ -116,7 +119,7 @@ fn text(survey: &Survey) -> String {
     if survey.problems.is_empty() {
         let data = survey.assessment.as_ref().map(|Assessment { release, answer, .. }| match answer {
             Answer::Yes => format!(", and {release} can hold the data"),
-            _ => format!(", but it is not known whether {release} has room for the data"),
+            _ => format!(", but the notes list what is not known about {release}"),
         });
         lines.push(format!(
             "ready: nothing was found that would stop the next pod{}",
@@ -148,6 +151,7 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
         to,
         modules: &modules,
         includes_memory: args.memory,
+        checks_room: !is_off("SEGUE_ROOM_CHECK", &environment),
         state_dir: &config.state.dir,
         prepared_dir: prepared_dir.as_deref(),
     });

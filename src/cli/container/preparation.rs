@@ -220,6 +220,7 @@ fn options(
         how_to_accept: how_to_accept(environment),
         snapshot_age_max: snapshot_age_max(environment, progress),
         reserve: reserve(environment),
+        checks_files: !is_off("SEGUE_FILES_CHECK", environment),
         master_check: master_check(environment),
         siblings,
         predecessor: Predecessor::of(environment),

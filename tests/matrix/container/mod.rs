@@ -48,6 +48,14 @@ fn a_replica_is_ready_once_it_is_in_sync_or_nobody_can_supply_it() -> Result<()>
         !is_ready && (reason.contains("is not in sync with its master") || reason.contains("loading")),
         "{reason}"
     );
+    let mut waived = Command::new(env!("CARGO_BIN_EXE_segue"));
+    ensure!(
+        waived
+            .args(["ready", "--store", &older.address()])
+            .env("SEGUE_READY_CHECK", "off")
+            .status()?
+            .success()
+    );
     master.stop()?;
     wait_for(SYNC_TIME_MAX, || Ok(segue("ready", &older, &[])?.0.then_some(())))?
         .context("a cold start would hang")

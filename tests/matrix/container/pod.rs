@@ -167,3 +167,13 @@ fn a_release_that_might_start_empty_is_stopped_while_the_images_may_differ() -> 
     ensure!(volume.files() == before);
     Ok(())
 }
+
+#[test]
+fn a_refusal_without_a_waiver_of_its_own_can_be_skipped() -> Result<()> {
+    let (volume, elsewhere) = (Volume::new()?, with_field_ttl()?);
+    std::os::unix::fs::symlink(elsewhere.0.path().join("dump.rdb"), volume.0.path().join("dump.rdb"))?;
+    let (is_done, log) = volume.prepare("redis-7.0", &["--only"])?;
+    ensure!(!is_done && log.contains("SEGUE_FILES_CHECK=off"), "{log}");
+    ensure!(volume.prepare_with("redis-7.0", &["--only"], &[("SEGUE_FILES_CHECK", "off")])?.0);
+    Ok(())
+}

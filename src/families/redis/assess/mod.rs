@@ -91,18 +91,19 @@ impl Reader {
         self
     }
 
-    /// Reads a snapshot that the server makes for this purpose.
+    /// Reads a snapshot that the server makes for this purpose. Also returns its size in bytes.
     ///
     /// # Errors
     /// Fails if the server rejects the request or the snapshot can't be parsed.
-    pub async fn read_server(mut self, server: &ConnectOptions) -> Result<Content> {
+    pub async fn read_server(mut self, server: &ConnectOptions) -> Result<(Content, u64)> {
         self.rewriter.check_only();
         let mut snapshot = transfer::request(server).await.context("cannot get a snapshot")?;
         let mut input = BytesMut::new();
         while self.feed(&mut input)? == Progress::More {
             transfer::receive(&mut snapshot, &mut input).await.context("the snapshot was cut off")?;
         }
-        self.finish()
+        let bytes = self.rewriter.position();
+        Ok((self.finish()?, bytes))
     }
 
     /// Reads a saved snapshot, and weighs a sample of it if there is a `scale`. `progress` gets the number of bytes read so far,
@@ -179,7 +180,7 @@ pub(crate) async fn without_binary(
     }
     transfer::check_harmless(&mut connection, &info).await?;
     let reader = Reader::with_unknown_modules(&from, to)?.listing_in(state_dir, server);
-    Ok(Reading { content: Ok(reader.read_server(server).await?), need: Err(NO_BINARY.to_owned()) })
+    Ok(Reading { content: Ok(reader.read_server(server).await?.0), need: Err(NO_BINARY.to_owned()) })
 }
 
 /// Returns the reading for a release that loads every snapshot of the running one, so that none has to be made.

@@ -27,6 +27,8 @@ pub(crate) struct Summary {
     /// The reason that the pod is exempt from injection, if it is.
     pub exemption: Option<&'static str>,
     pub sidecar_resources: Value,
+    /// Whether its data directory is a volume that outlives the pod.
+    pub keeps_files: bool,
     /// Whether the server's data directory is on one of the pod's PersistentVolumeClaims.
     pub has_claim: bool,
     /// Names of other containers that also run a server. Segue ignores them.
@@ -44,7 +46,8 @@ impl Summary {
         } else {
             (spec["hostNetwork"] == true).then_some("it uses the host's network")
         };
-        let data_dir = Pod::of(pod, false).map(|pod| pod.value(Input::DataDir));
+        let input = |input| Pod::of(pod, false).map(|pod| pod.value(input));
+        let data_dir = input(Input::DataDir);
         let mount = items(&server["volumeMounts"])
             .iter()
             .find(|mount| Some(&mount["mountPath"]) == data_dir.as_ref());
@@ -73,6 +76,8 @@ impl Summary {
                 .is_some_and(|sidecar| items(&sidecar["command"]).iter().any(|word| word == "--front")),
             exemption,
             sidecar_resources: resources::of_sidecar(pod, server),
+            keeps_files: input(Input::HasData) == Some(true.into())
+                && input(Input::HasOwnData) == Some(false.into()),
             has_claim: items(&spec["volumes"]).iter().any(is_claim),
             other_servers: recognize::other_servers(pod, index),
             mistakes: annotations::mistakes(pod),

@@ -18,7 +18,12 @@ use segue_family_redis::{
 };
 use segue_ops::{Error, Event, Progress};
 
-use super::{Options, observe::Target, swap::Swap};
+use super::{
+    Options,
+    judgement::{Pinned, Prospect, Refusal},
+    observe::Target,
+    swap::Swap,
+};
 use crate::originals::{self, Reserve, Room};
 
 const UNCHANGED: &str = "nothing was changed";
@@ -92,7 +97,7 @@ pub(super) async fn stage(
         }
     }
     for edit in edits {
-        stager.stage_text(&edit, swap)?;
+        stager.stage_text(&edit, swap).map_err(|error| options.waivable(error))?;
         warnings.extend(edit.warnings);
     }
     Ok(warnings)
@@ -114,24 +119,29 @@ impl Stager<'_> {
         let Target { dir, release, .. } = self.target;
         let input = dir.join(&conversion.source);
         let is_in_place = conversion.source == conversion.target;
-        let mut replaced =
-            [&conversion.target].into_iter().chain(&conversion.obsolete).map(|name| dir.join(name));
-        if let Some(link) = replaced.find(|path| path.is_symlink()) {
-            return Err(Error::failed(format_args!(
-                "{} needs a conversion for {release}, but is a symbolic link, so {UNCHANGED}: convert its target with segue convert",
-                link.display()
-            )));
-        }
+        let replaced = [&conversion.target].into_iter().chain(&conversion.obsolete);
         let size_bytes = originals::size_bytes(&input);
-        self.make_room_to_convert(size_bytes)?;
+        let mut prospect = Prospect {
+            pinned: replaced.map(|name| dir.join(name)).find_map(Pinned::of),
+            room: self.room(),
+            source_bytes: size_bytes,
+            converted_bytes: size_bytes,
+            saves_beside_original: false,
+        };
+        check(&prospect)?;
+        if let Some(room) = prospect.room {
+            let deletions = originals::make_room(dir, &prospect.converting(room), Reserve::NextSave);
+            deletions.into_iter().for_each(|deletion| (self.progress)(Event::Step(deletion)));
+        }
         let renamed =
             if is_in_place { String::new() } else { format!(" to {}", conversion.target.display()) };
         let name = input.display();
         let size = BinaryBytes(size_bytes);
         (self.progress)(Event::Step(format!("converting {name} ({size}){renamed} for {release}")));
 
-        let staged = swap.stage(&conversion.target)?;
-        let report = self.convert(conversion, &input, &staged).await?;
+        let staged = swap.stage(&conversion.target).map_err(|error| self.options.waivable(error))?;
+        let report =
+            self.convert(conversion, &input, &staged).await.map_err(|error| self.options.waivable(error))?;
         let mut warnings = Vec::from_iter(self.accept_losses(conversion, &report)?);
         if let Some(age) = conversion.substitute_age {
             warnings.push(format!(
@@ -143,9 +153,9 @@ impl Stager<'_> {
             warnings.push(format!("dropped the incomplete last command of {name}"));
         }
         keep_time(&input, &staged).map_err(Error::cannot("write", &staged))?;
-        if !report.is_complete() {
-            self.check_room_beside_original(&input, report.written_bytes)?;
-        }
+        prospect.converted_bytes = report.written_bytes;
+        prospect.saves_beside_original = !report.is_complete() && self.target.writes_files;
+        check(&prospect)?;
         self.schedule(conversion, &report, swap);
         Ok(warnings)
     }
@@ -170,45 +180,12 @@ impl Stager<'_> {
         }
     }
 
-    fn make_room_to_convert(&self, data_bytes: u64) -> Result<(), Error> {
-        let dir = &self.target.dir;
-        let mut room = Room { data_bytes, ..self.target.room()? };
-        if self.options.reserve.is_some() && room.available_bytes() >= room.needed_bytes() {
-            let deletions = originals::make_room(dir, &room, Reserve::NextSave);
-            deletions.into_iter().for_each(|deletion| (self.progress)(Event::Step(deletion)));
-            room.free_bytes = self.target.room()?.free_bytes;
-        }
-        if room.free_bytes >= room.needed_bytes() {
-            return Ok(());
-        }
-        Err(Error::failed(format_args!(
-            "the conversion needs {} in {}, but only {} are free, so {UNCHANGED}: enlarge the volume",
-            BinaryBytes(room.needed_bytes()),
-            dir.display(),
-            BinaryBytes(room.free_bytes)
-        )))
-    }
-
-    /// Checks that the server can still save if `original` stays on the volume for good, beside its staged replacement.
-    fn check_room_beside_original(&self, original: &Path, converted_bytes: u64) -> Result<(), Error> {
-        let mut room = self.target.room()?;
-        // The largest file may be the original itself, which the server won't write again.
-        let is_largest = originals::size_bytes(original) >= room.data_bytes;
-        room.data_bytes = if is_largest { converted_bytes } else { room.data_bytes.max(converted_bytes) };
-        if self.options.reserve.is_none()
-            || !self.target.writes_files
-            || room.available_bytes() >= room.needed_bytes()
-        {
-            return Ok(());
-        }
-        Err(Error::failed(format_args!(
-            "{} must be kept, because it has the only copy of what the conversion omits. That would leave {} free, but the server \
-             needs up to {} to save, and refuses writes if it can't, so {UNCHANGED}. Enlarge the volume, or set SEGUE_ROOM_CHECK=off \
-             and move the original off the volume right after the start",
-            original.display(),
-            BinaryBytes(room.available_bytes()),
-            BinaryBytes(room.needed_bytes())
-        )))
+    /// Measures the volume, unless its room isn't to be checked. If that fails, the conversion is tried anyway.
+    fn room(&self) -> Option<Room> {
+        self.options.reserve?;
+        let warn =
+            |error| (self.progress)(Event::Warning(format!("{error}, so its free space is not checked")));
+        self.target.room().map_err(warn).ok()
     }
 
     async fn convert(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<Report, Error> {
@@ -264,6 +241,11 @@ impl Stager<'_> {
         }
         Ok(())
     }
+}
+
+fn check(prospect: &Prospect) -> Result<(), Error> {
+    let Some(Refusal { problem, remedy }) = prospect.refusal() else { return Ok(()) };
+    Err(Error::failed(format_args!("{problem}, so {UNCHANGED}: {remedy}")))
 }
 
 /// Copies the original's modification time to the converted files, because the next start compares these times to find the newest

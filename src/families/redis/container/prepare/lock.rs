@@ -17,6 +17,8 @@ use rustix::{
 use segue_hosts::account::Account;
 use segue_ops::{Event, Progress};
 
+use super::judgement::HOW_TO_SKIP;
+
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Interval at which the "waiting" message is repeated.
 const EXPLAIN_PERIOD: Duration = Duration::from_secs(60);
@@ -100,7 +102,7 @@ impl<'a> Waiting<'a> {
     pub fn explain(&mut self) {
         self.explain_with(&format!(
             "the files in {} need a conversion, but another server is using them. Stop that server; a Deployment needs the \
-             strategy Recreate",
+             strategy Recreate. {HOW_TO_SKIP}",
             self.dir.display()
         ));
     }

@@ -9,6 +9,7 @@
 //! | [`stand_in`] | captures the final command line from a start script |
 //! | [`pod`] | divides the work between a pod's init container and the server's |
 //! | `observe` | inspects the server; [`decide`] then chooses what to convert |
+//! | `judgement` | decides whether a conversion may go ahead |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `memory` | warns if the converted data won't fit |
@@ -19,6 +20,7 @@
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
+pub(crate) mod judgement;
 mod lock;
 mod master;
 mod memory;
@@ -48,6 +50,7 @@ use crate::{
     converted::Converted,
     originals::{self, HOW_TO_MAKE_ROOM, Reserve},
 };
+use judgement::HOW_TO_SKIP;
 pub use lock::Lock;
 use lock::Waiting;
 pub(crate) use master::{Master, examine_at};
@@ -82,9 +85,18 @@ pub struct Options {
     pub snapshot_age_max: Duration,
     /// The room that the original files must leave on the volume, or `None` to keep them all regardless.
     pub reserve: Option<Reserve>,
+    /// Whether the files are inspected at all.
+    pub checks_files: bool,
     pub master_check: MasterCheck,
     pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
+}
+
+impl Options {
+    /// Adds the way to start regardless to an error that has no waiver of its own.
+    fn waivable(&self, error: Error) -> Error {
+        if self.start == Start::None { error } else { Error::failed(format_args!("{error}. {HOW_TO_SKIP}")) }
+    }
 }
 
 /// When a replica with converted files waits for its master.
@@ -144,6 +156,12 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
 /// Inspects the server and its directory. Returns `None` if preparation should be skipped, so that the server starts as it would
 /// without Segue.
 fn observe(options: &Options, progress: &Progress) -> Result<Option<Target>, Error> {
+    if !options.checks_files && options.start != Start::None {
+        progress(Event::Warning(
+            "SEGUE_FILES_CHECK is off, so the server starts with its files as they are".to_owned(),
+        ));
+        return Ok(None);
+    }
     match Target::observe(options, progress) {
         Err(error) if options.start != Start::None => {
             progress(Event::Warning(format!("{error}; the server starts with its files as they are")));
@@ -172,8 +190,8 @@ impl Preparation<'_> {
         let Self { options, target, progress, .. } = self;
         if Swap::is_interrupted(&target.dir) {
             self.await_exclusive_use(waiting).await;
-            if let Some(originals) =
-                Swap::recover(&target.dir, |originals| self.record_conversion(originals))?
+            if let Some(originals) = Swap::recover(&target.dir, |originals| self.record_conversion(originals))
+                .map_err(|error| options.waivable(error))?
             {
                 self.mention(&originals);
             }
@@ -217,7 +235,9 @@ impl Preparation<'_> {
             self.warn([UNSEEN_MASTER.to_owned()]);
         }
         let annotate = |originals: &Path| if needs_note { self.record_conversion(originals) } else { Ok(()) };
-        if let Some(newest) = swap.commit(&target.release, annotate)? {
+        if let Some(newest) =
+            swap.commit(&target.release, annotate).map_err(|error| options.waivable(error))?
+        {
             self.mention(&newest);
             if options.reserve.is_some() {
                 self.log(originals::delete_superseded(&target.dir, &newest));

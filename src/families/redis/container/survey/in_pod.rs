@@ -16,7 +16,10 @@ use segue_ops::Error;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
-use crate::originals::Room;
+use crate::{
+    originals::{Room, size_bytes},
+    prepare::judgement::Pinned,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -80,6 +83,21 @@ pub struct Report {
     /// The losses from converting the existing snapshot file for the target release. They matter if automatic saving is off,
     /// because the server then loads that file at startup but never overwrites it.
     pub losses_in_snapshot: Vec<String>,
+    /// The size of a snapshot of the data in memory, if one was read.
+    pub snapshot_bytes: Option<u64>,
+    /// Only a sidecar from 0.6 on reports that.
+    pub files: Option<Files>,
+}
+
+/// The state of the files that the next pod would convert.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Files {
+    pub pinned: Option<Pinned>,
+    /// `None` with `SEGUE_ROOM_CHECK=off`.
+    pub room: Option<Room>,
+    /// The size of the snapshot that the server replaces when it stops, or `None` if it has no save points.
+    pub saved_bytes: Option<u64>,
+    pub appends: bool,
 }
 
 /// A request to check a server's data for losses. It specifies the data to check and the target release.
@@ -87,6 +105,7 @@ pub struct Question<'a> {
     pub to: &'a Release,
     pub modules: &'a [String],
     pub includes_memory: bool,
+    pub checks_room: bool,
     pub state_dir: &'a Path,
     /// The directory that the pod's init container converts.
     pub prepared_dir: Option<&'a Path>,
@@ -105,7 +124,8 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     if let Some(usage) = report.state.as_mut().and_then(|state| state.usage.as_mut()) {
         usage.spare_bytes = available_bytes();
     }
-    let Some(Question { to, modules, includes_memory, prepared_dir, state_dir }) = question else {
+    let Some(Question { to, modules, includes_memory, checks_room, prepared_dir, state_dir }) = question
+    else {
         return Ok(report);
     };
     let from = &info.release().ok_or_else(|| Error::failed("the server reports no version"))?;
@@ -118,9 +138,10 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
                 .read_server(own)
                 .await
         };
-        let content = read.await.map_err(|error| Error::failed(format_args!("{error:#}")))?;
+        let (content, bytes) = read.await.map_err(|error| Error::failed(format_args!("{error:#}")))?;
         report.losses_in_memory = content.kinds.iter().map(ToString::to_string).collect();
         report.content = Some(content);
+        report.snapshot_bytes = Some(bytes);
     }
     let signs = assess::signs(own, to).await.map_err(unanswered)?;
     report.newer_commands = signs.newer_commands;
@@ -138,14 +159,33 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     }
     let files = DataFiles::found_in(dir, &settings);
     let snapshot = dir.join(&files.snapshot);
-    if info.is_set("aof_enabled") {
+    let appends = info.is_set("aof_enabled");
+    let mut loaded = snapshot.clone();
+    if appends {
         let mut logs = [&files.append_dir, &files.append_file].into_iter().map(|name| dir.join(name));
         let log = logs.find(|path| path.exists());
-        let log = log.ok_or_else(|| misplaced(format!("{} has no append-only file", dir.display())))?;
-        report.losses_in_log = preview.of_file(&log, &files.append_file)?;
+        loaded = log.ok_or_else(|| misplaced(format!("{} has no append-only file", dir.display())))?;
+        report.losses_in_log = preview.of_file(&loaded, &files.append_file)?;
     } else if settings.get("save").is_none_or(Vec::is_empty) && snapshot.exists() {
         report.losses_in_snapshot = preview.of_file(&snapshot, &files.append_file)?;
+    } else if !settings.contains_key("dir") && !snapshot.exists() {
+        let dir = dir.display();
+        return Err(misplaced(format!(
+            "the server doesn't report its directory, and {dir} has no snapshot; if SAVE creates none there"
+        )));
     }
+    report.files = Some(Files {
+        pinned: Pinned::of(loaded),
+        room: checks_room
+            .then(|| Room::of(dir, &files))
+            .transpose()
+            .map_err(Error::cannot("examine", dir))?,
+        saved_bytes: settings
+            .get("save")
+            .is_none_or(|points| !points.is_empty())
+            .then(|| size_bytes(&snapshot)),
+        appends,
+    });
     Ok(report)
 }
 

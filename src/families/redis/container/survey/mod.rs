@@ -10,7 +10,7 @@
 //! | `means` | checks Segue's image, filtered templates, and the revision that a rollback restores |
 //! | `front` | checks that replicas would be translated in front mode |
 //! | `status` | explains why a server isn't running |
-//! | `volume` | checks the free space |
+//! | `volume` | predicts whether the files can be converted |
 //! | `admission` | checks that each workload's next pod would be admitted |
 
 pub(crate) mod admission;
@@ -23,7 +23,7 @@ mod means;
 mod status;
 mod volume;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::assessment::{Answer, Assessment, Finding, Topic};
 use segue_core::Release;
@@ -31,10 +31,14 @@ use segue_ops::{Error, Event, Progress};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::inject::{self, Summary};
 pub use crate::kubectl::Kubectl;
+use crate::{
+    inject::{self, Summary},
+    originals::HOW_TO_MAKE_ROOM,
+};
 use admission::Admission;
 use in_pod::{Report, Role, State};
+use volume::Data;
 
 const NO_POLICY: &str = "its manifest was not filtered, and the namespace lacks the label segue=enabled or the policy is not installed";
 const UNKNOWN_POLICY: &str = "no pod has it, and your rights don't show whether the namespace enables it";
@@ -47,6 +51,8 @@ pub struct Target {
     pub release: Release,
     /// The modules that the target release will load.
     pub modules: Vec<String>,
+    /// Whether a check that couldn't be made is only a note.
+    pub allows_unchecked: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -92,7 +98,7 @@ pub enum ProblemKind {
     Untranslated,
     /// The target release would run short of memory.
     Memory,
-    /// The server's volume has too little room.
+    /// The server's volume has too little room, or a file on it can't be replaced.
     Space,
     /// Segue's image isn't known to be pullable.
     Unpulled,
@@ -103,7 +109,9 @@ pub enum ProblemKind {
 
 impl Problem {
     fn new(kind: ProblemKind, object: String, text: String, remedy: &str) -> Self {
-        Self { kind, object, text, remedy: remedy.to_owned() }
+        let waiver =
+            if kind == ProblemKind::Unchecked { "; or skip this with --allow-unchecked" } else { "" };
+        Self { kind, object, text, remedy: format!("{remedy}{waiver}") }
     }
 }
 
@@ -167,7 +175,7 @@ pub fn run(
     }
     if let Some(target) = target {
         surveyor.check_revisions(&workloads, &target.release);
-        surveyor.check_data(target, progress);
+        surveyor.check_data(&pods, target, progress);
         if surveyor.uses_front {
             let Survey { servers, problems, .. } = &mut surveyor.survey;
             let not_intercepting =
@@ -176,6 +184,10 @@ pub fn run(
             problems.extend(front::check(&servers, &target.release));
         }
         surveyor.conclude(&target.release);
+        let Survey { problems, notes, .. } = &mut surveyor.survey;
+        let waived = problems
+            .extract_if(.., |problem| target.allows_unchecked && problem.kind == ProblemKind::Unchecked);
+        notes.extend(waived.map(|Problem { object, text, .. }| format!("{object}: {text}")));
     }
     Ok(surveyor.survey)
 }
@@ -248,8 +260,13 @@ impl Surveyor<'_> {
                     continue;
                 }
                 Admission::Unknown => {
-                    let note = format!("{object}: a quota or your rights prevent a dry run of its next pod");
-                    self.survey.notes.push(note);
+                    let text = "a quota or your rights prevent a dry run of its next pod".to_owned();
+                    self.report_unknown(
+                        !pod.has_segue,
+                        object.clone(),
+                        text,
+                        "run this with the right to create pods, and with room in the quota",
+                    );
                     pod.has_segue || seems_enabled && pod.exemption.is_none()
                 }
             };
@@ -308,12 +325,8 @@ impl Surveyor<'_> {
         {
             usage.spare_bytes = Some((limit as u64).saturating_sub(usage.used_bytes()));
         }
-        if let Some(state) = &state
-            && let Some(room) = &state.room
-        {
-            let needs_conversion =
-                self.target.is_some_and(|target| assessment::needs_translation(state, &target.release));
-            self.survey.problems.extend(volume::check(&object, room, needs_conversion));
+        if let Some(shortage) = state.as_ref().and_then(|state| state.room?.shortage()) {
+            self.report(ProblemKind::Space, object.clone(), shortage, HOW_TO_MAKE_ROOM);
         }
         if state.as_ref().is_some_and(|state| !state.in_sync) {
             let text = "the replica is not in sync with its master".to_owned();
@@ -329,12 +342,7 @@ impl Surveyor<'_> {
                 "Segue serves only the container {}, and not the server in {other}",
                 summary.container
             );
-            match self.target {
-                Some(_) => {
-                    self.report(ProblemKind::Unchecked, object.clone(), text, "give each server a pod")
-                }
-                None => self.survey.notes.push(format!("{object}: {text}")),
-            }
+            self.report_unknown(true, object.clone(), text, "give each server a pod");
         }
         let general = if injects { "it was created before Segue was enabled" } else { self.no_policy() };
         self.survey.servers.push(Server {
@@ -367,26 +375,32 @@ impl Surveyor<'_> {
                 .survey
                 .problems
                 .extend(quotas.iter().flat_map(|quota| admission::check_quota(quota, &sidecars))),
-            Err(error) => self.survey.notes.push(format!("the quotas can't be read: {error}")),
+            Err(error) => {
+                let text = format!("they can't be read: {error}");
+                self.report_unknown(
+                    !sidecars.is_empty(),
+                    "resourcequotas".to_owned(),
+                    text,
+                    "run this with the right to list them",
+                );
+            }
         }
     }
 
     /// Checks the data against the target release: one snapshot per replication group, preferably from the master, and every
     /// pod's append-only file.
-    fn check_data(&mut self, target: &Target, progress: &Progress) {
-        let mut servers: Vec<_> = self
-            .survey
-            .servers
-            .iter()
-            .map(|server| (server.pod.clone(), server.has_segue, server.state.clone()))
-            .collect();
-        servers.sort_by_key(|(_, has_segue, state)| {
-            (!has_segue, state.as_ref().is_none_or(|state| state.role != Role::Master))
+    fn check_data(&mut self, pods: &[(&Value, Summary)], target: &Target, progress: &Progress) {
+        let servers = self.survey.servers.iter().zip(pods);
+        let mut servers: Vec<_> =
+            servers.map(|(server, (_, pod))| (server.pod.clone(), pod, server.state.clone())).collect();
+        servers.sort_by_key(|(_, pod, state)| {
+            (!pod.has_segue, state.as_ref().is_none_or(|state| state.role != Role::Master))
         });
         let to = format!("--to={}", target.release);
         let modules = format!("--modules={}", target.modules.join(","));
         let mut checked = BTreeSet::new();
-        for (name, has_segue, state) in servers {
+        let mut shared = BTreeMap::<String, Data>::new();
+        for (name, pod, state) in servers {
             let object = format!("pod/{name}");
             let Some(state) = state else {
                 if !self.survey.problems.iter().any(|problem| problem.object == object) {
@@ -395,8 +409,9 @@ impl Surveyor<'_> {
                 }
                 continue;
             };
-            let includes_memory = state.in_sync && checked.insert(state.replication_id);
-            if !has_segue && includes_memory {
+            let includes_memory = state.in_sync && checked.insert(state.replication_id.clone());
+            let needs_conversion = assessment::needs_translation(&state, &target.release);
+            if !pod.has_segue && includes_memory {
                 let text = "no pod with Segue has its data, so that was not checked".to_owned();
                 self.report(
                     ProblemKind::Unchecked,
@@ -404,8 +419,14 @@ impl Surveyor<'_> {
                     text,
                     "enable Segue, and restart one replica with its current image",
                 );
-            } else if !has_segue {
-                self.survey.notes.push(format!("{object}: without Segue, its files were not checked"));
+            } else if !pod.has_segue {
+                let text = "without Segue, its files were not checked".to_owned();
+                self.report_unknown(
+                    pod.keeps_files && needs_conversion,
+                    object,
+                    text,
+                    "restart it with its current image",
+                );
             } else {
                 progress(Event::Step(format!("{name}: reading its data")));
                 let memory = includes_memory.then_some("--memory");
@@ -419,8 +440,33 @@ impl Surveyor<'_> {
                         content.iter().map(|content| Finding::of_content(&release, Ok(content)).on(&name)),
                     );
                 }
+                if let Ok(report) = &report {
+                    let data = shared.get(&state.replication_id).copied().unwrap_or_default().with(report);
+                    if includes_memory {
+                        shared.insert(state.replication_id.clone(), data);
+                    }
+                    if pod.keeps_files && (needs_conversion || data.has_losses) {
+                        self.check_files(object.clone(), report, &state, data);
+                    }
+                }
                 self.add_losses(object, report, &target.release);
             }
+        }
+    }
+
+    fn check_files(&mut self, object: String, report: &Report, state: &State, data: Data) {
+        let Some(files) = &report.files else {
+            let text =
+                "its earlier Segue doesn't report whether its volume has room for a conversion".to_owned();
+            return self.report(
+                ProblemKind::Unchecked,
+                object,
+                text,
+                "update Segue, and keep the server's image",
+            );
+        };
+        if let Some(refusal) = volume::refusal(files, state, data) {
+            self.report(ProblemKind::Space, object, refusal.problem, &refusal.remedy);
         }
     }
 
@@ -527,6 +573,15 @@ impl Surveyor<'_> {
     fn ask_sidecar(&self, pod: &str, options: &[&str]) -> Result<Report, Error> {
         let command = [&[inject::BINARY, "describe-pod", "--config", inject::CONFIG], options].concat();
         serde_json::from_str(&self.kubectl.exec(pod, inject::NAME, &command, "")?).map_err(Error::failed)
+    }
+
+    /// Reports a check that couldn't be made. That is a problem if it `matters` for the target release, and otherwise a note.
+    fn report_unknown(&mut self, matters: bool, object: String, text: String, remedy: &str) {
+        if matters && self.target.is_some() {
+            self.report(ProblemKind::Unchecked, object, text, remedy);
+        } else {
+            self.survey.notes.push(format!("{object}: {text}"));
+        }
     }
 
     fn report(&mut self, kind: ProblemKind, object: String, text: String, remedy: &str) {

@@ -1,32 +1,51 @@
-//! Checks that a server's volume has room for its next save, and for a conversion.
+//! Predicts whether the next pod's `prepare` could convert a server's files.
 
-use indicatif::BinaryBytes;
+use super::in_pod::{Files, Report, Role, State};
+use crate::{
+    originals::Room,
+    prepare::judgement::{Prospect, Refusal},
+};
 
-use super::{Problem, ProblemKind};
-use crate::originals::{HOW_TO_MAKE_ROOM, Room};
-
-pub(super) fn check(object: &str, room: &Room, needs_conversion: bool) -> Option<Problem> {
-    if let Some(shortage) = room.shortage() {
-        return Some(Problem::new(ProblemKind::Space, object.to_owned(), shortage, HOW_TO_MAKE_ROOM));
-    }
-    (needs_conversion && room.available_bytes() < room.needed_bytes()).then(|| {
-        let (needed, available) = (BinaryBytes(room.needed_bytes()), BinaryBytes(room.available_bytes()));
-        let text =
-            format!("converting its files needs {needed}, but only {available} are free on its volume");
-        Problem::new(ProblemKind::Space, object.to_owned(), text, "enlarge the volume")
-    })
+/// What a snapshot has shown about the data that a master and its replicas share.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Data {
+    snapshot_bytes: u64,
+    pub has_losses: bool,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_volume_needs_room_for_a_conversion_and_beside_kept_originals() {
-        let tight = Room { free_bytes: 900, data_bytes: 800, expendable_bytes: 0, kept_bytes: 0 };
-        let has_problem = |room, needs_conversion| check("pod/a", &room, needs_conversion).is_some();
-        assert!(has_problem(tight, true) && !has_problem(tight, false));
-        assert!(!has_problem(Room { expendable_bytes: 100, ..tight }, true));
-        assert!(has_problem(Room { kept_bytes: 800, ..tight }, false));
+impl Data {
+    /// Adds what a server's own report shows.
+    pub fn with(self, report: &Report) -> Self {
+        let losses = [&report.losses_in_memory, &report.losses_in_log, &report.losses_in_snapshot];
+        Self {
+            snapshot_bytes: report.snapshot_bytes.unwrap_or(self.snapshot_bytes),
+            has_losses: self.has_losses || losses.iter().any(|losses| !losses.is_empty()),
+        }
     }
+}
+
+/// Judges the files as they will be once the server has stopped, and has saved if it has save points.
+pub(super) fn refusal(files: &Files, state: &State, data: Data) -> Option<Refusal> {
+    let room = files.room.map(|room| match files.saved_bytes {
+        Some(saved_bytes) => Room {
+            free_bytes: room.free_bytes.saturating_add(saved_bytes).saturating_sub(data.snapshot_bytes),
+            data_bytes: if files.appends {
+                room.data_bytes.max(data.snapshot_bytes)
+            } else {
+                data.snapshot_bytes
+            },
+            ..room
+        },
+        None => room,
+    });
+    let bytes = room.map_or(0, |room| room.data_bytes);
+    let writes_files = files.appends || files.saved_bytes.is_some() || state.role == Role::Replica;
+    let prospect = Prospect {
+        pinned: files.pinned.clone(),
+        room,
+        source_bytes: bytes,
+        converted_bytes: bytes,
+        saves_beside_original: data.has_losses && writes_files,
+    };
+    prospect.refusal()
 }
