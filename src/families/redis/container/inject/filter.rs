@@ -87,10 +87,10 @@ fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Ve
     remove_injection(target);
     let original = target.clone();
     let Some(pod) = Pod::of(&original, is_front) else { return 0 };
-    if pod.lacks_command() && pod.value(Input::HasStandIn) == false {
+    if pod.relies_on_copy() {
         warnings.push(format!(
             "{object}: after kubectl set image, nothing would convert the server's files, because its container has no command and \
-             Segue doesn't know the entrypoint of {}. Copy that entrypoint into command, or change the image only through this filter",
+             Segue can't precede the entrypoint of {}. Copy that entrypoint into command, or change the image only through this filter",
             pod.value(Input::Image)
         ));
     }
@@ -244,6 +244,13 @@ spec:
         assert_eq!(server["volumeMounts"][4]["mountPath"], "/usr/local/sbin/docker-entrypoint.sh");
         assert!(server["command"].is_null() && warnings(&official).is_empty());
         assert_eq!(injected(&injected(&official)), injected(&official));
+        assert_eq!(
+            warnings(
+                &official.replace("name: server", "name: server\n          env: [{name: PATH, value: /bin}]")
+            )
+            .len(),
+            1
+        );
     }
 
     #[test]

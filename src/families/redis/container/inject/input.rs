@@ -232,9 +232,14 @@ impl<'a> Pod<'a> {
     }
 
     /// Returns whether the server has files to prepare, and is started by its image's entrypoint.
-    pub fn lacks_command(&self) -> bool {
+    fn lacks_command(&self) -> bool {
         !self.data_dir().is_empty()
             && items(&self.pod["spec"]["containers"][self.index]["command"]).is_empty()
+    }
+
+    /// Returns whether only the init container, with its copy of the image, would prepare the server's files.
+    pub fn relies_on_copy(&self) -> bool {
+        self.lacks_command() && !recognize::finds_stand_in(&self.pod["spec"]["containers"][self.index])
     }
 
     fn metrics_port(&self) -> u16 {

@@ -141,6 +141,13 @@ pub(super) fn is_official(container: &Value) -> bool {
     OFFICIAL.contains(&&*format!("{owner}/{name}"))
 }
 
+/// Returns whether a stand-in would be found before the container's entrypoint.
+pub(super) fn finds_stand_in(container: &Value) -> bool {
+    let is_first = |path: &Value| path.as_str().is_some_and(|path| path.starts_with(super::STAND_IN_DIR));
+    let mut paths = items(&container["env"]).iter().filter(|variable| variable["name"] == "PATH");
+    is_official(container) && paths.all(|path| is_first(&path["value"]))
+}
+
 pub(super) fn cel_is_official() -> String {
     format!(
         "variables.server.image.matches('^((docker[.]io/)?redis|(.*/)?({}))([:@][^/]*)?$')",

@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use super::{
-    INIT, NAME, PREPARE, STAND_IN_DIR, annotations,
+    INIT, NAME, PREPARE, annotations,
     input::{Input, Pod, annotation, items},
     own_command, recognize, resources,
 };
+use crate::prepare::stand_in::ENTRYPOINT;
 
 /// The injection-related properties of a pod that runs a server.
 pub(crate) struct Summary {
@@ -59,10 +60,9 @@ impl Summary {
             |name: &str| items(&spec["initContainers"]).iter().find(|container| container["name"] == name);
         let image_of = |name| injected(name)?["image"].as_str().map(str::to_owned);
         let sidecar = injected(NAME);
-        let is_stand_in =
-            |mount: &Value| mount["mountPath"].as_str().is_some_and(|path| path.starts_with(STAND_IN_DIR));
+        let is_stand_in = |mount: &Value| mount["name"] == NAME && mount["subPath"] == ENTRYPOINT;
         let prepares_itself = own_command(server) != items(&server["command"])
-            || recognize::is_official(server) && items(&server["volumeMounts"]).iter().any(is_stand_in);
+            || recognize::finds_stand_in(server) && items(&server["volumeMounts"]).iter().any(is_stand_in);
         Some(Self {
             container: server["name"].as_str().unwrap_or_default().to_owned(),
             image: server["image"].as_str().unwrap_or_default().to_owned(),
