@@ -108,9 +108,13 @@ async fn follow_start(live: &LiveConfig, environment: fn(&str) -> Option<String>
 async fn observe_start(live: &LiveConfig, environment: fn(&str) -> Option<String>) -> bool {
     let Some(dir) = environment("SEGUE_DATA_DIR") else { return false };
     let read = || Record::read(&environment);
+    let (mut is_degraded, mut is_noted) = (false, false);
     while let (Some(record), Ok(own)) = (read(), live.directory.own_options().await) {
-        if record.accepts_losses && live.edit(accept_losses).await.is_ok() {
-            break;
+        is_degraded = is_degraded || record.accepts_losses && live.edit(accept_losses).await.is_ok();
+        // The server's container adds no file to a volume whose owner its image has yet to correct.
+        if record.server_has_prepared && !is_noted && ready::has_loaded(&own).await {
+            record.prepared_for.iter().for_each(|release| record.note_server(dir.as_ref(), release));
+            is_noted = true;
         }
         // The record is read again, because the server may have started since.
         if !record.server_has_prepared

@@ -78,6 +78,7 @@ fn with_field_ttl() -> Result<Volume> {
 #[test]
 fn an_outdated_init_container_neither_stops_the_server_nor_converts_its_files_again() -> Result<()> {
     let volume = with_field_ttl()?;
+    std::os::unix::fs::chown(volume.0.path(), Some(999), None)?;
     let first = Pod::new(&volume, "1", true)?;
     ensure!(first.init("redis-7.0")? && first.reach_command("redis-8.0", "")? == (true, String::new()));
 
@@ -107,6 +108,17 @@ fn the_servers_container_converts_for_its_own_release_beside_the_sidecar() -> Re
     ensure!(!has_started && log.contains("\"cart\"") && log.contains("annotate pod redis-0"), "{log}");
     ensure!(pod.reach_command("redis-7.0", "degrade")?.0 && volume.add("redis-7.0", false, &[])? == 1);
     await_config("loss = \"degrade\"").map(drop)
+}
+
+#[test]
+fn a_volume_of_root_stays_empty_until_the_server_runs() -> Result<()> {
+    let volume = Volume::new()?;
+    let pod = Pod::new(&volume, "1", true)?;
+    ensure!(pod.init("redis-7.0")? && pod.reach_command("redis-8.0", "")?.0 && volume.files().is_empty());
+    let server = super::start("redis-8.0")?;
+    let _sidecar = pod.sidecar(&server.address())?;
+    let sighting = volume.0.path().join(".segue-images");
+    wait_for(START_TIME_MAX, || Ok(sighting.exists().then_some(())))?.context("nothing is recorded")
 }
 
 #[test]

@@ -1,7 +1,11 @@
 //! Keeps the original files out of the way of the Redis 8 image, whose start script gives a volume to the server's user only if it
 //! holds nothing but `*.rdb` and `appendonlydir`.
 
-use std::{fs, os::unix::fs::MetadataExt, path::PathBuf};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 use segue_redis::releases::since::redis;
 
@@ -9,6 +13,11 @@ use super::observe::Target;
 use crate::originals::originals_in;
 
 const TOLERATED_EXTENSION: &str = "rdb";
+
+/// Returns whether a new file in `dir` could keep that script from giving it to the server's user.
+pub(super) fn may_be_repaired(dir: &Path) -> bool {
+    rustix::process::geteuid().is_root() && fs::metadata(dir).is_ok_and(|dir| dir.uid() == 0)
+}
 
 /// Renames the directories of originals if that script has something to repair, and returns their new paths.
 pub(super) fn allow_repair(target: &Target) -> Vec<PathBuf> {

@@ -20,7 +20,7 @@ use segue_ops::{Error, Event, Progress};
 use segue_redis::aof::Layout;
 use serde::{Deserialize, Serialize};
 
-use super::{Lock, Options, observe::Target, run, stand_in};
+use super::{Lock, Options, observe::Target, ownership, run, stand_in};
 use crate::{Environment, is_off};
 
 /// The path of the [`Record`].
@@ -55,7 +55,7 @@ pub struct Record {
     /// The release in the init container's image.
     init_release: Option<String>,
     /// The release for which the files are ready.
-    prepared_for: Option<String>,
+    pub prepared_for: Option<String>,
     /// Whether the server's container has done its part.
     pub server_has_prepared: bool,
     /// Whether the server's container was started with `degrade`, which the sidecar may have started too early to see.
@@ -172,7 +172,9 @@ impl Record {
     pub async fn prepare_finally(mut self, options: &Options, progress: &Progress) -> Result<Lock, Error> {
         let release = identify(options).map(|target| target.release.to_string());
         self.server_has_prepared = true;
-        if let Some(release) = &release {
+        if let Some(release) = &release
+            && !ownership::may_be_repaired(&options.dir)
+        {
             self.note_server(&options.dir, release);
         }
         let lock = if release.is_none() || release != self.prepared_for {
@@ -188,7 +190,7 @@ impl Record {
         Ok(lock)
     }
 
-    /// Tells the next pod's init container which release the server runs. The sidecar does so if the server's container hasn't.
+    /// Tells the next pod's init container which release the server runs.
     pub fn note_server(&self, dir: &Path, release: &str) {
         let Some(init_release) = self.init_release.clone() else { return };
         let file = dir.join(SIGHTING_FILE);
