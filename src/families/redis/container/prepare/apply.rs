@@ -20,7 +20,7 @@ use segue_ops::{Error, Event, Progress};
 
 use super::{
     Options,
-    judgement::{Pinned, Prospect, Refusal},
+    judgement::{Pinned, Prospect},
     observe::Target,
     swap::Swap,
 };
@@ -244,8 +244,8 @@ impl Stager<'_> {
 }
 
 fn check(prospect: &Prospect) -> Result<(), Error> {
-    let Some(Refusal { problem, remedy }) = prospect.refusal() else { return Ok(()) };
-    Err(Error::failed(format_args!("{problem}, so {UNCHANGED}: {remedy}")))
+    let Some(found) = prospect.refusal() else { return Ok(()) };
+    Err(Error::failed(format_args!("{}, so {UNCHANGED}: {}", found.text, found.remedy.unwrap_or_default())))
 }
 
 /// Copies the original's modification time to the converted files, because the next start compares these times to find the newest

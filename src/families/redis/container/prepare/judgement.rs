@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use indicatif::BinaryBytes;
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use segue_store::finding::{Finding, Severity::Harm};
 use serde::{Deserialize, Serialize};
 
 use crate::originals::Room;
@@ -26,11 +27,6 @@ pub enum Pinned {
     Mount(PathBuf),
 }
 
-pub(crate) struct Refusal {
-    pub problem: String,
-    pub remedy: String,
-}
-
 pub(crate) const HOW_TO_SKIP: &str = "To start the server on its files as they are, at the risk that it fails or starts empty, set SEGUE_FILES_CHECK=off";
 
 impl Pinned {
@@ -44,39 +40,39 @@ impl Pinned {
 }
 
 impl Prospect {
-    pub fn refusal(&self) -> Option<Refusal> {
+    pub fn refusal(&self) -> Option<Finding> {
         if let Some(pinned) = &self.pinned {
             let (path, what, remedy) = match pinned {
                 Pinned::Link(path) => (path, "a symbolic link", "convert its target with segue convert"),
                 Pinned::Mount(path) => (path, "mounted", "mount the directory that contains it instead"),
             };
             let problem = format!("{} needs a conversion, but is {what}", path.display());
-            return Some(Refusal { problem, remedy: format!("{remedy}. {HOW_TO_SKIP}") });
+            return Some(Finding::new(Harm, problem).with_remedy(format!("{remedy}. {HOW_TO_SKIP}")));
         }
         let room = self.room?;
         let (needed_bytes, free_bytes) = (self.converting(room).needed_bytes(), room.available_bytes());
         if free_bytes < needed_bytes {
-            return Some(Refusal {
-                problem: format!(
-                    "the conversion needs {}, but only {} are free on the volume",
-                    BinaryBytes(needed_bytes),
-                    BinaryBytes(free_bytes)
-                ),
-                remedy: "enlarge it, or set SEGUE_ROOM_CHECK=off to try anyway".to_owned(),
-            });
+            let (needed, free) = (BinaryBytes(needed_bytes), BinaryBytes(free_bytes));
+            let problem = format!("the conversion needs {needed}, but only {free} are free on the volume");
+            return Some(
+                Finding::new(Harm, problem)
+                    .with_remedy("enlarge it, or set SEGUE_ROOM_CHECK=off to try anyway"),
+            );
         }
         // The largest file may be the original itself, which the server won't write again.
         let other_bytes = if self.source_bytes < room.data_bytes { room.data_bytes } else { 0 };
         let needed_bytes = Room { data_bytes: other_bytes.max(self.converted_bytes), ..room }.needed_bytes();
         let free_bytes = free_bytes.saturating_sub(self.converted_bytes);
-        (self.saves_beside_original && free_bytes < needed_bytes).then(|| Refusal {
-            problem: format!(
+        (self.saves_beside_original && free_bytes < needed_bytes).then(|| {
+            let problem = format!(
                 "the original has the only copy of what the conversion omits, and keeping it would leave {} free, but the server \
                  needs up to {} to save, and refuses writes if it can't",
                 BinaryBytes(free_bytes),
                 BinaryBytes(needed_bytes)
-            ),
-            remedy: "enlarge the volume, or set SEGUE_ROOM_CHECK=off and move the original off it right after the start".to_owned(),
+            );
+            Finding::new(Harm, problem).with_remedy(
+                "enlarge the volume, or set SEGUE_ROOM_CHECK=off and move the original off it right after the start",
+            )
         })
     }
 

@@ -466,7 +466,7 @@ impl Surveyor<'_> {
             );
         };
         if let Some(refusal) = volume::refusal(files, state, data) {
-            self.report(ProblemKind::Space, object, refusal.problem, &refusal.remedy);
+            self.report(ProblemKind::Space, object, refusal.text, &refusal.remedy.unwrap_or_default());
         }
     }
 

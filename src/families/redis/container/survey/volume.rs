@@ -1,10 +1,9 @@
 //! Predicts whether the next pod's `prepare` could convert a server's files.
 
+use segue_store::finding::Finding;
+
 use super::in_pod::{Files, Report, Role, State};
-use crate::{
-    originals::Room,
-    prepare::judgement::{Prospect, Refusal},
-};
+use crate::{originals::Room, prepare::judgement::Prospect};
 
 /// What a snapshot has shown about the data that a master and its replicas share.
 #[derive(Clone, Copy, Default)]
@@ -25,7 +24,7 @@ impl Data {
 }
 
 /// Judges the files as they will be once the server has stopped, and has saved if it has save points.
-pub(super) fn refusal(files: &Files, state: &State, data: Data) -> Option<Refusal> {
+pub(super) fn refusal(files: &Files, state: &State, data: Data) -> Option<Finding> {
     let room = files.room.map(|room| match files.saved_bytes {
         Some(saved_bytes) => Room {
             free_bytes: room.free_bytes.saturating_add(saved_bytes).saturating_sub(data.snapshot_bytes),
