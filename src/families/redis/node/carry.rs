@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Node,
     builds::Build,
+    save_points,
     server::{Running, ServerFiles},
     trial::{Refusal, trial, trial_in_sandbox},
 };
@@ -64,6 +65,7 @@ impl Changes {
         }
         files.each().for_each(|file| drop(file.take_edits()));
         self.settings.iter().for_each(|(name, value)| files.config.set_value(name, value));
+        save_points::keep(&mut files.config, level);
         let left_out = files.each().flat_map(|file| file.fit(level, &self.dropped)).collect();
         (files.each().flat_map(|file| file.take_edits()).collect(), left_out)
     }

@@ -29,6 +29,7 @@ mod neighbours;
 mod placement;
 mod record;
 mod restart;
+mod save_points;
 pub mod scripts;
 mod sentinel_host;
 mod sentinels;
