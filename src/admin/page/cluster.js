@@ -1,7 +1,7 @@
 // Nodes, and the replication links between them.
 
 import { lag, tiles } from "/page/charts.js";
-import { bytes, counted, h, title } from "/page/view.js";
+import { bytes, counted, h, prose, title } from "/page/view.js";
 
 /** Number of replicas from which they stand in several columns. */
 const MANY = 8;
@@ -177,7 +177,7 @@ function box(node, { known, releases }) {
     ),
     node.role === "secondary" && lag(node.id),
     node.part?.blocked && h("p", { class: "bad" }, `blocked: ${node.part.blocked}`),
-    problems(node, known).map((problem) => h("p", { class: "bad" }, problem)),
+    problems(node, known).map((problem) => h("p", { class: "bad" }, prose(problem))),
   );
 }
 
