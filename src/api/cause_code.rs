@@ -47,6 +47,8 @@ added! {
     PROBE = "probe": "The probe has never been able to write through a route, so that route isn't measured."
         => "See the reason in the report. To turn the probe off, add `--waive probe`.",
     RECONNECTING = "reconnecting": "Replicas are reconnecting with the new release's format." => "Wait. A replica may need a full sync.",
+    ROLE_NOT_RETURNED = "role-not-returned": "The plan was to return the master role to this node, but it is still a replica. Clients of its address depend on its sidecar, and those on its host can't write."
+        => "Correct what the switchover waited for (see `segue upgrade report`), and run `segue hand-over --to NODE`.",
     ROLES_UNSETTLED = "roles-unsettled": "The servers don't have their agreed roles yet." => "Wait for the sidecars to correct them, and start any server or sidecar that is down.",
     ROLLBACK_MEMORY = "rollback-memory": "With the old release, the master would evict keys, refuse writes or run out of memory." => "Raise `maxmemory` on every server and in its config, or delete data. To accept the consequence, run `segue upgrade rollback --waive rollback-memory`.",
     ROUTE_BROKEN = "route-broken": "A route of the applications worked earlier in this upgrade, and now fails."

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{TranslationAuditEntry, code::Codes};
+use super::{TranslationAuditEntry, cause_code::CauseCode, code::Codes};
 
 /// Response of `GET /v1/upgrade`: the upgrade's status as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -160,7 +160,8 @@ impl NodeProblem {
     #[doc(hidden)]
     #[must_use]
     pub fn is_notice(&self) -> bool {
-        [Self::CHANGED_OUTSIDE, Self::OUTSIDE_REPLICA].contains(&&*self.reason)
+        [Self::CHANGED_OUTSIDE, Self::OUTSIDE_REPLICA, CauseCode::ROLE_NOT_RETURNED.label()]
+            .contains(&&*self.reason)
     }
 }
 

@@ -6,7 +6,7 @@ use segue_api::{
     assessment::{Answer, Topic},
     cause_code::CauseCode,
     facts::FullStatus,
-    upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
+    upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus, UpgradeNode},
 };
 use segue_core::Release;
 use segue_ops::escape_control;
@@ -40,6 +40,7 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
             "all nodes run {to}, and a rollback is possible if translation is on and {from} has room for the data"
         )
     };
+    let state = state + &missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();
     let automatic = transaction.until_ms.map(|until| {
         let left = since(status.at_ms, until);
         format!("; without a command, it is finalized in {left}")
@@ -53,6 +54,15 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     };
     let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
     Some((state, choice + &automatic.unwrap_or_default()))
+}
+
+fn missed_returns(status: &FullStatus) -> Option<String> {
+    let is_missed = |node: &&UpgradeNode| {
+        node.problems.iter().any(|problem| problem.reason == CauseCode::ROLE_NOT_RETURNED.label())
+    };
+    let nodes: Vec<_> = status.nodes.iter().filter(is_missed).map(|node| &node.id).collect();
+    (!nodes.is_empty())
+        .then(|| format!("the master role has not returned to {} (see segue upgrade explain)", names(nodes)))
 }
 
 /// Returns the rollback command to suggest. It accepts losses only if they are known, because it assesses the others itself.
@@ -78,7 +88,8 @@ pub fn end(status: &FullStatus) -> Option<String> {
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
     let doubt = service::broken(status)
         .map(|route| format!("when last probed, {route}"))
-        .or_else(|| service::lost_writes(status));
+        .or_else(|| service::lost_writes(status))
+        .or_else(|| missed_returns(status));
     Some(match (phase, other_releases(status, expected)) {
         (PhaseKind::Done, None) if doubt.is_some() => {
             format!("All nodes run {to}, and all links use it, but {}.", doubt?)

@@ -266,6 +266,12 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
         let remedy = "make sure that nothing changes it again; the upgrade and a rollback both start from what it runs";
         return (capitalized(&escape_control(detail)), remedy.to_owned());
     }
+    if reason == CauseCode::ROLE_NOT_RETURNED.label() {
+        let remedy = format!(
+            "correct what its switchover waited for, if anything, and run segue hand-over --to {node}"
+        );
+        return (capitalized(&escape_control(detail)), remedy);
+    }
     if reason == NodeProblem::OUTSIDE_REPLICA {
         let remedy = "before you finalize, upgrade it yourself, or add it with segue deploy (in a Redis Cluster, after CLUSTER \
                       MEET). Otherwise it stops at the first content that it can't hold, and can't sync at all once Segue \

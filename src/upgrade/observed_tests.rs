@@ -351,6 +351,21 @@ fn waivers_and_repeating_any_gate_need_format_level_11() {
 }
 
 #[test]
+fn a_master_role_that_has_not_returned_is_a_problem_until_it_does() {
+    let mut cluster = Cluster::upgraded();
+    let problems = |cluster: &Cluster| -> Vec<String> {
+        let status = crate::status::status(&"n1".into(), &cluster.state, &Default::default(), cluster.now);
+        status.nodes.into_iter().flat_map(|node| node.problems).map(|problem| problem.reason).collect()
+    };
+    assert_eq!(problems(&cluster), [""; 0], "the plan didn't promise it");
+    let options = crate::options::Options { return_to: ["n1".into()].into(), ..Default::default() };
+    cluster.state.transaction.as_mut().unwrap().options = Some(Box::new(options));
+    assert_eq!(problems(&cluster), ["role-not-returned"]);
+    cluster.state.nodes.get_mut("n1").unwrap().master = Some(true);
+    assert_eq!(problems(&cluster), [""; 0]);
+}
+
+#[test]
 fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
     for (level, is_announced, is_undone) in
         [(format::REFUSALS, false, false), (format::REFUSALS, true, true), (format::FACTS, false, true)]

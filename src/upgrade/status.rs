@@ -7,6 +7,7 @@ use std::{
 
 use segue_api::{
     agreement::{ConsensusStatus, MemberStatus},
+    cause_code::CauseCode,
     code::Code,
     upgrade::{
         JOURNAL_SHOWN_MAX, JournalLine, MeshMemberStatus, MeshStatus, NodeProblem, NodeProgressStatus,
@@ -182,7 +183,12 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
             let node = transaction.nodes.get(name)?;
             Some(node_progress(node, cluster.asked.contains(name)))
         }),
-        problems: state.running().and_then(|running| outside_change(name, running)).into_iter().collect(),
+        problems: state
+            .running()
+            .and_then(|running| outside_change(name, running))
+            .into_iter()
+            .chain(missed_return(name, state))
+            .collect(),
         // Not part of the agreed state; the admin API adds them from the nodes' reports.
         follows: None,
         rehearsal: None,
@@ -193,6 +199,26 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
 fn outside_change(node: &PeerName, running: &Transaction) -> Option<NodeProblem> {
     let detail = format!("somebody else has changed {node} to {}", running.changed_outside(node)?);
     Some(NodeProblem { reason: NodeProblem::CHANGED_OUTSIDE.to_owned(), peer: None, detail })
+}
+
+/// Compares the end of an upgrade or a rollback with its plan, until the node has become master after all.
+fn missed_return(node: &PeerName, state: &State) -> Option<NodeProblem> {
+    let transaction = state.transaction.as_ref()?;
+    let has_ended = matches!(
+        transaction.phase,
+        Phase::Soaking { .. }
+            | Phase::Upgraded { .. }
+            | Phase::Finalizing
+            | Phase::Done
+            | Phase::RolledBack { .. }
+    );
+    let is_missed = transaction.options()?.return_to.contains(node) && !transaction.topology.is_master(node);
+    let is_replica = state.nodes.get(node)?.master == Some(false);
+    (has_ended && is_missed && is_replica).then(|| NodeProblem {
+        reason: CauseCode::ROLE_NOT_RETURNED.to_string(),
+        peer: None,
+        detail: format!("the master role has not returned to {node}"),
+    })
 }
 
 fn node_progress(node: &NodeState, is_pending: bool) -> NodeProgressStatus {
