@@ -31,7 +31,7 @@ const LISTED_MAX: usize = 32;
 pub struct Host {
     pub addresses: Vec<IpAddr>,
     pub floating: Vec<IpAddr>,
-    /// The services that stop with the server.
+    /// The services that stop with the server, and that are meant to run all the time.
     pub dependents: Vec<String>,
     /// The sidecar's links to the master.
     pub links: Vec<Port>,
@@ -44,8 +44,11 @@ pub struct Host {
 impl Host {
     pub async fn observe(config: &Config, clients: &dyn Clients) -> Self {
         let pid = clients.own_process_id().await;
-        let dependents =
-            spawn_blocking(move || Unit::with_main_process(pid?, &services())?.dependents().ok());
+        let dependents = spawn_blocking(move || {
+            let mut units = Unit::with_main_process(pid?, &services())?.dependents().ok()?;
+            units.retain(|unit| !unit.is_job());
+            Some(units)
+        });
         let names = dependents.await.into_iter().flatten().flatten().map(|unit| unit.0);
         let links = config.links.iter().filter(|link| link.to == LinkTarget::Master);
         let own = match &config.node.store {

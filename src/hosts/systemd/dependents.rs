@@ -30,6 +30,13 @@ impl Unit {
         Some(Self(shown(own, "Id")?.to_owned()))
     }
 
+    /// Returns whether the unit is meant to finish, or to be started on demand by a timer or a socket.
+    #[must_use]
+    pub fn is_job(&self) -> bool {
+        let block = systemctl(&["show", "--property=Type,RemainAfterExit,TriggeredBy", "--", &self.0]);
+        block.is_ok_and(|block| is_job(&block))
+    }
+
     /// Returns the running units that a stop of this one would stop too, directly or through others.
     ///
     /// # Errors
@@ -55,7 +62,26 @@ impl Unit {
     }
 }
 
+fn is_job(block: &str) -> bool {
+    let finishes = shown(block, "Type") == Some("oneshot") && shown(block, "RemainAfterExit") == Some("no");
+    finishes || shown(block, "TriggeredBy").is_some_and(|triggers| !triggers.is_empty())
+}
+
 /// `systemctl show` quotes a name that contains an escape sequence.
 fn unquoted(name: &str) -> String {
     name.trim_matches('"').replace("\\\\", "\\")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_is_what_finishes_or_is_triggered() {
+        let is_job = |kind, remains, trigger| {
+            is_job(&format!("Type={kind}\nRemainAfterExit={remains}\nTriggeredBy={trigger}\n"))
+        };
+        assert!(is_job("oneshot", "no", "") && is_job("simple", "no", "backup.timer"));
+        assert!(!is_job("oneshot", "yes", "") && !is_job("simple", "no", ""));
+    }
 }
