@@ -1,9 +1,15 @@
 //! Lists the host's IP addresses, and recognizes those that another host may take over.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    path::Path,
+};
 
 use if_addrs::{IfAddr, get_if_addrs};
 use segue_base::net::is_own_ip;
+use segue_config::Cidr;
 
 use crate::systemd::running_services;
 
@@ -32,6 +38,30 @@ pub fn floating(server: IpAddr) -> Vec<IpAddr> {
     let services = running_services();
     let has_mover = MOVERS.iter().any(|name| services.contains(*name));
     additional(&assigned()).into_iter().filter(|ip| has_mover || *ip != server).collect()
+}
+
+/// Returns the subnets of the bridges whose packets pass the host's IP rules, as those of Docker and Kubernetes do. The kernel
+/// ignores `tproxy` for those packets.
+#[must_use]
+pub fn filtered_bridges() -> Vec<Cidr> {
+    let is_on = |file: String| fs::read_to_string(file).is_ok_and(|value| value.trim() == "1");
+    let subnet = |Assigned { interface, ip, prefix_bits }| {
+        let tables = if ip.is_ipv4() { "iptables" } else { "ip6tables" };
+        let bridge = format!("/sys/class/net/{interface}/bridge");
+        let is_filtered = is_on(format!("/proc/sys/net/bridge/bridge-nf-call-{tables}"))
+            && Path::new(&bridge).exists()
+            || is_on(format!("{bridge}/nf_call_{tables}"));
+        if is_filtered { subnet_of(ip, prefix_bits) } else { None }
+    };
+    assigned().into_iter().filter_map(subnet).collect()
+}
+
+fn subnet_of(ip: IpAddr, prefix_bits: u8) -> Option<Cidr> {
+    let first: IpAddr = match ip {
+        IpAddr::V4(ip) => Ipv4Addr::from(ip.to_bits() & !u32::MAX.unbounded_shr(prefix_bits.into())).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from(ip.to_bits() & !u128::MAX.unbounded_shr(prefix_bits.into())).into(),
+    };
+    format!("{first}/{prefix_bits}").parse().ok()
 }
 
 fn assigned() -> Vec<Assigned> {
@@ -65,6 +95,17 @@ fn additional(addresses: &[Assigned]) -> Vec<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_subnet_begins_at_its_first_address() {
+        for (ip, bits, subnet) in [
+            ("172.17.0.1", 16, "172.17.0.0/16"),
+            ("10.0.0.1", 32, "10.0.0.1/32"),
+            ("fd00::1", 64, "fd00::/64"),
+        ] {
+            assert_eq!(subnet_of(ip.parse().unwrap(), bits).unwrap().to_string(), subnet);
+        }
+    }
 
     #[test]
     fn the_first_address_of_each_interface_does_not_float() {

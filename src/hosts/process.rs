@@ -200,27 +200,54 @@ pub fn listening_ports() -> BTreeSet<u16> {
 /// Returns a connectable address for each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.
 fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
     const LISTEN: &str = "0A";
-    let listener = |line: &str| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = *fields else { return None };
-        let (host, port) = local.rsplit_once(':')?;
-        // The address is printed as 32-bit words in this host's byte order.
-        let word = |at| u32::from_str_radix(host.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
-        let bytes: Vec<u8> = (0..host.len()).step_by(8).filter_map(word).flatten().collect();
-        let ip = match <[u8; 4]>::try_from(&*bytes)
-            .map(IpAddr::from)
-            .or_else(|_| <[u8; 16]>::try_from(&*bytes).map(IpAddr::from))
-            .ok()?
-        {
+    let listener = |TcpSocket { local, inode, .. }| {
+        let ip = match local.ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
             ip => ip,
         };
-        Some((format!("socket:[{inode}]").into(), SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?)))
+        (format!("socket:[{inode}]").into(), SocketAddr::new(ip, local.port()))
+    };
+    tcp_sockets(LISTEN).into_iter().map(listener).collect()
+}
+
+/// Returns the local address of each established TCP connection, keyed by its remote address.
+#[must_use]
+pub fn local_ends() -> BTreeMap<SocketAddr, SocketAddr> {
+    const ESTABLISHED: &str = "01";
+    tcp_sockets(ESTABLISHED).into_iter().map(|socket| (socket.remote, socket.local)).collect()
+}
+
+struct TcpSocket {
+    local: SocketAddr,
+    remote: SocketAddr,
+    inode: u64,
+}
+
+fn tcp_sockets(state: &str) -> Vec<TcpSocket> {
+    let socket = |line: &str| {
+        let fields: Vec<_> = line.split_whitespace().collect();
+        let [_, local, remote, own_state, _, _, _, _, _, inode, ..] = *fields else { return None };
+        if own_state != state {
+            return None;
+        }
+        Some(TcpSocket { local: address_in(local)?, remote: address_in(remote)?, inode: inode.parse().ok()? })
     };
     let tables = ["tcp", "tcp6"]
         .map(|name| fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(listener).collect()
+    tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect()
+}
+
+/// The kernel prints an address as 32-bit words in this host's byte order.
+fn address_in(field: &str) -> Option<SocketAddr> {
+    let (host, port) = field.rsplit_once(':')?;
+    let word = |at| u32::from_str_radix(host.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
+    let bytes: Vec<u8> = (0..host.len()).step_by(8).filter_map(word).flatten().collect();
+    let ip = match <[u8; 4]>::try_from(&*bytes) {
+        Ok(ipv4) => IpAddr::from(ipv4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
 /// Returns the host's available memory (`MemAvailable`), in bytes.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
@@ -47,6 +48,8 @@ pub struct Listeners {
 #[derive(Clone, Debug, Default)]
 pub struct Census {
     pub groups: BTreeMap<Ends, Group>,
+    /// One of the connections that have been idle for too long to count.
+    pub idle: BTreeMap<Ends, Client>,
     /// The addresses from which replicas really connect, whatever they announce.
     pub replica_hosts: BTreeSet<IpAddr>,
     pub connections_per_s: u64,
@@ -54,7 +57,7 @@ pub struct Census {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ends {
-    /// Old servers don't report the address that a client has dialed.
+    /// A server before 6.2 doesn't report the address that a client has dialed, so that is known only on its own host.
     Tcp {
         from: IpAddr,
         to: Option<SocketAddr>,
@@ -62,13 +65,32 @@ pub enum Ends {
     Socket,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// The largest number of connections in one sample.
     pub peak: usize,
     /// The number that at least half of the samples had, which omits a sidecar's brief queries.
     pub steady: usize,
     pub has_writer: bool,
+    /// The connection that was active last.
+    pub example: Client,
+}
+
+/// What lets an operator find a connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Client {
+    pub address: String,
+    pub user: Option<String>,
+    pub last_command: String,
+    pub idle_s: u64,
+}
+
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { address, user, last_command, idle_s } = self;
+        let user = user.as_ref().map(|user| format!("user {user}, ")).unwrap_or_default();
+        write!(f, "{address} ({user}idle for {idle_s} s after {})", last_command.to_uppercase())
+    }
 }
 
 /// Where a probe connects.

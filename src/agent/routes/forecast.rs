@@ -7,7 +7,7 @@ use std::{
 
 use segue_api::routes::{Outlook, Port, Probed, Route, Way};
 use segue_core::PeerName;
-use segue_store::clients::{Census, Ends, Listeners};
+use segue_store::clients::{Census, Client, Ends, Listeners};
 
 use super::host::Host;
 use crate::fixed_address::ClientRoute;
@@ -93,6 +93,11 @@ impl Site<'_> {
             }
         }
         uses.into_iter().map(|(way, found)| self.route(way, &found)).collect()
+    }
+
+    /// Returns one connection of each route, from the clients of each pair of ends.
+    pub fn by_way<'c>(&self, clients: impl Iterator<Item = (&'c Ends, &'c Client)>) -> BTreeMap<Way, Client> {
+        clients.filter_map(|(ends, client)| Some((self.way_of(*ends)?, client.clone()))).collect()
     }
 
     /// Lists the routes that exist whether or not anybody was seen on them.
@@ -194,7 +199,7 @@ mod tests {
                 ..Listeners::default()
             },
             census: Some(&Census {
-                groups: [(ends, Group { peak: 1, steady: 1, has_writer: false })].into(),
+                groups: [(ends, Group { peak: 1, steady: 1, ..Group::default() })].into(),
                 ..Census::default()
             }),
             host: &Host { floating: vec![[10, 0, 0, 100].into()], carried, ..Host::default() },

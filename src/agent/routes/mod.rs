@@ -152,7 +152,7 @@ impl Agent {
             known.into_iter().flatten().any(|route| route.way == *way)
         };
         let mut routes = self.routes_to_probe(survey.routes.clone(), transaction);
-        routes.retain(|route| !is_known(transaction, &route.way));
+        routes.retain(|route| survey.is_unambiguous(&route.way) && !is_known(transaction, &route.way));
         if routes.is_empty() || transaction.facts().is_none() {
             return Ok(());
         }

@@ -12,11 +12,11 @@ use segue_api::{
     routes::{Outlook, Route, Way},
 };
 use segue_base::tls::Keys;
-use segue_config::{Cidr, Config, StoreAddress};
+use segue_config::{Cidr, Config, InterceptMode, StoreAddress};
 use segue_core::PeerName;
 use segue_store::{
     cause::DriverError,
-    clients::{Census, Clients, Door, Listeners},
+    clients::{Census, Client, Clients, Door, Listeners},
     finding::Finding,
 };
 
@@ -43,6 +43,12 @@ pub struct Survey {
     /// The addresses from which the other nodes may connect.
     pub peer_hosts: BTreeSet<IpAddr>,
     pub connections_per_s: Option<u64>,
+    /// A connection of each route in use.
+    examples: BTreeMap<Way, Client>,
+    /// A connection of each route that has idle ones.
+    idle: BTreeMap<Way, Client>,
+    /// The addresses that other nodes have too, such as that of Docker's bridge. On each host, they lead to its own server.
+    shared_addresses: BTreeSet<IpAddr>,
     /// Why the clients can't be listed, in which case any route may be in use.
     census_error: Option<DriverError>,
     part: Part,
@@ -64,25 +70,44 @@ impl Surveyor<'_> {
             _ => BTreeSet::new(),
         };
         let peer_hosts = self.peer_hosts(node, census.as_ref());
-        let mut routes = Site {
+        let host = self.hosts.get(node).cloned().unwrap_or_default();
+        let site = Site {
             node,
             main,
             listeners: &listeners,
             census: census.as_ref(),
-            host: self.hosts.get(node).unwrap_or(&Host::default()),
+            host: &host,
             part,
             served_ports: &served_ports,
             bypasses: &|ip, port| {
                 self.is_never_intercepted(ip)
+                    || self.uses_tproxy() && is_among(&host.bridges, ip)
                     || port == main.port() && (peer_hosts.contains(&ip) || self.is_included(ip))
             },
             is_master_restarted: self.is_master_restarted,
             starts_dependents: self.config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some()),
-        }
-        .routes();
+        };
+        let mut routes = site.routes();
+        let groups = census.iter().flat_map(|census| &census.groups);
+        let examples = site.by_way(groups.map(|(ends, group)| (ends, &group.example)));
+        let idle = site.by_way(census.iter().flat_map(|census| &census.idle));
+        let others =
+            self.hosts.iter().filter(|(other, _)| *other != node).flat_map(|(_, host)| &host.addresses);
+        let shared_addresses = others.copied().filter(|ip| *ip != main.ip()).collect();
         join_all(routes.iter_mut().map(|route| self.try_route(route, server, keys.as_ref()))).await;
         let connections_per_s = census.filter(|_| is_leaving).map(|census| census.connections_per_s);
-        Ok(Survey { routes, listeners, served_ports, peer_hosts, connections_per_s, census_error, part })
+        Ok(Survey {
+            routes,
+            listeners,
+            served_ports,
+            peer_hosts,
+            connections_per_s,
+            examples,
+            idle,
+            shared_addresses,
+            census_error,
+            part,
+        })
     }
 
     /// Returns the ports whose clients the fixed address could take to any other server.
@@ -141,6 +166,10 @@ impl Surveyor<'_> {
         hosts
     }
 
+    fn uses_tproxy(&self) -> bool {
+        self.config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
+    }
+
     fn is_included(&self, ip: IpAddr) -> bool {
         self.config.intercept.as_ref().is_some_and(|intercept| is_among(&intercept.include, ip))
     }
@@ -160,25 +189,37 @@ impl Survey {
     /// Objects to the routes that would be cut off, unless they were seen to be unused.
     pub fn judge_stranded(&self, config: &Config) -> Vec<Finding> {
         let alternative = self.alternative(config);
-        let stranded = |problem| Finding::harm(CauseCode::STRANDED_CLIENTS, problem).with_remedy(alternative);
+        let stranded = |problem, remedy: &str| {
+            Finding::harm(CauseCode::STRANDED_CLIENTS, problem)
+                .with_remedy(format!("{remedy}, or {alternative}"))
+        };
         let mut findings = Vec::new();
         if let Some(ways) = self.ways_in_use(Outlook::Stranded) {
-            findings
-                .push(stranded(format!("the clients of {ways} couldn't write while another node is master")));
+            let example = self.example(Outlook::Stranded);
+            let problem =
+                format!("the clients of {ways}{example} couldn't write while another node is master");
+            findings.push(stranded(problem, "close them"));
         }
         let is_at_risk = |route: &Route| {
-            route.outlook == Outlook::Stranded || route.outlook == Outlook::Floats && !has_master_hook(config)
+            let is_cut_off = route.outlook == Outlook::Stranded
+                || route.outlook == Outlook::Floats && !has_master_hook(config);
+            is_cut_off && !route.is_in_use
         };
-        if let Some(ways) = self.ways(|route| !route.is_in_use && is_at_risk(route)) {
-            let risk = format!("{ways}, where none could write while another node is master");
-            findings.push(match &self.census_error {
-                Some(error) => {
-                    stranded(format!("the clients can't be listed ({error}), so some may use {risk}"))
-                        .with_remedy(format!("let the sidecar run CLIENT LIST, or {alternative}"))
-                }
-                None => Finding::note(format!("no application was seen writing to {risk}"))
-                    .with_remedy(format!("if one connects only briefly, {alternative}")),
-            });
+        if let Some((error, ways)) = self.census_error.as_ref().zip(self.ways(is_at_risk)) {
+            let problem = format!(
+                "the clients can't be listed ({error}), so some may use {ways}, where none could write while another node is master"
+            );
+            findings.push(stranded(problem, "let the sidecar run CLIENT LIST"));
+        }
+        // A manager could move the role at any time.
+        for route in self.routes.iter().filter(|route| is_at_risk(route) && self.part != Part::Managed) {
+            let Some(client) = self.idle.get(&route.way) else { continue };
+            let text = format!(
+                "{client} is connected to {}, and couldn't write while another node is master",
+                route.way
+            );
+            findings
+                .push(Finding::note(text).with_remedy(format!("if that is an application, {alternative}")));
         }
         if let Some(units) = self.ways_in_use(Outlook::LeftToHooks) {
             let note = Finding::note(format!("stopping the server's unit also stops {units}"));
@@ -192,9 +233,23 @@ impl Survey {
             return None;
         }
         let ways = self.ways_in_use(Outlook::Floats)?;
-        let problem = format!("the clients of {ways} can write only if that address follows the master role");
+        let example = self.example(Outlook::Floats);
+        let problem =
+            format!("the clients of {ways}{example} can write only if that address follows the master role");
         let remedy = format!("unless it does (see docs/applications.md), {}", self.alternative(config));
         Some(Finding::harm(CauseCode::FLOATING_ADDRESS, problem).with_remedy(remedy))
+    }
+
+    /// Returns whether another node would reach this node's server through a route, so that it can probe it.
+    pub fn is_unambiguous(&self, way: &Way) -> bool {
+        !matches!(way, Way::Address(port) if self.shared_addresses.contains(&port.address.ip()))
+    }
+
+    /// Returns a clause that identifies a client of a route with this outlook.
+    fn example(&self, outlook: Outlook) -> String {
+        let mut routes = self.routes.iter().filter(|route| route.is_in_use && route.outlook == outlook);
+        let client = routes.find_map(|route| self.examples.get(&route.way));
+        client.map(|client| format!(", such as {client},")).unwrap_or_default()
     }
 
     fn alternative(&self, config: &Config) -> &'static str {

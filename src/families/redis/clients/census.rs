@@ -6,19 +6,25 @@ use std::{
     time::{Duration, Instant},
 };
 
+use segue_hosts::process::local_ends;
 use segue_redis::{carry::is_blocking, releases::client_commands::is_replicated};
-use segue_store::clients::{Census, Ends};
+use segue_store::clients::{Census, Client, Ends, Group};
 
 use crate::connection::{Connection, StoreError, client_field};
 
 const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
 /// Limit of the lines in all samples beyond the first, because each line blocks the server for about 2 µs.
 const LINES_MAX: usize = 20_000;
+/// How long a connection may be idle and still count as an application's. One that has written gets longer, because it may belong
+/// to a periodic job.
+const READER_IDLE_S_MAX: u64 = 59;
+const WRITER_IDLE_S_MAX: u64 = 3599;
 /// Last commands that don't show a need for the master: those of monitoring, of sidecars, of subscribers and of a handshake.
 const UNREVEALING: &str = "NULL acl auth bgsave client cluster command commandlog config dbsize hello info lastsave latency memory \
     module monitor ping psubscribe psync pubsub replconf replicaof role slaveof slowlog subscribe sync time";
 
-pub async fn take(server: &mut Connection, samples: u32) -> Result<Census, StoreError> {
+/// `is_local` tells whether the server is on this host.
+pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Result<Census, StoreError> {
     const ACCEPTED: &str = "total_connections_received";
     let accepted = server.info().await?.number(ACCEPTED);
     let began = Instant::now();
@@ -26,7 +32,7 @@ pub async fn take(server: &mut Connection, samples: u32) -> Result<Census, Store
     for sample in 1..=samples {
         let list: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         let is_last = sample == samples || list.lines().count() * (lists.len() + 1) > LINES_MAX;
-        lists.push(list);
+        lists.push(if is_local && !list.contains(" laddr=") { with_local_ends(&list) } else { list });
         if is_last {
             break;
         }
@@ -35,6 +41,17 @@ pub async fn take(server: &mut Connection, samples: u32) -> Result<Census, Store
     let new = server.info().await?.number(ACCEPTED).saturating_sub(accepted);
     let connections_per_s = (new as f64 / began.elapsed().max(SAMPLE_PERIOD).as_secs_f64()) as u64;
     Ok(Census { connections_per_s, ..count(&lists) })
+}
+
+/// Adds the field `laddr`, which a server before 6.2 lacks, from the kernel's sockets.
+fn with_local_ends(list: &str) -> String {
+    let local_ends = local_ends();
+    let complete =
+        |line| match client_field(line, "addr").and_then(|from| local_ends.get(&from.parse().ok()?)) {
+            Some(to) => format!("{line} laddr={to}\n"),
+            None => format!("{line}\n"),
+        };
+    list.lines().map(complete).collect()
 }
 
 pub fn count(lists: &[String]) -> Census {
@@ -56,8 +73,26 @@ pub fn count(lists: &[String]) -> Census {
             {
                 continue;
             }
+            let client = Client {
+                address: field("addr").to_owned(),
+                user: client_field(line, "user").map(str::to_owned),
+                last_command: command.to_owned(),
+                idle_s: field("idle").parse().unwrap_or_default(),
+            };
+            let idle_s_max = if may_write(command) { WRITER_IDLE_S_MAX } else { READER_IDLE_S_MAX };
+            if client.idle_s > idle_s_max && !field("flags").contains('b') {
+                census.idle.insert(ends, client);
+                continue;
+            }
             counts.entry(ends).or_insert_with(|| vec![0; lists.len()])[sample] += 1;
-            census.groups.entry(ends).or_default().has_writer |= may_write(command);
+            let group = census
+                .groups
+                .entry(ends)
+                .or_insert_with(|| Group { example: client.clone(), ..Group::default() });
+            group.has_writer |= may_write(command);
+            if client.idle_s < group.example.idle_s {
+                group.example = client;
+            }
         }
     }
     for (group, mut counts) in census.groups.values_mut().zip(counts.into_values()) {
@@ -87,7 +122,6 @@ fn may_write(command: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use segue_store::clients::Group;
 
     use super::*;
 
@@ -103,12 +137,43 @@ mod tests {
             always.into(),
         ]);
         let brief = Ends::Tcp { from: [10, 0, 0, 9].into(), to: None };
-        let expected = [
-            (brief, Group { peak: 1, steady: 0, has_writer: false }),
-            (Ends::Socket, Group { peak: 1, steady: 1, has_writer: true }),
-        ];
-        assert_eq!(census.groups, expected.into());
+        let groups =
+            census.groups.iter().map(|(ends, group)| (*ends, group.peak, group.steady, group.has_writer));
+        assert_eq!(Vec::from_iter(groups), [(brief, 1, 0, false), (Ends::Socket, 1, 1, true)]);
         assert_eq!(census.replica_hosts, [[10, 0, 0, 2].into()].into());
+    }
+
+    #[test]
+    fn a_connection_that_has_long_been_idle_does_not_count_unless_it_is_blocked() {
+        for (fields, idle_s, counts) in [
+            ("flags=N cmd=get", READER_IDLE_S_MAX, true),
+            ("flags=N cmd=get", READER_IDLE_S_MAX + 1, false),
+            ("flags=N cmd=set", WRITER_IDLE_S_MAX, true),
+            ("flags=N cmd=set", WRITER_IDLE_S_MAX + 1, false),
+            ("flags=b cmd=blpop", WRITER_IDLE_S_MAX + 1, true),
+        ] {
+            let census = count(&[format!("addr=127.0.0.1:5000 idle={idle_s} {fields} user=app")]);
+            assert_eq!((census.groups.len(), census.idle.len()), (usize::from(counts), usize::from(!counts)));
+            let client =
+                census.groups.values().map(|group| &group.example).chain(census.idle.values()).next();
+            assert!(
+                client
+                    .unwrap()
+                    .to_string()
+                    .starts_with(&format!("127.0.0.1:5000 (user app, idle for {idle_s} s"))
+            );
+        }
+    }
+
+    #[test]
+    fn the_kernel_supplies_the_address_that_a_client_has_dialled() {
+        let listener = std::net::TcpListener::bind("127.0.0.9:0").unwrap();
+        let dialled = listener.local_addr().unwrap();
+        let client = std::net::TcpStream::connect(dialled).unwrap();
+        let from = client.local_addr().unwrap();
+        let _accepted = listener.accept().unwrap();
+        let list = with_local_ends(&format!("addr={from} flags=N cmd=set"));
+        assert_eq!(ends(list.trim_end()), Some(Ends::Tcp { from: from.ip(), to: Some(dialled) }));
     }
 
     proptest! {

@@ -38,7 +38,8 @@ impl Clients for RedisDriver {
 
     async fn census(&self, server: &StoreAddress, samples: u32) -> Result<Census, DriverError> {
         let options = self.directory.connect_options(server).await;
-        census::take(&mut connect(&options).await?, samples).await.map_err(not_yet(&options))
+        let is_local = self.directory.own_options().await.is_ok_and(|own| own.address == *server);
+        census::take(&mut connect(&options).await?, samples, is_local).await.map_err(not_yet(&options))
     }
 
     async fn own_process_id(&self) -> Option<u64> {
