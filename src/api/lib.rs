@@ -51,7 +51,7 @@ pub struct Status {
 pub struct CertificateStatus {
     /// The config table that specifies the file: `tls` or `mesh`.
     pub table: String,
-    /// The config key that specifies the file: `certificate_file` or `ca_file`.
+    /// The config key that specifies the file: `certificate_file`, `ca_file` or `client_certificate_file`.
     pub key: String,
     /// Expiry time in seconds since the Unix epoch. After it, other sidecars and servers reject the certificate.
     pub ends_at_unix_s: i64,

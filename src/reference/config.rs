@@ -88,6 +88,7 @@ const TABLES: &[Table] = &[
     ] },
     Table { header: "[tls]", about: "[TLS between servers](tls.md).", keys: &[
         ("certificate_file key_file", Required, "The sidecar's certificate, and its key without a passphrase."),
+        ("client_certificate_file client_key_file", Like("the pair above"), "What the sidecar presents to servers, if its certificate is only for `serverAuth`."),
         ("ca_file", Required, "The CAs of the servers and their clients."),
         ("auth_clients", Is("\"yes\""), "Whether incoming connections need a certificate: `\"yes\"`, `\"no\"` or `\"optional\"`."),
         ("verify_name", Is("false"), "Requires a server's certificate to match the host in `store`."),

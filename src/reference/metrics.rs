@@ -156,7 +156,7 @@ fn fixed_values(metric: &str, label: &str) -> Vec<String> {
         (_, "limit") => link("limits", "configuration.md#limits"),
         ("segue_mesh_members", "reachable") => code(&mut ["true", "false"].into_iter()),
         ("segue_tls_certificate_expiry_timestamp_seconds", "file") => {
-            code(&mut ["certificate_file", "ca_file"].into_iter())
+            code(&mut ["certificate_file", "ca_file", "client_certificate_file"].into_iter())
         }
         ("segue_store_state", "state") => code(&mut store_states()),
         ("segue_upgrade_step_seconds", "step") => {

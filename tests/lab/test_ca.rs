@@ -70,6 +70,13 @@ impl TestCa {
         self.sign(name, params)
     }
 
+    /// Issues a certificate that is only valid for client authentication.
+    pub fn issue_for_clients(&self, name: &str) -> Result<Certificate> {
+        let mut params = params(name, &["127.0.0.1", "localhost"])?;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(name, params)
+    }
+
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()

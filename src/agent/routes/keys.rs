@@ -4,7 +4,7 @@ use std::{fs, path::Path, sync::Arc};
 
 use segue_base::{
     atomic_file,
-    tls::{Files, Keys, TlsOptions},
+    tls::{Files, Keys, TlsOptions, keys::reread},
 };
 use segue_config::Config;
 use segue_hosts::helper::{Event, Request, Task};
@@ -25,9 +25,7 @@ pub async fn of_server(config: &Config, listeners: &Listeners, directory: &Path)
 /// Returns keys with which the sidecar can connect to a TLS port of the cluster's servers.
 pub async fn of_client(config: &Config, clients: &dyn Clients) -> Option<Arc<Keys>> {
     if let Some(configured) = &config.tls {
-        return Keys::read(TlsOptions { verify_name: false, ..configured.options().clone() })
-            .ok()
-            .map(Arc::new);
+        return reread(configured, false).ok().map(Arc::new);
     }
     let listeners = clients.listeners(config.node.store.as_ref()?).await.ok()?;
     of_server(config, &listeners, tempfile::tempdir().ok()?.path()).await.map(Arc::new)

@@ -79,15 +79,18 @@ pub struct TlsOptions {
 #[derive(Clone)]
 pub struct Keys {
     options: TlsOptions,
+    /// What is presented to servers, if that is another certificate.
+    client_files: Option<Files>,
     stamps: Stamps,
-    /// Validity periods of the certificate chain and of the CAs.
-    validities: [Option<Validity>; 2],
+    /// Validity periods of the certificate chain, of the CAs, and of the client's chain.
+    validities: [Option<Validity>; 3],
     pub(super) server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
 }
 
-/// Modification times, sizes and inodes of the three files, which change whenever a file is replaced.
-pub(super) type Stamps = [Option<(i64, i64, u64, u64)>; 3];
+/// A file's modification time, size and inode, which change whenever it is replaced.
+type Stamp = Option<(i64, i64, u64, u64)>;
+pub(super) type Stamps = Vec<Stamp>;
 
 /// An unusable TLS file, with its path and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,7 +110,7 @@ impl Keys {
     /// A file can't be read or is not PEM, or the key does not match the certificate.
     pub fn read(options: TlsOptions) -> Result<Self, KeysError> {
         // Taken first, so that files that change during the read are read again later.
-        let stamps = options.files.stamps();
+        let stamps = options.files.stamps().into();
         let Files { certificate, key, ca } = &options.files;
         let certificate_error = |why| KeysError::Certificate(certificate.clone(), why);
         let chain = certificates(certificate).map_err(certificate_error)?;
@@ -118,6 +121,7 @@ impl Keys {
         let validities = [
             Validity::of_all(&chain).map_err(certificate_error)?,
             Validity::of_any(&ca_certificates).map_err(ca_error)?,
+            None,
         ];
         let roots = Arc::new(roots(ca_certificates).map_err(ca_error)?);
         let provider = Arc::new(ring::default_provider());
@@ -143,7 +147,14 @@ impl Keys {
             .map_err(|error| ca_error(error.to_string()))?
             .with_client_auth_cert(chain, private_key)
             .map_err(|error| pair_error(&error, &options.files.certificate, &options.files.key))?;
-        Ok(Self { options, stamps, validities, server: Arc::new(server), client: Arc::new(client) })
+        Ok(Self {
+            options,
+            client_files: None,
+            stamps,
+            validities,
+            server: Arc::new(server),
+            client: Arc::new(client),
+        })
     }
 
     #[must_use]
@@ -153,7 +164,8 @@ impl Keys {
 
     /// Returns the config key and validity period of each certificate file.
     pub fn validities(&self) -> impl Iterator<Item = (&'static str, Validity)> {
-        let named = ["certificate_file", "ca_file"].into_iter().zip(self.validities);
+        let named =
+            ["certificate_file", "ca_file", "client_certificate_file"].into_iter().zip(self.validities);
         named.filter_map(|(key, validity)| Some((key, validity?)))
     }
 
@@ -169,12 +181,51 @@ impl Keys {
     pub(super) const fn stamps(&self) -> &Stamps {
         &self.stamps
     }
+
+    pub(super) fn present_stamps(&self) -> Stamps {
+        [&self.options.files].into_iter().chain(&self.client_files).flat_map(Files::stamps).collect()
+    }
+}
+
+/// Returns keys that present the certificate in `files` to servers, and still their own to dialers.
+///
+/// # Errors
+/// Same as [`Keys::read`].
+pub fn with_client_files(mut keys: Keys, files: Files) -> Result<Keys, KeysError> {
+    let of_client = Keys::read(TlsOptions { files, ..keys.options.clone() })?;
+    let ([own, ca, _], [client, ..]) = (keys.validities, of_client.validities);
+    keys.stamps.extend(of_client.stamps);
+    Ok(Keys {
+        client_files: Some(of_client.options.files),
+        validities: [own, ca, client],
+        client: of_client.client,
+        ..keys
+    })
+}
+
+/// Returns the files of the certificate that is presented to servers.
+#[must_use]
+pub fn client_files(keys: &Keys) -> &Files {
+    keys.client_files.as_ref().unwrap_or(&keys.options.files)
+}
+
+/// Reads the files of `keys` again.
+///
+/// # Errors
+/// Same as [`Keys::read`].
+pub fn reread(keys: &Keys, verify_name: bool) -> Result<Keys, KeysError> {
+    let own = Keys::read(TlsOptions { verify_name, ..keys.options.clone() })?;
+    match &keys.client_files {
+        Some(files) => with_client_files(own, files.clone()),
+        None => Ok(own),
+    }
 }
 
 /// Keys are equal if they were loaded with the same options from unchanged files.
 impl PartialEq for Keys {
     fn eq(&self, other: &Self) -> bool {
-        (&self.options, &self.stamps) == (&other.options, &other.stamps)
+        (&self.options, &self.client_files, &self.stamps)
+            == (&other.options, &other.client_files, &other.stamps)
     }
 }
 
@@ -187,7 +238,7 @@ impl fmt::Debug for Keys {
 }
 
 impl Files {
-    pub(super) fn stamps(&self) -> Stamps {
+    fn stamps(&self) -> [Stamp; 3] {
         [&self.certificate, &self.key, &self.ca].map(|file| {
             let found = fs::metadata(file).ok()?;
             Some((found.mtime(), found.mtime_nsec(), found.size(), found.ino()))

@@ -9,7 +9,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntCounterVec;
 
-use super::keys::{Keys, Stamps};
+use super::keys::{Keys, Stamps, reread};
 
 /// Minimum interval between checks for changed files. Checks are triggered by handshakes, which can be very frequent.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
@@ -71,11 +71,11 @@ impl ReloadingKeys {
     /// Reloads the certificate, key and CA files if they have changed. If a renewal has replaced only some of them so far, they
     /// don't match each other and the old keys stay in use.
     pub(super) fn reload_changed(&self, keys: &Arc<Keys>) {
-        let stamps = keys.options().files.stamps();
-        if stamps == *keys.stamps() || self.last_check().refused == Some(stamps) {
+        let stamps = keys.present_stamps();
+        if stamps == *keys.stamps() || self.last_check().refused.as_ref() == Some(&stamps) {
             return;
         }
-        match Keys::read(keys.options().clone()) {
+        match reread(keys, keys.options().verify_name) {
             Ok(newer) => {
                 for (key, validity) in newer.validities() {
                     if let Some(fault) = validity.fault(SystemTime::now()) {

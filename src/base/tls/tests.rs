@@ -34,6 +34,24 @@ async fn a_handshake_with_a_silent_end_times_out() {
 }
 
 #[tokio::test]
+async fn a_certificate_that_is_only_for_servers_works_beside_one_for_clients() {
+    let ca = TestCa::new("the lab").unwrap();
+    let own = keys(&ca.issue_for_servers("server").unwrap(), AuthClients::Yes, false);
+    let of_client = keys(&ca.issue_for_clients("client").unwrap(), AuthClients::Yes, false);
+    let both = keys::with_client_files(own.clone(), of_client.options().files.clone()).unwrap();
+    let reread = keys::reread(&both, false).unwrap();
+    assert!(reread == both && *both.stamps() == both.present_stamps());
+    for (keys, is_accepted) in [(&own, false), (&both, true), (&reread, true)] {
+        let (far, near) = pair().await;
+        let (_dialled, accepted) = tokio::join!(
+            handshake::connect(keys, "127.0.0.1", far, LIMIT),
+            handshake::accept(keys, near, LIMIT)
+        );
+        assert_eq!(accepted.is_ok(), is_accepted);
+    }
+}
+
+#[tokio::test]
 async fn a_dialer_gets_no_session_ticket() {
     let ca = TestCa::new("the lab").unwrap();
     let keys = keys(&ca.issue("n1").unwrap(), AuthClients::Yes, false);

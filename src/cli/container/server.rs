@@ -11,7 +11,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use segue_base::{atomic_file, tls::Files};
+use segue_base::{atomic_file, tls::AuthClients};
 use segue_config::{
     ADMIN_DEFAULT, Config, Credentials, KnownProtocol, METRICS_DEFAULT, Secret, StoreAddress,
     admin::TOKEN_FILE,
@@ -19,6 +19,7 @@ use segue_config::{
 use segue_container::{
     Access, Environment, Given, ServerCommand, buffers::BufferLimits, converted::Converted,
 };
+use segue_family_redis::files::access::TlsFiles;
 use segue_ops::{Error, Event, Progress, token};
 use toml::{Table, Value, toml};
 
@@ -128,18 +129,7 @@ impl PodArgs {
         provide_token(&dir.join(TOKEN_FILE))?;
         config.extend(toml! { admin = { listen = admin, token_file = TOKEN_FILE, hide_keys = true } });
         if let Some((files, auth_clients)) = access.tls {
-            match files.for_sidecar(auth_clients, self.front.is_some()) {
-                Ok(Files { certificate, key, ca }) => {
-                    let cwd = std::env::current_dir().unwrap_or_default();
-                    let [certificate, key, ca] =
-                        [certificate, key, ca].map(|file| cwd.join(file).display().to_string());
-                    let auth_clients = auth_clients.label();
-                    config.extend(toml! {
-                        tls = { certificate_file = certificate, key_file = key, ca_file = ca, auth_clients = auth_clients }
-                    });
-                }
-                Err(why) => progress(Event::Warning(format!("nothing is translated, because {why}"))),
-            }
+            config.insert("tls".into(), tls_table(&files, auth_clients).into());
         }
         if self.front.is_some() {
             // A config needs a link, so it waits at a port that nobody uses.
@@ -285,4 +275,19 @@ pub(super) fn write(file: &Path, text: &str) -> Result<(), Error> {
     atomic_file::write(file.parent().unwrap_or(file), file, text.as_bytes())
         .map(drop)
         .map_err(Error::cannot("write", file))
+}
+
+fn tls_table(files: &TlsFiles, auth_clients: AuthClients) -> Table {
+    let TlsFiles { server, client } = files;
+    let mut paths =
+        vec![("certificate_file", &server.certificate), ("key_file", &server.key), ("ca_file", &server.ca)];
+    if files.needs_both(auth_clients) {
+        paths.extend([("client_certificate_file", &client.certificate), ("client_key_file", &client.key)]);
+    }
+    let cwd = std::env::current_dir().unwrap_or_default();
+    let mut table = Table::from_iter(
+        paths.into_iter().map(|(key, file)| (key.into(), cwd.join(file).display().to_string().into())),
+    );
+    table.insert("auth_clients".into(), auth_clients.label().into());
+    table
 }

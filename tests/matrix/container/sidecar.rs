@@ -126,7 +126,7 @@ fn a_replica_that_cannot_be_queried_syncs_as_it_would_without_segue() -> Result<
 #[test]
 fn the_client_certificate_is_used_if_the_servers_own_is_only_for_servers() -> Result<()> {
     let (ca, port) = (TestCa::new("ca")?, port::free()?.to_string());
-    let client = ca.issue("client")?;
+    let client = ca.issue_for_clients("client")?;
     let mut options = Options::new().arguments(&["--tls-port", &port, "--tls-replication", "yes"]);
     options.arguments.extend(ca.issue_for_servers("server")?.store_arguments());
     for (name, file) in

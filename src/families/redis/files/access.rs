@@ -8,7 +8,7 @@ use std::{
 
 use segue_base::tls::{AuthClients, Files};
 use segue_config::{Credentials, Secret};
-use x509_parser::{extensions::ExtendedKeyUsage, pem::Pem};
+use x509_parser::pem::Pem;
 
 #[must_use]
 pub fn login(username: Option<String>, password: Secret) -> Credentials {
@@ -50,36 +50,22 @@ impl TlsFiles {
         Ok(Self { server, client })
     }
 
-    /// Chooses the files for a sidecar, which has one certificate for both directions. Applications may check its name, so a
-    /// sidecar that `faces_applications` needs the server's.
-    ///
-    /// # Errors
-    /// Returns the reason that no certificate will do.
-    pub fn for_sidecar(self, auth_clients: AuthClients, faces_applications: bool) -> Result<Files, String> {
-        let Self { server, client } = self;
-        if client == server
-            || auth_clients == AuthClients::No
-            || allows(&server.certificate, |usage| usage.client_auth)
-        {
-            return Ok(server);
-        }
-        if !faces_applications && allows(&client.certificate, |usage| usage.server_auth) {
-            return Ok(client);
-        }
-        Err(format!(
-            "the sidecar needs one certificate for both directions, but {} is only for servers: reissue it with clientAuth too",
-            server.certificate.display()
-        ))
+    /// Returns whether a sidecar needs the client's certificate beside the server's, because servers wouldn't accept that from it.
+    #[must_use]
+    pub fn needs_both(&self, auth_clients: AuthClients) -> bool {
+        self.client != self.server
+            && auth_clients != AuthClients::No
+            && !is_for_clients(&self.server.certificate)
     }
 }
 
-/// Returns false only if the certificate's extended key usage excludes the purpose. An unreadable file is reported when it is loaded.
-fn allows(certificate: &Path, purpose: fn(&ExtendedKeyUsage<'_>) -> bool) -> bool {
+/// Returns false only if the certificate's extended key usage excludes clients. An unreadable file is reported when it is loaded.
+fn is_for_clients(certificate: &Path) -> bool {
     let stated = || {
         let text = fs::read(certificate).ok()?;
         let pem =
             Pem::iter_from_buffer(&text).map_while(Result::ok).find(|pem| pem.label == "CERTIFICATE")?;
-        Some(purpose(pem.parse_x509().ok()?.extended_key_usage().ok()??.value))
+        Some(pem.parse_x509().ok()?.extended_key_usage().ok()??.value.client_auth)
     };
     stated().unwrap_or(true)
 }
@@ -95,16 +81,14 @@ mod tests {
         let ca = TestCa::new("ca").unwrap();
         let (both, other) = (ca.issue("both").unwrap(), ca.issue("other").unwrap());
         let limited = ca.issue_for_servers("limited").unwrap();
-        let choice = |server: &Certificate, auth_clients, faces_applications| {
+        let needs_both = |server: &Certificate, auth_clients| {
             let files = TlsFiles::of(|name| {
                 let own = if name.starts_with("tls-client-") { &other } else { server };
                 Some(if name.ends_with("key-file") { own.key.clone() } else { own.certificate.clone() })
             });
-            files.unwrap().for_sidecar(auth_clients, faces_applications).ok().map(|files| files.key)
+            files.unwrap().needs_both(auth_clients)
         };
-        assert_eq!(choice(&both, AuthClients::Yes, false), Some(both.key.clone()));
-        assert_eq!(choice(&limited, AuthClients::No, false), Some(limited.key.clone()));
-        assert_eq!(choice(&limited, AuthClients::Optional, false), Some(other.key.clone()));
-        assert_eq!(choice(&limited, AuthClients::Yes, true), None);
+        assert!(!needs_both(&both, AuthClients::Yes) && !needs_both(&limited, AuthClients::No));
+        assert!(needs_both(&limited, AuthClients::Optional) && needs_both(&limited, AuthClients::Yes));
     }
 }

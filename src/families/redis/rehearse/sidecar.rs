@@ -117,10 +117,12 @@ fn settings(
     }
     add_login(&mut settings["node"], node.credentials.as_ref());
     if let Some(keys) = &config.tls {
-        let options = keys.options();
+        let (options, of_client) = (keys.options(), segue_base::tls::keys::client_files(keys));
         settings["tls"] = json!({
             "certificate_file": path(&options.files.certificate),
             "key_file": path(&options.files.key),
+            "client_certificate_file": path(&of_client.certificate),
+            "client_key_file": path(&of_client.key),
             "ca_file": path(&options.files.ca),
             "verify_name": options.verify_name,
         });

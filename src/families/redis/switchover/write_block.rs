@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use segue_base::{net, tls::TlsOptions};
+use segue_base::{net, tls::keys::client_files};
 use segue_config::StoreAddress;
 use segue_store::{driver::ConnectOptions, finding::Occasion};
 use tokio::{
@@ -104,7 +104,7 @@ pub(super) async fn start_guard(
     // A signal to the sidecar's group must not end the guard too.
     command.process_group(0);
     let Some(keys) = &options.keys else { return Ok(command.spawn()?) };
-    let TlsOptions { files, verify_name, .. } = keys.options();
+    let files = client_files(keys);
     command.arg("--tls-host").arg(options.address.host());
     command
         .arg("--certificate")
@@ -113,7 +113,7 @@ pub(super) async fn start_guard(
         .arg(&files.key)
         .arg("--ca")
         .arg(&files.ca);
-    if *verify_name {
+    if keys.options().verify_name {
         command.arg("--verify-name");
     }
     let mut guard = command.stderr(Stdio::piped()).spawn()?;
