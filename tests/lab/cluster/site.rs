@@ -126,6 +126,17 @@ impl Site {
         Ok(fs::remove_file(self.folder().join(format!("hold-{hook}")))?)
     }
 
+    /// Lets one run of a blocked hook continue.
+    pub fn pass_once(&self, hook: &str) -> Result<()> {
+        Ok(fs::write(self.folder().join(format!("pass-{hook}")), "")?)
+    }
+
+    /// Returns the release of each hook that has been blocked so far, oldest first.
+    #[must_use]
+    pub fn held_releases(&self) -> Vec<String> {
+        crate::read_log(&self.folder().join("held")).lines().map(str::to_owned).collect()
+    }
+
     /// Kills the server with SIGKILL and waits for it to exit. Returns false if it wasn't running.
     pub fn kill(&self) -> bool {
         let pid = crate::read_log(&self.folder().join("pid")).trim().parse().unwrap_or(0);

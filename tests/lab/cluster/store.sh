@@ -3,7 +3,8 @@
 #   options    more options for the server
 #   as         a command that runs the server, such as setpriv
 #   hold-HOOK  makes that hook wait while the file exists
-#   held       has a line for each hook that began to wait
+#   pass-HOOK  lets one waiting hook continue, which deletes the file
+#   held       has a line with the release of each hook that began to wait
 #
 #   store.sh stop|install|start FOLDER RELEASE PORT [MASTER_HOST MASTER_PORT]
 #   store.sh set_aside FOLDER RELEASE PORT keep|move
@@ -17,8 +18,8 @@ is_running() {
     [ -s pid ] && grep -q . "/proc/$(cat pid)/cmdline" 2>/dev/null
 }
 
-[ ! -e "hold-$what" ] || echo >>held
-while [ -e "hold-$what" ]; do sleep 0.05; done
+[ ! -e "hold-$what" ] || echo "$release" >>held
+while [ -e "hold-$what" ] && ! rm "pass-$what" 2>/dev/null; do sleep 0.05; done
 case $what in
 stop)
     is_running || exit 0

@@ -1,7 +1,6 @@
 //! Tests batched upgrades in which each Sentinel is upgraded along with the server on its host, as happens with packages.
 
 use std::{
-    fs,
     path::Path,
     process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -30,29 +29,23 @@ const DOWN_TIME: Duration = Duration::from_secs(3);
 const HEARD_TIME_MAX: Duration = Duration::from_secs(60);
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
-/// Upgrades the host's Sentinel to the server's release each time the `install` hook runs.
+/// Upgrades the host's Sentinel to the server's release each time the `install` hook runs. That hook must be blocked: each run
+/// then records its release and waits for its turn, so none is missed, however soon it follows the previous one.
 fn upgrade_with_store(site: &Site, sentinel: &Mutex<Sentinel>, stop: &AtomicBool) -> Result<()> {
-    let file = |name: &str| site.folder().join(name);
-    let text = |name: &str| fs::read_to_string(file(name)).unwrap_or_default();
-    loop {
-        let (installed, held) = (text("installed"), text("held"));
-        fs::write(file("hold-install"), "")?;
-        while text("held") == held {
-            if stop.load(Relaxed) {
-                return Ok(());
-            }
+    let mut installs = 0;
+    while !stop.load(Relaxed) {
+        let Some(release) = site.held_releases().into_iter().nth(installs) else {
             sleep(LOOK_PERIOD);
-        }
+            continue;
+        };
+        installs += 1;
         sentinel.lock().kill9()?;
-        fs::remove_file(file("hold-install"))?;
+        site.pass_once("install")?;
         sleep(DOWN_TIME);
-        while text("installed") == installed && !stop.load(Relaxed) {
-            sleep(LOOK_PERIOD);
-        }
-        let release = text("installed").trim().to_owned();
         fit_file(&release, &sentinel.lock().config())?;
         site.host.enter(|| sentinel.lock().restart_as(&Store::want(&release)?))?;
     }
+    Ok(())
 }
 
 fn fit_file(release: &str, file: &Path) -> Result<()> {
@@ -77,6 +70,7 @@ fn fewest_answering(sentinels: &Sentinels<'_>, stop: &AtomicBool) -> Result<usiz
 /// Runs `transactions` while Sentinels are upgraded with their servers, and returns the lowest number of Sentinels that responded.
 fn with_sentinels(sentinels: &Sentinels<'_>, transactions: impl FnOnce() -> Result<()>) -> Result<usize> {
     let stop = AtomicBool::new(false);
+    sentinels.pairs().try_for_each(|(site, _)| site.block("install"))?;
     thread::scope(|scope| {
         let upgrades: Vec<_> = sentinels
             .pairs()
