@@ -1,8 +1,10 @@
-//! Servers that run as daemons on loopback, each from its own config file, with sidecars configured by `segue init`.
+//! Servers that run as daemons, each from its own config file, with sidecars configured by `segue init`. They share loopback, or
+//! have a host each.
 
 use std::{
     collections::BTreeMap,
-    fs,
+    fmt, fs,
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -17,32 +19,56 @@ use tempfile::TempDir;
 use crate::{
     child::{ChildProcess, wait_for, write_script},
     client::{self, Info},
-    cluster::BUS_OFFSET,
+    cluster::{BUS_OFFSET, STORE_PORT},
+    netns::{Host, Network},
     port,
     stores::Store,
 };
 
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(180);
+/// The user of the servers and sidecars that have their own hosts. Interception needs one other than root.
+const USER: &str = "nobody";
+const USER_ID: u32 = 65_534;
+const SIDECAR_LOG: &str = "sidecar.log";
 
 /// A set of daemonized servers and their sidecars. The servers are killed on drop.
 pub struct Site {
     pub nodes: Vec<Node>,
     pub sidecars: Vec<ChildProcess>,
+    /// The host that the operator and the clients connect from.
+    pub clients: Host,
     segue: PathBuf,
     root: TempDir,
+    network: Option<Network>,
 }
 
 pub struct Node {
+    pub host: Host,
     pub port: u16,
     pub dir: PathBuf,
     pub password: Option<&'static str>,
     /// Path of the config file for this node's sidecar.
     config: String,
+    /// Whether the server and its sidecar run as [`USER`] instead of the caller.
+    has_own_user: bool,
 }
 
 impl Site {
     /// Installs each release in its own directory, and writes config files for `count` servers.
     pub fn new(segue: &Path, releases: &[&str], count: usize) -> Result<Self> {
+        Self::create(segue, releases, count, None)
+    }
+
+    /// Like [`Self::new`], but gives each server its own host, where its links will be intercepted. Its directory is named after
+    /// its IP address, so hooks find it with `{store_host}`. This needs root.
+    pub fn on_hosts(segue: &Path, releases: &[&str], count: usize) -> Result<Self> {
+        let network = Network::new(u8::try_from(count + 1)?)?;
+        Self::create(segue, releases, count, Some(network))
+    }
+
+    fn create(segue: &Path, releases: &[&str], count: usize, network: Option<Network>) -> Result<Self> {
+        let host = |at: usize| network.as_ref().map_or(Host::LOOPBACK, |network| network.hosts[at].clone());
+        let has_own_user = network.is_some();
         let root = tempfile::tempdir()?;
         for release in releases {
             let store = Store::want(release)?;
@@ -54,32 +80,57 @@ impl Site {
             )?;
         }
         let node = |number| {
-            let (port, dir) =
-                (port::free_with_one_above(BUS_OFFSET)?, root.path().join(format!("s{number}")));
+            let host = host(number);
+            let (port, name, bind) = match network {
+                Some(_) => (STORE_PORT, host.ipv4(), "0.0.0.0\nprotected-mode no"),
+                None => (port::free_with_one_above(BUS_OFFSET)?, format!("s{number}"), "127.0.0.1"),
+            };
+            let dir = root.path().join(name);
             fs::create_dir(&dir)?;
             let text = format!(
-                "port {port}\nbind 127.0.0.1\ndaemonize yes\ndir {0}\npidfile {0}/pid\nlogfile {0}/log\n",
+                "port {port}\nbind {bind}\ndaemonize yes\ndir {0}\npidfile {0}/pid\nlogfile {0}/log\n",
                 dir.display()
             );
             fs::write(dir.join("server.conf"), text)?;
-            Ok(Node { port, dir, password: None, config: String::new() })
+            Ok(Node { host, port, dir, password: None, config: String::new(), has_own_user })
         };
         Ok(Self {
             nodes: (0..count).map(node).collect::<Result<_>>()?,
             sidecars: Vec::new(),
+            clients: host(count),
             segue: segue.to_owned(),
             root,
+            network,
         })
+    }
+
+    /// Returns the directory that contains those of the servers.
+    #[must_use]
+    pub fn root(&self) -> &Path {
+        self.root.path()
+    }
+
+    /// Returns the path of the servers' binaries, with `VERSION` in place of the number.
+    #[must_use]
+    pub fn program(&self) -> String {
+        self.root().join("redis-VERSION/server").display().to_string()
+    }
+
+    /// Gives all files to the servers' user, if they have their own.
+    fn chown_files(&self) -> Result<()> {
+        if self.network.is_some() {
+            self.clients.output(Command::new("chown").args(["-R", &format!("{USER}:")]).arg(self.root()))?;
+        }
+        Ok(())
     }
 
     /// Makes all other servers replicas of the first.
     pub fn replicate(&self) -> Result<()> {
-        self.nodes[1..]
-            .iter()
-            .try_for_each(|node| node.configure(&format!("replicaof 127.0.0.1 {}\n", self.nodes[0].port)))
+        self.nodes[1..].iter().try_for_each(|node| node.configure(&self.nodes[0].replicaof()))
     }
 
     pub fn start(&self, release: &str, arguments: &[&str]) -> Result<()> {
+        self.chown_files()?;
         self.nodes.iter().try_for_each(|node| node.start(release, arguments))?;
         self.await_links()
     }
@@ -95,9 +146,9 @@ impl Site {
     /// Runs `segue init` and follows its instructions. `keys` holds extra lines for each sidecar's `[upgrade]` table.
     pub fn init(&mut self, options: &[&str], keys: &str) -> Result<()> {
         let path = |name: &str| self.root.path().join(name).display().to_string();
-        let (out, program, password_file) = (path("nodes"), path("redis-VERSION/server"), path("password"));
+        let (out, program, password_file) = (path("nodes"), self.program(), path("password"));
         let (store, ports) = (
-            format!("127.0.0.1:{}", self.nodes[0].port),
+            self.nodes[0].address().to_string(),
             port::free_row(5 * u16::try_from(self.nodes.len())?)?.to_string(),
         );
         let mut words = [
@@ -109,21 +160,23 @@ impl Site {
             fs::write(&password_file, password)?;
             words.extend(["--password-file", &password_file]);
         }
-        let written: Value = serde_json::from_str(&self.run(&words)?)?;
+        if self.network.is_some() {
+            words.extend(["--store-user", USER]);
+        }
+        let written: Value = serde_json::from_str(&run(&self.clients, Command::new(&self.segue), &words)?)?;
+        self.chown_files()?;
         let list = |name: &str| written[name].as_array().cloned().unwrap_or_default();
         let index = |nodes: &[Node], entry: &Value| {
             nodes
                 .iter()
-                .position(|node| entry["store"] == format!("127.0.0.1:{}", node.port))
+                .position(|node| entry["store"] == node.address().to_string())
                 .context("init names an unknown server")
         };
         for entry in list("nodes") {
-            let (at, config) = (index(&self.nodes, &entry)?, entry["config"].as_str().context("no config")?);
-            fs::write(
-                config,
-                fs::read_to_string(config)?.replace("[upgrade]\n", &format!("[upgrade]\n{keys}\n")),
-            )?;
-            config.clone_into(&mut self.nodes[at].config);
+            let at = index(&self.nodes, &entry)?;
+            let node = &mut self.nodes[at];
+            node.config = format!("{}/segue.toml", entry["written"].as_str().context("no directory")?);
+            node.edit_sidecar_config(|text| text.replace("[upgrade]\n", &format!("[upgrade]\n{keys}\n")))?;
             self.start_sidecar(at)?;
         }
         let answering = format!("{0} of {0} sidecars answer", self.nodes.len());
@@ -131,6 +184,9 @@ impl Site {
             Ok(self.segue(0, "upgrade status").ok().filter(|status| status.contains(&answering)))
         })?;
         ready.context("the sidecars do not find each other")?;
+        if self.network.is_some() && self.nodes.len() > 1 {
+            (0..self.nodes.len()).try_for_each(|at| self.segue(at, "intercept install").map(drop))?;
+        }
         for order in list("follow") {
             self.nodes[index(&self.nodes, &order)?]
                 .ask::<()>(&format!("REPLICAOF 127.0.0.1 {}", order["port"]))?;
@@ -145,10 +201,11 @@ impl Site {
     }
 
     pub fn start_sidecar(&mut self, node: usize) -> Result<()> {
-        let Node { dir, config, .. } = &self.nodes[node];
-        let log = fs::File::options().append(true).create(true).open(dir.join("sidecar.log"))?;
-        let mut command = Command::new(&self.segue);
-        self.sidecars.push(ChildProcess::spawn(command.args(["run", "--config", config]).stderr(log))?);
+        let node = &self.nodes[node];
+        let log = fs::File::options().append(true).create(true).open(node.dir.join(SIDECAR_LOG))?;
+        let mut sidecar = node.sidecar_command(&self.segue);
+        sidecar.args(["run", "--config", &node.config]).stderr(log);
+        self.sidecars.push(node.host.enter(|| ChildProcess::spawn(&mut sidecar))?);
         Ok(())
     }
 
@@ -162,17 +219,26 @@ impl Site {
             .context("not all nodes are in sync")
     }
 
-    fn run(&self, words: &[&str]) -> Result<String> {
-        let output = Command::new(&self.segue).args(words).stdin(Stdio::null()).output()?;
-        let (shown, errors) =
-            (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        ensure!(output.status.success(), "segue {}: {errors}\n{shown}", words.join(" "));
-        Ok(shown.into_owned())
+    /// Edits the config of every sidecar, and waits until they have all reloaded it.
+    pub fn reconfigure(&self, edit: impl Fn(&str) -> String) -> Result<()> {
+        let reloads = |node: &Node| node.sidecar_log().matches("config reloaded").count();
+        let before: Vec<_> = self.nodes.iter().map(reloads).collect();
+        self.nodes.iter().try_for_each(|node| node.edit_sidecar_config(&edit))?;
+        for sidecar in &self.sidecars {
+            kill_process(Pid::from_raw(sidecar.pid().cast_signed()).context("no process ID")?, Signal::HUP)?;
+        }
+        for (node, before) in self.nodes.iter().zip(before) {
+            let reloaded = wait_for(SETTLE_TIME_MAX, || Ok((reloads(node) > before).then_some(())))?;
+            reloaded.with_context(|| format!("the config is not reloaded: {}", node.sidecar_log()))?;
+        }
+        Ok(())
     }
 
-    /// Runs a `segue` command with a node's config, and returns its output.
+    /// Runs a `segue` command with a node's config, and returns its output. If it fails, the error is a [`Failure`].
     pub fn segue(&self, node: usize, words: &str) -> Result<String> {
-        self.run(&words.split(' ').chain(["--config", &self.nodes[node].config]).collect::<Vec<_>>())
+        let node = &self.nodes[node];
+        let words: Vec<_> = words.split(' ').chain(["--config", &node.config]).collect();
+        run(&node.host, node.sidecar_command(&self.segue), &words)
     }
 
     /// Runs a `segue upgrade` subcommand and waits for it to complete.
@@ -204,6 +270,33 @@ impl Site {
     }
 }
 
+/// A `segue` command that has not exited with 0.
+#[derive(Debug)]
+pub struct Failure {
+    pub code: Option<i32>,
+    /// The command line, followed by all its output.
+    pub text: String,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Runs `segue` on a host, and returns its standard output. If it fails, the error is a [`Failure`].
+fn run(host: &Host, mut segue: Command, words: &[&str]) -> Result<String> {
+    let output = host.enter(|| Ok(segue.args(words).stdin(Stdio::null()).output()?))?;
+    let (shown, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if !output.status.success() {
+        let text = format!("segue {}: {errors}\n{shown}", words.join(" "));
+        return Err(Failure { code: output.status.code(), text }.into());
+    }
+    Ok(shown.into_owned())
+}
+
 impl Drop for Site {
     fn drop(&mut self) {
         self.sidecars.clear();
@@ -214,6 +307,42 @@ impl Drop for Site {
 }
 
 impl Node {
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.host.address(self.port)
+    }
+
+    /// Returns the config line that makes another server a replica of this one.
+    #[must_use]
+    pub fn replicaof(&self) -> String {
+        format!("replicaof {} {}\n", self.host.ipv4(), self.port)
+    }
+
+    /// Returns a command that runs `program` as the server's user, with the capability that interception needs.
+    #[must_use]
+    pub fn sidecar_command(&self, program: &Path) -> Command {
+        self.command(program, &["--inh-caps=+net_admin", "--ambient-caps=+net_admin"])
+    }
+
+    fn command(&self, program: &Path, privileges: &[&str]) -> Command {
+        if !self.has_own_user {
+            return Command::new(program);
+        }
+        let mut command = Command::new("setpriv");
+        command.args([format!("--reuid={USER_ID}"), format!("--regid={USER_ID}")]).arg("--clear-groups");
+        command.args(privileges).arg(program).current_dir(&self.dir);
+        command
+    }
+
+    fn edit_sidecar_config(&self, edit: impl Fn(&str) -> String) -> Result<()> {
+        Ok(fs::write(&self.config, edit(&fs::read_to_string(&self.config)?))?)
+    }
+
+    #[must_use]
+    pub fn sidecar_log(&self) -> String {
+        crate::read_log(&self.dir.join(SIDECAR_LOG))
+    }
+
     #[must_use]
     pub fn file(&self) -> PathBuf {
         self.dir.join("server.conf")
@@ -226,7 +355,8 @@ impl Node {
 
     /// Starts the server, and waits until it has loaded its data.
     pub fn start(&self, release: &str, arguments: &[&str]) -> Result<()> {
-        let output = Command::new(Store::want(release)?.server).arg(self.file()).args(arguments).output()?;
+        let mut server = self.command(&Store::want(release)?.server, &[]);
+        let output = self.host.enter(|| Ok(server.arg(self.file()).args(arguments).output()?))?;
         ensure!(
             output.status.success(),
             "{release} does not start: {}",
@@ -244,10 +374,9 @@ impl Node {
         kill_process(pid, Signal::TERM)?;
         let runs =
             || fs::read(format!("/proc/{}/cmdline", pid.as_raw_pid())).is_ok_and(|title| !title.is_empty());
-        wait_for(SETTLE_TIME_MAX, || {
-            Ok((!runs() && std::net::TcpStream::connect(("127.0.0.1", self.port)).is_err()).then_some(()))
-        })?
-        .context("the server does not stop")
+        let listens = || TcpStream::connect(("127.0.0.1", self.port)).is_ok();
+        let has_stopped = || Ok((!runs() && !listens()).then_some(()));
+        self.host.enter(|| wait_for(SETTLE_TIME_MAX, has_stopped))?.context("the server does not stop")
     }
 
     fn pid(&self) -> Option<Pid> {
@@ -255,7 +384,7 @@ impl Node {
     }
 
     pub fn connect(&self) -> Result<Connection> {
-        let mut connection = client::connect(self.port)?;
+        let mut connection = self.host.enter(|| client::connect(self.port))?;
         self.password.map(|password| redis::cmd("AUTH").arg(password).exec(&mut connection)).transpose()?;
         Ok(connection)
     }

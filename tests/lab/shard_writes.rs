@@ -43,6 +43,13 @@ struct Shared {
     longest_pause_us: AtomicU64,
 }
 
+/// The writes of clients that have stopped.
+#[derive(Debug)]
+pub struct History {
+    stores: Vec<SocketAddr>,
+    clients: Vec<Written>,
+}
+
 /// The record of one client's writes.
 #[derive(Debug)]
 struct Written {
@@ -62,7 +69,13 @@ impl Writers {
     /// Like [`Self::start`], but in every tier fast enough to measure a pause.
     #[must_use]
     pub fn start_at_full_rate(stores: Vec<SocketAddr>) -> Self {
-        Self::start_with(stores, Shared { period: WRITE_PERIOD, ..Shared::default() })
+        Self::start_every(stores, WRITE_PERIOD)
+    }
+
+    /// Like [`Self::start`], with the same interval between a client's writes in every tier.
+    #[must_use]
+    pub fn start_every(stores: Vec<SocketAddr>, period: Duration) -> Self {
+        Self::start_with(stores, Shared { period, ..Shared::default() })
     }
 
     /// Starts clients that only count a write once a replica has confirmed it. Such writes survive the failure of a master.
@@ -107,10 +120,23 @@ impl Writers {
     /// # Errors
     /// A write was lost, or too few writes were acknowledged.
     pub fn assert_nothing_lost(self) -> Result<Duration> {
+        self.finish()?.assert_nothing_lost()
+    }
+
+    /// Stops the clients, and returns their writes for later checks.
+    pub fn finish(self) -> Result<History> {
         self.shared.stop.store(true, Relaxed);
+        let join = |thread: JoinHandle<Written>| thread.join().map_err(|_| anyhow!("a writer panicked"));
+        let clients = self.threads.into_iter().map(join).collect::<Result<_>>()?;
+        Ok(History { stores: self.stores, clients })
+    }
+}
+
+impl History {
+    /// See [`Writers::assert_nothing_lost`].
+    pub fn assert_nothing_lost(&self) -> Result<Duration> {
         let mut longest_pause = Duration::ZERO;
-        for thread in self.threads {
-            let written = thread.join().map_err(|_| anyhow!("a writer panicked"))?;
+        for written in &self.clients {
             ensure!(written.acknowledged.len() > 100, "hardly any writes: {}", written.acknowledged.len());
             longest_pause = longest_pause.max(written.longest_pause);
             for page in written.acknowledged.chunks(CHECKS_PER_PAGE) {

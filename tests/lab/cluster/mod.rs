@@ -40,7 +40,7 @@ pub use faults::{Clock, Disk, Disks};
 pub use group::{Group, GroupBuilder};
 use plan::Member;
 pub use plan::{MasterMoved, Plan, Routing};
-pub use sentinels::SENTINEL_PORT;
+pub use sentinels::{SENTINEL_PORT, start_sentinels};
 pub use site::{BUS_OFFSET, Site, assert_all_run, await_in_sync, form_shards, master, script};
 
 /// Timeout for an upgrade transaction on three nodes, under load on a slow machine.
