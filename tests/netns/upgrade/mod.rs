@@ -10,6 +10,7 @@ mod leaders;
 mod libraries;
 mod majority;
 mod masters;
+mod predictions;
 mod restarts;
 mod sentinels;
 mod shards;
