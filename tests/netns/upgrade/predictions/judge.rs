@@ -1,6 +1,6 @@
 //! Compares the servers with what the operator was promised.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use segue_lab::{child::wait_for, inited::Node, stores::Store};
@@ -218,14 +218,17 @@ fn is_role(name: &str) -> bool {
 
 /// Compares two values of a setting, which different releases may have formatted.
 fn is_same(name: &str, one: &str, other: &str) -> bool {
-    let normalized = |value: &str| {
-        let mut bytes = value.replace("slave", "replica").into_bytes();
-        if name == "notify-keyspace-events" {
-            bytes.sort_unstable();
-        }
-        bytes
-    };
-    normalized(one) == normalized(other)
+    match name {
+        "notify-keyspace-events" => BTreeSet::from_iter(one.chars()) == BTreeSet::from_iter(other.chars()),
+        "save" => save_points(one) == save_points(other),
+        _ => one.replace("slave", "replica") == other.replace("slave", "replica"),
+    }
+}
+
+/// A repeated save point has no effect. `CONFIG REWRITE` repeats those of an included file.
+fn save_points(value: &str) -> BTreeSet<String> {
+    let numbers: Vec<_> = value.split(' ').collect();
+    numbers.chunks(2).map(|point| point.join(" ")).collect()
 }
 
 /// Waits until `check` succeeds, or returns its last error.

@@ -21,8 +21,17 @@ use segue_lab::tier;
 use case::{Case, Path};
 use operator::Interruption;
 
-/// Seeds that take each path to its end.
-const SAMPLE: [u64; 5] = [0, 1, 2, 3, 4];
+/// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
+const SAMPLE: [u64; 8] = [
+    40, // A hook kills a single server that has no persistence.
+    31, // A fixed address.
+    12, // Sentinel.
+    53, // Only the masters of a cluster have a setting that clients rely on.
+    39, // Two hand-overs.
+    15, // Save points follow an include.
+    52, // A writable replica is refused, and corrected.
+    24, // A hand-over is refused, and forced.
+];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
 

@@ -131,6 +131,10 @@ impl<'a> Operator<'a> {
         if case.config_command().is_none() {
             offered.retain(|remedy| !matches!(remedy, Remedy::Set { .. }));
         }
+        // Accepting harm ends a case early, so the operator mostly prefers another remedy.
+        if self.rng.u8(..4) > 0 && !offered.iter().all(Remedy::accepts_harm) {
+            offered.retain(|remedy| !remedy.accepts_harm());
+        }
         self.rng
             .choice(offered)
             .with_context(|| format!("the refusal has no remedy that can be applied: {refusal}"))

@@ -53,7 +53,7 @@ const SENSITIVE: [&str; 11] = [
 ];
 /// Values for texts, and for numbers where an arbitrary one would stop the server from working. Any other text is a path, an
 /// address or a secret, and isn't drawn.
-const VALUES: [(&str, &[&str]); 24] = [
+const VALUES: [(&str, &[&str]); 25] = [
     ("acl-pubsub-default", &["allchannels", "resetchannels"]),
     ("appenddirname", &["log files"]),
     ("appendfilename", &["cache.aof"]),
@@ -74,6 +74,7 @@ const VALUES: [(&str, &[&str]); 24] = [
     ("proc-title-template", &["{title} {port}"]),
     ("propagation-error-behavior", &["panic"]),
     ("repl-diskless-load", &["on-empty-db", "swapdb"]),
+    ("repl-diskless-sync-delay", &["1", "3"]),
     ("replica-priority", &["0", "10", "200"]),
     ("sanitize-dump-payload", &["yes", "clients"]),
     ("save", &["", "900 1 300 10"]),
