@@ -189,8 +189,7 @@ impl<'a> Operator<'a> {
             }
             (Answer::Refused(refusal), None) => {
                 let offered = Remedy::find_all(refusal, &[]);
-                let is_about_data =
-                    OF_PREFLIGHT.iter().any(|name| offered.contains(&Remedy::Waive((*name).into())));
+                let is_about_data = offered.iter().any(|remedy| remedy.waives_any(&OF_PREFLIGHT));
                 ensure!(is_about_data, "the upgrade was refused although the check had passed: {refusal}");
             }
             _ => {}
@@ -248,6 +247,7 @@ impl<'a> Operator<'a> {
         let mut command = master.sidecar_command(SEGUE.as_ref());
         command.args(["hand-over", "--store", &master.address().to_string()]);
         command.args(["--to", &successor.address().to_string()]).stdin(Stdio::null());
+        command.args(self.waivers().into_iter().flat_map(|names| ["--waive", names]));
         for remedy in self.applied() {
             if let Remedy::Variable { name, value } = remedy {
                 command.env(name, value);

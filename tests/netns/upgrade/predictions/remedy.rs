@@ -18,6 +18,7 @@ pub enum Remedy {
         name: String,
         value: String,
     },
+    /// One or more checks, separated by commas.
     Waive(String),
     Ignore(String),
     Variable {
@@ -63,10 +64,15 @@ impl Remedy {
         }
     }
 
+    pub fn waives_any(&self, checks: &[&str]) -> bool {
+        matches!(self, Self::Waive(names) if names.split(',').any(|name| checks.contains(&name)))
+    }
+
     /// Returns whether the operator accepts lost or refused writes with this, so that Segue no longer promises the opposite.
     pub fn accepts_harm(&self) -> bool {
         match self {
-            Self::Waive(name) | Self::Ignore(name) => HARMFUL.contains(&name.as_str()),
+            Self::Waive(_) => self.waives_any(&HARMFUL),
+            Self::Ignore(name) => HARMFUL.contains(&name.as_str()),
             Self::Variable { .. } => true,
             Self::Set { .. } | Self::Enable(_) => false,
         }
