@@ -22,7 +22,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 8] = [
+const SAMPLE: [u64; 10] = [
     40, // A hook kills a single server that has no persistence.
     31, // A fixed address.
     12, // Sentinel.
@@ -31,6 +31,8 @@ const SAMPLE: [u64; 8] = [
     15, // Save points follow an include.
     52, // A writable replica is refused, and corrected.
     24, // A hand-over is refused, and forced.
+    7,  // CONFIG is renamed, and the successor lacks a setting.
+    9,  // A hand-over needs a command that is disabled.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();

@@ -12,6 +12,7 @@ use super::{
     deployment::{Deployment, SEGUE},
     judge::{Judge, Untouched},
     remedy::Remedy,
+    settings::Setting,
 };
 
 /// More refusals than this in one case mean that the remedies go round in circles.
@@ -163,7 +164,10 @@ impl<'a> Operator<'a> {
     }
 
     fn has_accepted_harm(&self) -> bool {
-        self.applied().iter().any(Remedy::accepts_harm)
+        // This waiver usually accepts a pause, but that never ends if a master needs more replicas than there are.
+        let waives_quorum = self.applied().iter().any(|remedy| remedy.waives_any(&["min-replicas"]));
+        let has_unfit_replicas = self.deployment.case.settings.iter().any(Setting::is_fatal_for_a_master);
+        self.applied().iter().any(Remedy::accepts_harm) || waives_quorum && has_unfit_replicas
     }
 
     fn waivers(&self) -> Vec<&str> {

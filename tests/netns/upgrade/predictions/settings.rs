@@ -118,6 +118,10 @@ impl Setting {
         }
     }
 
+    pub fn is_fatal_for_a_master(&self) -> bool {
+        FATAL_FOR_A_MASTER.contains(&(canonical(&self.name).as_str(), self.value.as_str()))
+    }
+
     pub fn line(&self) -> String {
         let Self { name, value, .. } = self;
         let is_list =
