@@ -285,8 +285,17 @@ impl HandOver<'_> {
         let options = self.options_of(to);
         let successor = read(&options).await.map_err(crate::connection::not_yet(&options))?;
         let mut findings = Vec::new();
-        for (options, info) in [(self.own, master), (&options, &successor)] {
+        for (party, options, info) in
+            [(Party::OldMaster, self.own, master), (Party::Successor, &options, &successor)]
+        {
             findings.extend(promotion::judge_rights(options, info, &options.address.to_string()).await?);
+            if self.needs_rewrite(party)
+                && !info.is_of_cluster()
+                && !self.options.saved_by_caller.contains(&options.address)
+            {
+                let unsaved = role_file::judge(options, party, self.driver.tools.forces_rewrite).await;
+                findings.extend(unsaved.map_err(crate::connection::not_yet(options))?);
+            }
         }
         if let Some(harm) = assess::overflow_by_release(&successor, master) {
             findings.push(

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use redis::Pipeline;
+use segue_api::code::Code;
 use segue_base::net::is_own_ip;
 use segue_config::StoreAddress;
 use segue_hosts::{account::Account, process::Process};
-use segue_store::{switchover::Party, upkeep::Settings};
+use segue_store::{driver::ConnectOptions, finding::Finding, switchover::Party, upkeep::Settings};
 
 use crate::{
     config_rewrite::{self, NotRewritten},
@@ -38,6 +39,36 @@ pub async fn save(
         config_rewrite::check(server, local.as_ref().map(|local| &local.files)).await?;
     }
     Ok(server.ask_all(rewrite).await.map_err(StoreError::first_reply)?)
+}
+
+/// Objects to a change of role that [`save`] couldn't write to the server's config file.
+pub async fn judge(
+    options: &ConnectOptions,
+    party: Party,
+    is_forced: bool,
+) -> Result<Option<Finding>, StoreError> {
+    let mut server = Connection::open(options).await?;
+    let has_file = server.info().await?.get("config_file").is_some_and(|file| !file.is_empty());
+    if !has_file || read_if_local(&mut server, &options.address).await?.is_some() {
+        return Ok(None);
+    }
+    let (_, has_config) = read_settings(&mut server, b"CONFIG").await?;
+    let (why, remedy) = match config_rewrite::check(&mut server, None).await {
+        Err(NotRewritten::Store(error)) => return Err(error),
+        _ if !has_config => (
+            "Segue can't run CONFIG REWRITE".to_owned(),
+            "remove rename-command for CONFIG or allow that command",
+        ),
+        Err(why) if !is_forced => (why.to_string(), "if none does, set SEGUE_SAVE_ROLES=rewrite"),
+        _ => return Ok(None),
+    };
+    let problem = format!(
+        "{} couldn't save its new role ({why}), and may then restart {}",
+        options.address,
+        consequence(Some(party))
+    );
+    let remedy = format!("{remedy}, or set SEGUE_SAVE_ROLES=off and correct the files yourself");
+    Ok(Some(Finding::harm(Code::RoleUnfit, problem).with_remedy(remedy)))
 }
 
 /// A server on this host whose config files can be read.
@@ -133,13 +164,17 @@ pub fn align_login(files: &mut ConfigFiles, settings: &Settings) {
 
 /// Explains what a restart would do to a server that couldn't save its role. `party` is `None` for any other replica.
 pub fn describe_unsaved(server: &StoreAddress, party: Option<Party>, error: &NotRewritten) -> String {
-    let consequence = match party {
-        Some(Party::OldMaster) => "as a second master, with outdated data",
-        Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",
-        None => "as a replica of the old master",
-    };
+    let consequence = consequence(party);
     format!(
         "{server} can't save its new role ({error}). Unless its start command looks up the master, it will restart {consequence}: \
          correct its replicaof option first"
     )
+}
+
+const fn consequence(party: Option<Party>) -> &'static str {
+    match party {
+        Some(Party::OldMaster) => "as a second master, with outdated data",
+        Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",
+        None => "as a replica of the old master",
+    }
 }

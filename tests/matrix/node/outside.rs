@@ -332,10 +332,20 @@ fn a_hand_over_leaves_configs_with_an_included_user_loadable() -> Result<()> {
     let hidden = included.with_extension("hidden");
     fs::rename(&included, &hidden)?;
     let [from, to, other] = [0, 1, 2].map(|at| format!("127.0.0.1:{}", site.nodes[at].port));
-    let mut hand_over = Command::new(env!("CARGO_BIN_EXE_segue"));
-    let output = hand_over.args(["hand-over", "--store", &from, "--to", &to]).output()?;
-    let said = String::from_utf8(output.stderr)?.split_whitespace().collect::<Vec<_>>().join(" ");
-    ensure!(output.status.success() && said.matches("can't save its new role").count() == 1, "{said}");
+    let hand_over = |to: &str| {
+        let output = Command::new(env!("CARGO_BIN_EXE_segue"))
+            .args(["hand-over", "--store", &from, "--to", to])
+            .output()?;
+        let said = String::from_utf8(output.stderr)?.split_whitespace().collect::<Vec<_>>().join(" ");
+        anyhow::Ok((output.status.success(), said))
+    };
+    let (is_done, said) = hand_over(&other)?;
+    ensure!(
+        !is_done && said.contains("SEGUE_SAVE_ROLES=rewrite") && said.contains("is still the master"),
+        "{said}"
+    );
+    let (is_done, said) = hand_over(&to)?;
+    ensure!(is_done && said.matches("can't save its new role").count() == 1, "{said}");
     ensure!(said.contains(&format!("{other} can't save")) && said.contains("the user shop"), "{said}");
     fs::rename(&hidden, &included)?;
 
