@@ -8,6 +8,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use segue_config::StoreAddress;
 use segue_core::StreamPosition;
 use segue_store::driver::{ConnectOptions, DriverError, SwitchoverControl};
@@ -19,7 +20,7 @@ use super::{
         info::{Info, ReplicaLine},
         promotion::{Observed, Promotion},
     },
-    client, read_view,
+    View, client, read_view,
 };
 
 /// The server's timeout for a manual failover, unless `cluster-manual-failover-timeout` overrides it.
@@ -28,6 +29,8 @@ const FAILOVER_TIME_DEFAULT: Duration = Duration::from_secs(5);
 const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for the replica to catch up after the sidecar has paused writes.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of masters whose view is checked before a failover. Each reply lists every node.
+const VOTERS_ASKED_MAX: usize = 9;
 /// Polling interval for the servers' roles during a switchover.
 const LOOK_PERIOD: Duration = Duration::from_millis(5);
 
@@ -94,6 +97,11 @@ impl Pair<'_> {
         if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
             return Err(self.wait("it does not replicate from this node's server"));
         }
+        if self.would_lack_votes(&own_view, &view).await {
+            return Err(
+                self.wait("the other masters don't know yet that it replicates from this node's server")
+            );
+        }
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         let counts_differently = own.replication_id() != replica.replication_id();
@@ -110,6 +118,26 @@ impl Pair<'_> {
             why += &self.reconnect_replica().await;
         }
         Err(self.wait(&why))
+    }
+
+    /// Returns whether half of the masters still see the replica in another role, as they do shortly after a failover. They would
+    /// deny it their votes while writes are paused.
+    async fn would_lack_votes(&self, own_view: &View, replica_view: &View) -> bool {
+        let (Some(own), Some(replica)) = (own_view.myself(), replica_view.myself()) else { return false };
+        let mut voters = own_view.masters();
+        voters.truncate(VOTERS_ASKED_MAX);
+        let disagrees = async |address: &StoreAddress| {
+            let view =
+                read_view(&ConnectOptions { address: address.clone(), ..self.own_options.clone() }).await;
+            view.is_ok_and(|view| {
+                view.node(&replica.id).is_none_or(|known| known.follows.as_ref() != Some(&own.id))
+            })
+        };
+        let others =
+            voters.iter().filter(|voter| !voter.is_myself).filter_map(|voter| voter.address.as_ref());
+        let answers = join_all(others.map(&disagrees).collect::<Vec<_>>()).await;
+        let against = answers.into_iter().filter(|disagrees| *disagrees).count();
+        against > 0 && against * 2 >= voters.len()
     }
 
     /// Forces the replica to reconnect to its master, and returns a note for the operator. A replication link that was
