@@ -22,7 +22,7 @@ use crate::{
 
 /// The settings that are copied to the successor. Limits that depend on the host's size, such as `maxmemory`, are left to the
 /// operator.
-const COPIED: [&str; 5] = [
+pub const COPIED: [&str; 5] = [
     "notify-keyspace-events",
     "proto-max-bulk-len",
     "client-query-buffer-limit",

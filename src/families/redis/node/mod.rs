@@ -133,7 +133,7 @@ pub async fn run(
         Task::ShareKeys => node.share_keys().await,
         Task::Settle => node.settle().await,
         Task::WriteRole => {
-            node.observe().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
+            node.observe_for_files().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
         }
         Task::WriteDemotion => {
             let successor = node.master()?.context("the request specifies no successor")?;
@@ -179,6 +179,16 @@ impl Node<'_> {
     async fn observe(&self) -> Result<Running> {
         let running = Running::observe(&self.options).await?;
         running.server.service.adopt_limits();
+        Ok(running)
+    }
+
+    /// Observes a server whose role is about to be written to its files.
+    async fn observe_for_files(&self) -> Result<Running> {
+        let mut running = self.observe().await?;
+        // The role matters more than a record that can't be read.
+        if let Ok(Some(record)) = self.stored_record() {
+            running.keep_copied_settings(&record.before);
+        }
         Ok(running)
     }
 
@@ -561,7 +571,7 @@ impl Node<'_> {
     }
 
     async fn finish(&self) -> Result<()> {
-        let running = self.observe().await?;
+        let running = self.observe_for_files().await?;
         running.persist_role()?;
         let is_over = |record: &Record| [0, record.transaction].contains(&self.request.transaction);
         let Some(mut record) = atomic_file::read_json(&self.record_file)?.filter(is_over) else {

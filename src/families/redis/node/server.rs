@@ -29,6 +29,7 @@ use crate::{
     effective::{Effective, PLACES, normalized},
     files::{ConfigFiles, DataFiles, Word, path_of},
     info::Info,
+    promotion::COPIED,
     role_file,
     upkeep::align_role,
 };
@@ -404,6 +405,17 @@ impl Running {
         let mut files = self.files.clone();
         align_role(&mut files.config, &self.info, &self.settings_for_files(), true);
         self.server.write(&files)
+    }
+
+    /// Has the next write of the files include the settings that this master was given for its clients. `before` are those that it
+    /// had before the upgrade.
+    pub fn keep_copied_settings(&mut self, before: &Settings) {
+        for (name, value) in self.settings_for_files() {
+            let is_copied = COPIED.contains(&&*name) && before.get(&name).is_some_and(|own| *own != value);
+            if is_copied && self.info.is_master() {
+                self.files.config.set_value(&name, &value);
+            }
+        }
     }
 
     /// See [`Store::write_role`](segue_store::control::Store::write_role).
