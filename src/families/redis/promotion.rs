@@ -35,7 +35,7 @@ const CLIENTS_MAX: &str = "maxclients";
 /// The memory limit. A replica ignores it, but starts evicting keys or rejecting writes once it is promoted.
 const MEMORY_MAX: &str = "maxmemory";
 /// A difference in these is no choice of a rollout if the clients are carried, because they can't notice the new server.
-const LIMITS: [&str; 3] = [CLIENTS_MAX, MEMORY_MAX, EVICTION];
+const LIMITS: [&str; 2] = [CLIENTS_MAX, EVICTION];
 /// Other settings whose difference is worth a note.
 const NOTED: [&str; 2] = ["min-replicas-to-write", "appendfsync"];
 const READ_ONLY: &str = "replica-read-only";
@@ -99,7 +99,9 @@ pub async fn judge_rights(
         return Ok(None);
     }
     let problem = format!("Segue can't change the role of {name} without {}", survey::listed(&missing));
-    Ok(Some(Finding::harm(Code::RoleUnfit, problem).with_remedy(survey::remedy(options, &missing))))
+    // A waiver would only move the failure into the switchover.
+    let finding = Finding { waiver: None, ..Finding::harm(Code::RoleUnfit, problem) };
+    Ok(Some(finding.with_remedy(survey::remedy(options, &missing))))
 }
 
 /// A master and the replica that is to replace it.
@@ -252,14 +254,14 @@ impl Promotion {
         let used = successor.info.number("used_memory");
         let memory = used.saturating_sub(successor.info.number("mem_not_counted_for_evict"));
         let mut findings = Vec::new();
-        for (setting, needed) in [(CLIENTS_MAX, clients), (MEMORY_MAX, memory)] {
+        // A successor without room for the data evicts it at once, or refuses writes.
+        let limits = [(CLIENTS_MAX, clients, Severity::Difference), (MEMORY_MAX, memory, Severity::Harm)];
+        for (setting, needed, severity) in limits {
             let limit = successor.limit(setting);
             if limit < needed.min(master.limit(setting)) {
                 let problem = format!("{setting} is {limit} on {name}, which would need {needed} as master");
                 let wanted = master.text(setting).unwrap_or_else(|| needed.to_string());
-                findings.push(
-                    about(setting, Severity::Difference, problem).with_remedy(correction(setting, &wanted)),
-                );
+                findings.push(about(setting, severity, problem).with_remedy(correction(setting, &wanted)));
             } else {
                 findings.extend(self.compare(setting, Severity::Note));
             }
@@ -327,6 +329,13 @@ mod tests {
         assert!(is_permitted(with(25, "100"), with(5, "30")));
         assert!(!is_permitted(with(25, "100"), with(6, "30")));
         assert!(is_permitted(with(25, "30"), with(6, "30")));
+    }
+
+    #[test]
+    fn no_hand_over_promotes_a_server_that_has_less_room_than_the_data_needs() {
+        let with = |limit| observed("used_memory:35", &[(MEMORY_MAX, limit)]);
+        assert!(promotion(with("500"), with("20")).permit(Occasion::HandOver, false).is_err());
+        assert!(promotion(with("500"), with("35")).permit(Occasion::HandOver, false).is_ok());
     }
 
     #[test]
