@@ -76,7 +76,9 @@ impl Keeper<'_> {
         self.rate.sample(&report, agent.clock.now());
         let Some(transaction) = &state.transaction else { return };
         let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
-        let _retried_at_the_next_poll = self.upkeep.end_tolerance().await;
+        if self.upkeep.end_tolerance().await == Ok(true) && transaction.phase.is_over() {
+            self.correct_files().await;
+        }
         if !agent.is_current()
             || transaction.is_changing(&agent.node)
             || self.completed == Some(transaction.id)
@@ -95,6 +97,18 @@ impl Keeper<'_> {
             self.completed = Some(transaction.id);
         } else if transaction.phase.is_over() && is_role_stable(transaction, &agent.node, store) {
             self.complete(transaction).await;
+        }
+    }
+
+    /// Removes a temporary setting that a `CONFIG REWRITE` may have saved. In an upgrade, its cleanup does that.
+    async fn correct_files(&self) {
+        let config = self.agent.config();
+        let corrected = match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
+            Some(host) => Request::outside_upgrade(Task::PersistRole, None).send(host, drop).await,
+            None => self.upkeep.persist_role().await.map_err(|error| error.to_string()),
+        };
+        if let Err(error) = corrected {
+            tracing::warn!(error, "check that the server's config file still stops writes when a save fails");
         }
     }
 

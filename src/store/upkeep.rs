@@ -57,7 +57,8 @@ pub trait Upkeep: Send + Sync {
     async fn tolerate_failed_save(&self) -> Tolerance;
 
     /// Undoes [`Upkeep::tolerate_failed_save`], unless a [`Tolerance`] is held or the server would refuse writes because of Segue.
-    async fn end_tolerance(&self) -> Result<(), DriverError>;
+    /// Returns whether it has undone anything.
+    async fn end_tolerance(&self) -> Result<bool, DriverError>;
 
     /// Returns the replicas outside the deployment that replicate from a server or are trying to. `None` selects the local
     /// server.

@@ -234,6 +234,10 @@ fn a_server_whose_last_save_fails_keeps_serving_and_counts_as_unchanged() -> Res
         assert_eq!(run_id(server)?, before, "{stop:?} without {disabled:?}");
 
         fs::remove_dir(&obstacle)?;
+        server.ask::<()>("BGSAVE")?;
+        let has_saved = || Ok(obstacle.is_file().then_some(()));
+        wait_for(SYNC_TIME_MAX, has_saved)?.context("the server doesn't save")?;
+        await_writes(&writers)?;
         site.upgrade("start --to redis-8.0")?;
         assert_all_run(&site, NEW)?;
         assert_nothing_lost(writers, server)?;
@@ -253,6 +257,7 @@ fn a_stop_of_writes_is_suspended_from_a_failed_snapshot_until_the_next_save() ->
         let obstacles = site.nodes.iter().map(obstruct_saves).collect::<Result<Vec<_>>>()?;
         assert_fails_with(site.upgrade("start --to redis-8.0"), &["could not save a snapshot"])?;
         await_writes(&writers)?;
+        assert_fails_with(site.upgrade("start --to redis-8.0"), &["run BGSAVE"])?;
 
         for (server, obstacle) in site.nodes.iter().zip(obstacles) {
             fs::remove_dir(obstacle)?;

@@ -77,6 +77,10 @@ impl Pause {
         Self { is_partial, client: command("CLIENT"), save }
     }
 
+    pub const fn saves(&self) -> bool {
+        self.save.is_some()
+    }
+
     /// Returns how long the pause can outlast this process, unless it is as long as [`Paused::lasting`] asks.
     pub fn time_without_sidecar(&self) -> Option<Duration> {
         (!self.is_partial).then_some(FULL_PAUSE_TIME)

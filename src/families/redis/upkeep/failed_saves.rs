@@ -6,7 +6,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use segue_store::{driver::DriverError, upkeep::Tolerance};
+use segue_api::code::Code;
+use segue_store::{driver::DriverError, finding::Finding, upkeep::Tolerance};
 
 use super::set;
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
 };
 
 pub const STOPS_WRITES: &str = "stop-writes-on-bgsave-error";
+pub const REMEDY: &str = "correct the cause in its log, and run BGSAVE";
 
 /// See [`Upkeep::tolerate_failed_save`](segue_store::upkeep::Upkeep::tolerate_failed_save).
 pub async fn tolerate(driver: &RedisDriver) -> Tolerance {
@@ -37,20 +39,28 @@ pub async fn tolerate(driver: &RedisDriver) -> Tolerance {
 }
 
 /// See [`Upkeep::end_tolerance`](segue_store::upkeep::Upkeep::end_tolerance).
-pub async fn end(driver: &RedisDriver) -> Result<(), DriverError> {
-    let Ok(_no_save) = driver.saves.try_write() else { return Ok(()) };
+pub async fn end(driver: &RedisDriver) -> Result<bool, DriverError> {
+    let Ok(_no_save) = driver.saves.try_write() else { return Ok(false) };
     if !driver.unsaved().tolerates_failed_save {
-        return Ok(());
+        return Ok(false);
     }
     let (info, settings) = driver.on_own(observe).await?;
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     if !may_restore(&info, &settings.text("save"), now_s) {
-        return Ok(());
+        return Ok(false);
     }
     if settings.text(STOPS_WRITES) == "no" {
         driver.on_own(async |mut own| set(&mut own, STOPS_WRITES, b"yes").await).await?;
     }
-    driver.change_unsaved(|unsaved| unsaved.tolerates_failed_save = false)
+    driver.change_unsaved(|unsaved| unsaved.tolerates_failed_save = false)?;
+    Ok(true)
+}
+
+/// Objects to an upgrade while the setting is still off, because a restart would write that to the server's config.
+pub fn judge(driver: &RedisDriver, info: &Info) -> Option<Finding> {
+    let problem = format!("the server's last save has failed, and {STOPS_WRITES} is off until it has saved");
+    (driver.unsaved().tolerates_failed_save && has_failed(info))
+        .then(|| Finding::harm(Code::RoleUnfit, problem).with_remedy(REMEDY))
 }
 
 async fn observe(mut own: Connection) -> Result<(Info, Effective), StoreError> {
@@ -58,7 +68,7 @@ async fn observe(mut own: Connection) -> Result<(Info, Effective), StoreError> {
     Ok((own.info().await?, Effective::read(&mut own, &config).await?))
 }
 
-fn has_failed(info: &Info) -> bool {
+pub fn has_failed(info: &Info) -> bool {
     info.get("rdb_last_bgsave_status") == Some("err")
 }
 

@@ -5,6 +5,7 @@ use std::{fmt::Display, time::Duration};
 use segue_api::cause_code::CauseCode;
 use segue_store::{cause::StepError, driver::ConnectOptions, finding::Finding, upkeep::Restart};
 
+use super::failed_saves::{REMEDY, has_failed};
 use crate::{
     effective::config_files,
     only_copy::{OnlyCopy, Pause, Refusal},
@@ -15,6 +16,9 @@ use crate::{
 pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Finding> {
     match plan(options, restart).await {
         Err(refusal) => Some(Finding::harm(CauseCode::ONLY_COPY, refusal)),
+        Ok(Some(pause)) if pause.saves() && has_failed_save(options).await => {
+            Some(Finding::harm(CauseCode::ONLY_COPY, "the server's last save has failed").with_remedy(REMEDY))
+        }
         Ok(pause) => {
             let text = format!(
                 "if the sidecar dies during the stop hook, this release resumes writes within {} s, and loses those that it doesn't \
@@ -27,6 +31,10 @@ pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Fi
             )
         }
     }
+}
+
+async fn has_failed_save(options: &ConnectOptions) -> bool {
+    pool::info(options, "persistence").await.is_ok_and(|info| has_failed(&info))
 }
 
 /// Returns `None` if the server is down.

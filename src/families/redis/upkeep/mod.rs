@@ -242,7 +242,7 @@ impl Upkeep for RedisDriver {
         failed_saves::tolerate(self).await
     }
 
-    async fn end_tolerance(&self) -> Result<(), DriverError> {
+    async fn end_tolerance(&self) -> Result<bool, DriverError> {
         failed_saves::end(self).await
     }
 

@@ -10,7 +10,7 @@ use segue_store::{
     upkeep::{Roles, Source},
 };
 
-use super::set;
+use super::{failed_saves, set};
 use crate::{
     RedisDriver,
     connection::{StoreError, connect, not_yet},
@@ -36,7 +36,7 @@ fn unfit(problem: impl Display, remedy: impl Display) -> Finding {
 pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError> {
     let options = driver.directory.own_options().await?;
     let own = observe(&options).await?;
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(failed_saves::judge(driver, &own.info));
     if roles.replaces.is_some() {
         found.extend(check_switchover(&options, &own).await?);
     }
