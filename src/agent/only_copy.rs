@@ -4,6 +4,7 @@
 //! paused.
 
 use segue_api::cause_code::CauseCode;
+use segue_base::process::Fault;
 use segue_config::Upgrade;
 use segue_hosts::{
     helper::{Request, Task},
@@ -135,7 +136,10 @@ impl Agent {
             }
             run.is_undoable = hook.is_built_in();
             self.record_stop(context, true);
-            self.run_once(hook, context, run).await
+            let stopped = self.run_once(hook, context, run).await;
+            // A hook that has timed out may have begun a stop that goes on without it.
+            run.is_undoable |= matches!(&stopped, Err(StepError::Failed(Cause::Hook { fault, .. })) if *fault != Fault::TimedOut);
+            stopped
         };
         let Some((upkeep, restart)) = paused else { return stop.await };
         self.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await

@@ -59,7 +59,7 @@ pub struct StepRun<'a> {
     pub stop_tried_at: Option<Instant>,
     /// True once the node has been examined and prepared for its stop.
     pub stop_prepared: bool,
-    /// True from the stop's first change until an operator's hook runs, whose effects Segue can't undo.
+    /// True from the stop's first change on, unless an operator's hook has run without reporting a failure.
     pub is_undoable: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
     pub stopped_run: Option<String>,

@@ -313,6 +313,7 @@ fn writes_resume_when_the_hook_fails() -> Result<()> {
     await_rest(&site)?;
     let statistics: String = server.ask("INFO commandstats")?;
     ensure!(statistics.contains("cmdstat_client|unpause:calls="), "{statistics}");
+    site.segue(0, "upgrade abort")?;
     server.ask("SET key 1")
 }
 
