@@ -19,6 +19,7 @@ use segue_upgrade::{
 use super::{
     Agent,
     evidence::Witness,
+    rehearsal,
     steps::{StepContext, StepRun},
 };
 
@@ -66,8 +67,11 @@ impl Agent {
         signs.usage.is_full |= self.usage_of_master(transaction).await.is_some_and(|master| master.is_full);
         let reserve = self.time_left(run.action).unwrap_or_default() / 4;
         let reading = self.before_deadline(run.action, reserve, witness.read_data(Generation::New)).await;
-        let reading =
+        let mut reading =
             reading.unwrap_or_else(|| Reading::failed("that takes longer than step_time_max".to_owned()));
+        let rehearsed = rehearsal::need(&self.config().state.dir, &transaction.from, &transaction.to);
+        reading.need =
+            reading.need.or_else(|why| rehearsed.and_then(|need| need.updated(&signs.usage)).ok_or(why));
 
         let degrades =
             self.environment.translation().is_some_and(|own| own.loss == LossPolicy::Degrade.label());
