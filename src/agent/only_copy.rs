@@ -138,7 +138,9 @@ impl Agent {
             self.record_stop(context, true);
             let stopped = self.run_once(hook, context, run).await;
             // A hook that has timed out may have begun a stop that goes on without it.
-            run.is_undoable |= matches!(&stopped, Err(StepError::Failed(Cause::Hook { fault, .. })) if *fault != Fault::TimedOut);
+            if let Err(StepError::Failed(Cause::Hook { fault, .. })) = &stopped {
+                run.is_undoable |= *fault != Fault::TimedOut;
+            }
             stopped
         };
         let Some((upkeep, restart)) = paused else { return stop.await };
