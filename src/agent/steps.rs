@@ -485,6 +485,7 @@ impl Agent {
             needs_room: false,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
+            waives_disk: transaction.waives(Code::DiskFull),
         }
     }
 

@@ -62,6 +62,9 @@ pub struct Request {
     /// Whether such a server is to be stopped even without proof that its files have every write.
     #[serde(default)]
     pub waives_proof: bool,
+    /// Whether the operator accepts that the disk may have no room for the snapshots.
+    #[serde(default)]
+    pub waives_disk: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +134,7 @@ impl Request {
             accepts_losses: false,
             needs_room: false,
             waives_proof: false,
+            waives_disk: false,
         }
     }
 

@@ -15,9 +15,9 @@ use segue_store::upkeep::{Activity, Work};
 use super::{
     Node,
     builds::release_of,
-    check_room,
     record::{Record, Side},
     restart::save_snapshot,
+    room,
     server::Running,
 };
 use crate::{
@@ -125,7 +125,7 @@ impl Node<'_> {
 
     /// Has the server save a snapshot, and opens it.
     async fn fresh_snapshot(&self, running: &mut Running) -> Result<File> {
-        check_room(running)?;
+        room::check_for_assessment(running)?;
         let data = running.data();
         let is_stray = running.keeps_no_snapshot();
         // A cancellation must not leave such a snapshot behind.

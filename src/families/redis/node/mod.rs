@@ -9,6 +9,7 @@
 //! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
 //! | `carry` | computes the edits that preserve settings, users and modules across releases |
 //! | `assessment` | tries the next build, and reads the server's data for it |
+//! | `room` | checks the disk space and memory that saving needs |
 //! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -29,6 +30,7 @@ mod neighbours;
 mod placement;
 mod record;
 mod restart;
+mod room;
 mod save_points;
 pub mod scripts;
 mod sentinel_host;
@@ -51,7 +53,7 @@ use segue_config::{Config, Credentials, StoreAddress, Upgrade, hook::Hook, host:
 use segue_core::Release;
 use segue_hosts::{
     helper::{ROOT_STATE_DIR, Reporter, Request, Task},
-    process::{available_bytes, is_listened_on},
+    process::is_listened_on,
     properties::Properties,
     systemd::Unit,
 };
@@ -276,7 +278,7 @@ impl Node<'_> {
         }
         self.check_single(&running)?;
         self.note_copy(&running.server);
-        check_room(&running)?;
+        room::check(&running, self.request)?;
         let old = builds::running(&self.host.kind, &running)?;
         let Some(to) = &self.request.to else {
             return self.carry(&running, &old, &old, None).await.map(|changes| changes.report(self.reporter));
@@ -329,7 +331,7 @@ impl Node<'_> {
         if self.has_only_copy(&record) && !record.skips_save {
             if self.request.accepts_losses {
                 // The original snapshot will be kept beside the converted one, and the server still has to save.
-                check_room(&running)?;
+                room::check(&running, self.request)?;
             }
             record.expect_snapshot(&running);
         }
@@ -589,30 +591,4 @@ impl Node<'_> {
         self.forget_packages(&record)?;
         Ok(atomic_file::remove(&self.record_file)?)
     }
-}
-
-/// Checks that the host has disk space for two more snapshots, and enough memory for copy-on-write while the server saves.
-fn check_room(running: &Running) -> Result<()> {
-    const MIB: u64 = 1 << 20;
-    let dir = &running.server.dir;
-    let used = running.info.number("used_memory");
-    let disk = rustix::fs::statvfs(dir).with_context(|| format!("cannot examine {}", dir.display()))?;
-    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed = running.snapshot_bytes().saturating_mul(2);
-    ensure!(
-        free >= needed,
-        "{} has {} MiB free, and the snapshots need {} MiB: make room",
-        dir.display(),
-        free / MIB,
-        needed / MIB
-    );
-    let available = available_bytes().unwrap_or(u64::MAX);
-    let needed = used / 10;
-    ensure!(
-        available >= needed,
-        "{} MiB of memory are available, and saving needs {} MiB: free some",
-        available / MIB,
-        needed / MIB
-    );
-    Ok(())
 }
