@@ -118,6 +118,11 @@ pub(crate) fn is_unknown(error: &RedisError) -> bool {
     error.to_string().to_ascii_lowercase().contains("unknown ")
 }
 
+/// Returns whether `error` reports a command that is unknown, or that this user may not run.
+pub(crate) fn is_unavailable(error: &RedisError) -> bool {
+    error.code() == Some("NOPERM") || is_unknown(error)
+}
+
 /// The parts of an ACL user that every release formats the same way.
 struct User<'a> {
     name: &'a str,

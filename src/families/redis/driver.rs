@@ -235,12 +235,10 @@ impl Store for RedisDriver {
     async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
         let options = self.options_of(store).await?;
         write_refusal::quorum(&options).await.map_err(|error| match &error {
-            StoreError::Redis(reply) if reply.code() == Some("NOPERM") || acl::is_unknown(reply) => {
-                DriverError::Failed(format!(
-                    "{}: CONFIG is disabled, or the sidecar may not run it",
-                    options.address
-                ))
-            }
+            StoreError::Redis(reply) if acl::is_unavailable(reply) => DriverError::Failed(format!(
+                "{}: CONFIG is disabled, or the sidecar may not run it",
+                options.address
+            )),
             _ => not_yet(&options)(error),
         })
     }

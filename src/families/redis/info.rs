@@ -135,6 +135,10 @@ impl Info {
         rewrites || may_load || self.is_set("loading")
     }
 
+    pub(crate) fn has_failed_save(&self) -> bool {
+        self.get("rdb_last_bgsave_status") == Some("err")
+    }
+
     /// Returns whether the server runs in cluster mode.
     pub fn is_of_cluster(&self) -> bool {
         self.is_set("cluster_enabled")

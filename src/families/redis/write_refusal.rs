@@ -19,7 +19,7 @@ pub async fn of_scripts(store: &mut Connection) -> Result<Option<String>, StoreE
     let info = store.info().await?;
     let mut stops = None;
     let mut save = None;
-    if saving_failed(&info) {
+    if info.has_failed_save() {
         stops = store.setting("stop-writes-on-bgsave-error").await.ok().flatten();
         save = store.setting("save").await.ok().flatten();
     }
@@ -33,7 +33,7 @@ fn of_scripts_in(info: &Info, stops: Option<&str>, save: Option<&str>) -> Option
     if info.is_master() || info.obeys_scripts_of_master() {
         return None;
     }
-    if saving_failed(info) && stops != Some("no") && save != Some("") {
+    if info.has_failed_save() && stops != Some("no") && save != Some("") {
         return Some("it can't save its snapshot; set stop-writes-on-bgsave-error no there".to_owned());
     }
     fails_to_append(info).then(|| "it can't write its append-only file; free its disk".to_owned())
@@ -61,7 +61,7 @@ pub async fn reason(options: &ConnectOptions) -> Result<Option<Refusal>, StoreEr
     let info = pool::info(options, "default").await?;
     let mut settings = [None, None, None];
     // The settings matter only in these cases, which are rare.
-    if saving_failed(&info) || info.get("min_slaves_good_slaves").is_some() {
+    if info.has_failed_save() || info.get("min_slaves_good_slaves").is_some() {
         for (value, name) in settings.iter_mut().zip(SETTINGS) {
             let answer = pool::ask::<Vec<String>>(options, redis::cmd("CONFIG").arg("GET").arg(name)).await;
             *value = answer.unwrap_or_default().into_iter().nth(1);
@@ -90,10 +90,6 @@ pub async fn quorum(options: &ConnectOptions) -> Result<WriteQuorum, StoreError>
 
 const SETTINGS: [&str; 3] = ["stop-writes-on-bgsave-error", "save", "min-replicas-to-write"];
 
-fn saving_failed(info: &Info) -> bool {
-    info.get("rdb_last_bgsave_status") == Some("err")
-}
-
 fn fails_to_append(info: &Info) -> bool {
     info.is_set("aof_enabled") && info.get("aof_last_write_status") == Some("err")
 }
@@ -102,7 +98,7 @@ fn reason_in(info: &Info, [stops, save, replicas_min]: [Option<&str>; 3]) -> Opt
     if !info.is_master() {
         return None;
     }
-    if saving_failed(info) && stops == Some("yes") && save.is_some_and(|save| !save.is_empty()) {
+    if info.has_failed_save() && stops == Some("yes") && save.is_some_and(|save| !save.is_empty()) {
         return Some(Refusal::Snapshot);
     }
     if fails_to_append(info) {

@@ -262,7 +262,7 @@ impl Paused<'_> {
         // The save may outlast the pause.
         commands.cmd(foreground).ignore().add_command(self.write_pause()).ignore();
         match self.server.ask_all_within(&commands, Duration::MAX).await.map_err(StoreError::first_reply) {
-            Err(StoreError::Redis(error)) if error.code() == Some("NOPERM") || acl::is_unknown(&error) => {
+            Err(StoreError::Redis(error)) if acl::is_unavailable(&error) => {
                 self.server.ask(&redis::cmd(background)).await
             }
             saved => saved,

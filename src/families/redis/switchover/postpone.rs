@@ -110,7 +110,7 @@ pub async fn restore_read_only(old_master: &mut Connection, info: &Info) -> Resu
     }
     match old_master.ask(&read_only()).await {
         // Without the command, no attempt can have made the server writable.
-        Err(StoreError::Redis(error)) if error.code() == Some("NOPERM") || acl::is_unknown(&error) => Ok(()),
+        Err(StoreError::Redis(error)) if acl::is_unavailable(&error) => Ok(()),
         Err(error) => Err(error),
         Ok(()) => {
             tracing::warn!(

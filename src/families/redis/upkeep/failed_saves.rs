@@ -26,7 +26,8 @@ pub async fn tolerate(driver: &RedisDriver) -> Tolerance {
     let turned_off = async {
         let (info, settings) = driver.on_own(observe).await?;
         // A server whose own save has failed is meant to refuse writes.
-        if settings.text(STOPS_WRITES) != "yes" || settings.text("save").is_empty() || has_failed(&info) {
+        if settings.text(STOPS_WRITES) != "yes" || settings.text("save").is_empty() || info.has_failed_save()
+        {
             return Ok(());
         }
         driver.change_unsaved(|unsaved| unsaved.tolerates_failed_save = true)?;
@@ -59,7 +60,7 @@ pub async fn end(driver: &RedisDriver) -> Result<bool, DriverError> {
 /// Objects to an upgrade while the setting is still off, because a restart would write that to the server's config.
 pub fn judge(driver: &RedisDriver, info: &Info) -> Option<Finding> {
     let problem = format!("the server's last save has failed, and {STOPS_WRITES} is off until it has saved");
-    (driver.unsaved().tolerates_failed_save && has_failed(info))
+    (driver.unsaved().tolerates_failed_save && info.has_failed_save())
         .then(|| Finding::harm(Code::RoleUnfit, problem).with_remedy(REMEDY))
 }
 
@@ -68,16 +69,12 @@ async fn observe(mut own: Connection) -> Result<(Info, Effective), StoreError> {
     Ok((own.info().await?, Effective::read(&mut own, &config).await?))
 }
 
-pub fn has_failed(info: &Info) -> bool {
-    info.get("rdb_last_bgsave_status") == Some("err")
-}
-
 fn may_restore(info: &Info, save_points: &str, now_s: u64) -> bool {
     let age_s = now_s.saturating_sub(info.number("rdb_last_save_time"));
     let changes = info.number("rdb_changes_since_last_save");
     let numbers: Vec<u64> = save_points.split(' ').filter_map(|number| number.parse().ok()).collect();
     let is_due = numbers.as_chunks().0.iter().any(|&[seconds, needed]| age_s > seconds && changes >= needed);
-    is_due || !(has_failed(info) || info.is_set("rdb_bgsave_in_progress"))
+    is_due || !(info.has_failed_save() || info.is_set("rdb_bgsave_in_progress"))
 }
 
 #[cfg(test)]

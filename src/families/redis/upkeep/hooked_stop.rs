@@ -5,7 +5,7 @@ use std::{fmt::Display, time::Duration};
 use segue_api::cause_code::CauseCode;
 use segue_store::{cause::StepError, driver::ConnectOptions, finding::Finding, upkeep::Restart};
 
-use super::failed_saves::{REMEDY, has_failed};
+use super::failed_saves::REMEDY;
 use crate::{
     effective::config_files,
     only_copy::{OnlyCopy, Pause, Refusal},
@@ -34,7 +34,7 @@ pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Fi
 }
 
 async fn has_failed_save(options: &ConnectOptions) -> bool {
-    pool::info(options, "persistence").await.is_ok_and(|info| has_failed(&info))
+    pool::info(options, "persistence").await.is_ok_and(|info| info.has_failed_save())
 }
 
 /// Returns `None` if the server is down.
