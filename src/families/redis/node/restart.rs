@@ -98,12 +98,6 @@ pub async fn keep_snapshot(
 impl Node<'_> {
     /// Checks that the sidecar's user may run `BGSAVE`, which [`Self::snapshot`] needs.
     pub(super) async fn check_snapshot(&self, running: &Running) -> Result<()> {
-        if !running.effective.has_config && !running.never_saves() {
-            self.reporter.note(
-                "without CONFIG, a snapshot that fails makes a master refuse writes, and a replica from 7.0 on crash; to skip the one \
-                 before the upgrade, set save_snapshot = [\"true\"] in [upgrade.hooks]",
-            );
-        }
         let bgsave = running.files.config.command("BGSAVE");
         let missing = survey::missing_to_run(&self.options, &[&[&String::from_utf8_lossy(&bgsave)]]).await?;
         ensure!(

@@ -64,6 +64,14 @@ pub fn judge(driver: &RedisDriver, info: &Info) -> Option<Finding> {
         .then(|| Finding::harm(Code::RoleUnfit, problem).with_remedy(REMEDY))
 }
 
+/// Warns of a server on which the setting can't be turned off. Its save points can't be read either.
+pub fn judge_without_config(settings: &Effective) -> Option<Finding> {
+    let text = "without CONFIG, a snapshot that fails, in the preflight or in an assessment, makes a master with save points refuse \
+                writes, and a replica from 7.0 on crash";
+    (!settings.has_config)
+        .then(|| Finding::note(text).with_remedy("allow CONFIG, or see that the server can save"))
+}
+
 async fn observe(mut own: Connection) -> Result<(Info, Effective), StoreError> {
     let config = config_command(&mut own).await?;
     Ok((own.info().await?, Effective::read(&mut own, &config).await?))
@@ -80,6 +88,13 @@ fn may_restore(info: &Info, save_points: &str, now_s: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_server_without_config_gets_a_warning() {
+        let judge = |has_config| judge_without_config(&Effective { has_config, ..Effective::default() });
+        assert_eq!(judge(true), None);
+        assert_eq!(judge(false).unwrap().severity, segue_store::finding::Severity::Note);
+    }
 
     #[test]
     fn the_protection_returns_when_the_server_has_saved_or_would_have_failed_by_itself() {

@@ -37,6 +37,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
     let options = driver.directory.own_options().await?;
     let own = observe(&options).await?;
     let mut found = Vec::from_iter(failed_saves::judge(driver, &own.info));
+    found.extend(failed_saves::judge_without_config(&own.effective));
     if roles.replaces.is_some() {
         found.extend(check_switchover(&options, &own).await?);
     }
