@@ -137,6 +137,7 @@ impl Service {
     pub fn launch(&self, program: &Path, arguments: &[&Path], more: &[&str], cwd: &Path) -> Result<Launch> {
         if let Some(unit) = &self.unit {
             unit.relax(more)?;
+            unit.allow_start()?;
             let _not_failed = unit.control(&["reset-failed"]);
             return unit.control(&["start", "--no-block"]).map(|()| Launch::Unit(unit.clone()));
         }

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | this file | properties, commands and drop-ins |
 //! | `dependents` | the units that stop with it |
+//! | `keep_down` | keeps other units from starting it during a restart |
 //! | `staging` | changes its binary without a reload |
 //! | `crossing`, `old_socket` | move a server to another unit, and keep its old name and socket working |
 //! | `sandbox` | runs a trial under its restrictions |
 
 mod crossing;
 mod dependents;
+mod keep_down;
 mod old_socket;
 mod sandbox;
 mod staging;
@@ -261,7 +263,7 @@ impl Unit {
             return self.set_staged_arguments(more);
         }
         self.unstage()?;
-        let mut text = RELAXED.to_owned();
+        let mut text = self.down_condition() + RELAXED;
         if !more.is_empty() {
             let Start { prefixes, program, arguments } = self.start(&[TRANSIENT])?;
             text +=
@@ -275,6 +277,7 @@ impl Unit {
     /// # Errors
     /// The drop-in can't be removed.
     pub fn restore(&self) -> Result<()> {
+        self.allow_start()?;
         self.drop_in(RUNTIME, TRANSIENT, None)?;
         self.forget_staging()
     }

@@ -45,7 +45,8 @@ impl Unit {
         // With `@`, the server learns its real path.
         let command =
             format!("\"{prefixes}@{}\" \"{}\" {arguments} $SEGUE_ARGUMENTS", escaped(&link), escaped(next));
-        let mut text = format!("{RELAXED}ExecStart=\nExecStart={command}\nEnvironment=SEGUE_ARGUMENTS=\n");
+        let mut text = self.down_condition();
+        text += &format!("{RELAXED}ExecStart=\nExecStart={command}\nEnvironment=SEGUE_ARGUMENTS=\n");
         for file in [ARGUMENTS, LIBRARIES] {
             text += &format!("EnvironmentFile=-{}\n", stage.join(file).display());
         }
@@ -113,7 +114,7 @@ impl Unit {
     }
 }
 
-fn relink(target: &Path, link: &Path) -> Result<()> {
+pub(super) fn relink(target: &Path, link: &Path) -> Result<()> {
     let new = link.with_file_name(".link");
     let _absent = fs::remove_file(&new);
     symlink(target, &new)
