@@ -13,6 +13,7 @@ use std::{
 use segue_api::code::Code;
 use segue_base::net::listening::ClientPort;
 use segue_config::{Config, InterceptMode, LinkTarget};
+use segue_hosts::addresses;
 use segue_intercept::{fixed_address, replicas};
 use segue_store::cause::StepError;
 use segue_upgrade::{steps::Step, transaction::Transaction};
@@ -83,6 +84,7 @@ impl ClientRoute {
 pub async fn run(agent: Arc<Agent>) {
     // While no sidecar ran, or while it hung, clients have reached the server itself.
     let mut may_have_strays = true;
+    let mut had_bridge = false;
     loop {
         let slept_at = agent.clock.now();
         agent.clock.sleep(PERIOD).await;
@@ -96,6 +98,14 @@ pub async fn run(agent: Arc<Agent>) {
             continue;
         }
         let _changing = agent.fixed_address.lock().await;
+        let has_bridge = addresses::has_filtered_bridge();
+        // After a boot, the host's first bridge may have come after the rules.
+        if has_bridge && !had_bridge {
+            let config = agent.config();
+            let _stay_as_they_are = spawn_blocking(move || fixed_address::reinstall(&config)).await;
+            may_have_strays = true;
+        }
+        had_bridge = has_bridge;
         if agent.is_role_back().await {
             agent.end_fixed_address().await;
         } else if may_have_strays {

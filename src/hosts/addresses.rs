@@ -1,20 +1,24 @@
 //! Lists the host's IP addresses, and recognizes those that another host may take over.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, net::IpAddr, path::Path};
 
 use if_addrs::{IfAddr, get_if_addrs};
 use segue_base::net::is_own_ip;
-use segue_config::Cidr;
 
 use crate::systemd::running_services;
 
 /// Services that move addresses between hosts.
 const MOVERS: [&str; 4] = ["keepalived.service", "pacemaker.service", "ucarp.service", "vip-manager.service"];
+/// The files in which ifupdown, systemd-networkd, netplan, NetworkManager and the network scripts assign addresses at boot.
+const NETWORK_FILES: [&str; 7] = [
+    "/etc/network/interfaces",
+    "/etc/network/interfaces.d/*",
+    "/etc/systemd/network/*.network",
+    "/etc/systemd/network/*.network.d/*.conf",
+    "/etc/netplan/*.yaml",
+    "/etc/NetworkManager/system-connections/*",
+    "/etc/sysconfig/network-scripts/ifcfg-*",
+];
 
 struct Assigned {
     interface: String,
@@ -28,8 +32,9 @@ pub fn all() -> Vec<IpAddr> {
     assigned().iter().map(|address| address.ip).filter(|ip| !ip.is_loopback()).collect()
 }
 
-/// Returns the addresses that were added beside an interface's own. One by which the cluster knows its server counts only if
-/// something here is known to move addresses. The list is empty if that `server` is on another host.
+/// Returns the addresses that were added beside an interface's own, unless the host's network configuration has them. One by which
+/// the cluster knows its server counts only if something here is known to move addresses. The list is empty if that `server` is
+/// on another host.
 #[must_use]
 pub fn floating(server: IpAddr) -> Vec<IpAddr> {
     if !is_own_ip(server) {
@@ -37,31 +42,29 @@ pub fn floating(server: IpAddr) -> Vec<IpAddr> {
     }
     let services = running_services();
     let has_mover = MOVERS.iter().any(|name| services.contains(*name));
-    additional(&assigned()).into_iter().filter(|ip| has_mover || *ip != server).collect()
+    let mut found = additional(&assigned());
+    found.retain(|ip| (has_mover || *ip != server) && !is_static(*ip));
+    found
 }
 
-/// Returns the subnets of the bridges whose packets pass the host's IP rules, as those of Docker and Kubernetes do. The kernel
-/// ignores `tproxy` for those packets.
+fn is_static(ip: IpAddr) -> bool {
+    let files = NETWORK_FILES.iter().filter_map(|pattern| glob::glob(pattern).ok()).flatten().flatten();
+    files.filter_map(|file| fs::read_to_string(file).ok()).any(|text| assigns(&text, ip))
+}
+
+/// Returns whether a file of the network configuration has this address, outside its comments.
+fn assigns(text: &str, ip: IpAddr) -> bool {
+    let settings = text.lines().filter_map(|line| line.split('#').next());
+    let mut words =
+        settings.flat_map(|line| line.split(|c: char| !c.is_ascii_hexdigit() && !".:".contains(c)));
+    words.any(|word| word.parse() == Ok(ip))
+}
+
+/// Returns whether the host has a bridge whose packets pass its IP rules, as those of Docker and Kubernetes do.
 #[must_use]
-pub fn filtered_bridges() -> Vec<Cidr> {
-    let is_on = |file: String| fs::read_to_string(file).is_ok_and(|value| value.trim() == "1");
-    let subnet = |Assigned { interface, ip, prefix_bits }| {
-        let tables = if ip.is_ipv4() { "iptables" } else { "ip6tables" };
-        let bridge = format!("/sys/class/net/{interface}/bridge");
-        let is_filtered = is_on(format!("/proc/sys/net/bridge/bridge-nf-call-{tables}"))
-            && Path::new(&bridge).exists()
-            || is_on(format!("{bridge}/nf_call_{tables}"));
-        if is_filtered { subnet_of(ip, prefix_bits) } else { None }
-    };
-    assigned().into_iter().filter_map(subnet).collect()
-}
-
-fn subnet_of(ip: IpAddr, prefix_bits: u8) -> Option<Cidr> {
-    let first: IpAddr = match ip {
-        IpAddr::V4(ip) => Ipv4Addr::from(ip.to_bits() & !u32::MAX.unbounded_shr(prefix_bits.into())).into(),
-        IpAddr::V6(ip) => Ipv6Addr::from(ip.to_bits() & !u128::MAX.unbounded_shr(prefix_bits.into())).into(),
-    };
-    format!("{first}/{prefix_bits}").parse().ok()
+pub fn has_filtered_bridge() -> bool {
+    let mut bridges = glob::glob("/sys/class/net/*/bridge").into_iter().flatten();
+    Path::new("/proc/sys/net/bridge").exists() && bridges.next().is_some()
 }
 
 fn assigned() -> Vec<Assigned> {
@@ -97,13 +100,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subnet_begins_at_its_first_address() {
-        for (ip, bits, subnet) in [
-            ("172.17.0.1", 16, "172.17.0.0/16"),
-            ("10.0.0.1", 32, "10.0.0.1/32"),
-            ("fd00::1", 64, "fd00::/64"),
+    fn an_address_is_static_if_the_network_configuration_has_it() {
+        let ip = [10, 0, 0, 11].into();
+        for text in [
+            "iface eth0:1 inet static\n address 10.0.0.11/24",
+            "Address=10.0.0.11/24",
+            "addresses: [10.0.0.11/24]",
         ] {
-            assert_eq!(subnet_of(ip.parse().unwrap(), bits).unwrap().to_string(), subnet);
+            assert!(assigns(text, ip), "{text}");
+        }
+        for text in ["address 10.0.0.111/24", "address 110.0.0.11", "# address 10.0.0.11"] {
+            assert!(!assigns(text, ip), "{text}");
         }
     }
 

@@ -96,7 +96,12 @@ fn record(config: &Config, addresses: &[SocketAddr]) -> Result<(), InterceptErro
     written.map_err(|error| InterceptError::Io(file.display().to_string(), error))
 }
 
-fn reinstall(config: &Config) -> Result<bool, InterceptError> {
+/// Installs the same rules again. That puts them ahead of the hooks which the kernel has added since for a bridge.
+///
+/// # Errors
+/// Same as [`begin`].
+#[doc(hidden)]
+pub fn reinstall(config: &Config) -> Result<bool, InterceptError> {
     let Some(plan) = replicas::plan(config) else { return Ok(false) };
     watch::replace(&config.state.dir, &plan, || install(&plan))
 }

@@ -15,6 +15,9 @@ use super::{
 /// Priority of the policy routing rule, between `local` (0) and `main` (32766).
 const ROUTE_PRIORITY: u32 = 110;
 
+/// The first priority of a hook. Of several chains that have it, the newest runs first.
+const FIRST_PRIORITY: i32 = i32::MIN;
+
 /// Which of a plan's two nftables tables to generate: the main one or the guard's standby copy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Table<'a> {
@@ -189,6 +192,7 @@ impl Plan {
         }
         text.push_str("\t}\n");
         if self.mode == InterceptMode::Tproxy {
+            self.write_bridge_chain(text)?;
             self.write_reply_chain(text, table)?;
         }
         if !self.outbound.is_empty() {
@@ -205,6 +209,23 @@ impl Plan {
         }
         text.push_str("}\n");
         Ok(())
+    }
+
+    /// Writes the chain for connections that arrive through a bridge, such as those of containers.
+    ///
+    /// With `bridge-nf-call-iptables`, a packet passes `inbound` while it is still on the bridge, and the kernel then forgets the
+    /// socket that `tproxy` has chosen. At the IP layer, it skips the rest of the hook from the first priority on. Only a chain
+    /// that has that priority, and is newer than the host's first bridge, gets to choose the socket again.
+    fn write_bridge_chain(&self, text: &mut String) -> fmt::Result {
+        writeln!(
+            text,
+            "\tchain bridged {{\n\t\ttype filter hook prerouting priority {FIRST_PRIORITY}; policy accept;"
+        )?;
+        writeln!(text, "\t\ttcp flags & (syn | ack) != syn accept")?;
+        for rule in self.inbound.iter().filter(|rule| rule.action != Action::Refuse) {
+            writeln!(text, "\t\t{}", self.bare_rule(rule, Direction::Inbound).join(" "))?;
+        }
+        text.write_str("\t}\n")
     }
 
     /// Writes the chain for the server's replies. The sidecar connects to the server using the peer's address, so the replies
@@ -227,6 +248,15 @@ impl Plan {
     }
 
     fn rule(&self, rule: &Rule, direction: Direction, table: Table<'_>) -> String {
+        let [matches, action] = self.bare_rule(rule, direction);
+        match table {
+            Table::Installed => format!("{matches} counter {action} comment \"{}\"", rule.name),
+            Table::Standby(_) => format!("{matches} {action}"),
+        }
+    }
+
+    /// Returns a rule's matches and its action.
+    fn bare_rule(&self, rule: &Rule, direction: Direction) -> [String; 2] {
         let matches = self.matches(&rule.when, direction);
         let action = match (rule.action, direction, &rule.when) {
             (Action::Accept, ..) => "accept".to_owned(),
@@ -244,10 +274,7 @@ impl Plan {
         // Only new connections are refused. Those from before the rules continue.
         let is_new =
             if rule.action == Action::Refuse { " tcp flags & (fin | syn | rst | ack) == syn" } else { "" };
-        match table {
-            Table::Installed => format!("{matches}{is_new} counter {action} comment \"{}\"", rule.name),
-            Table::Standby(_) => format!("{matches}{is_new} {action}"),
-        }
+        [matches + is_new, action]
     }
 
     fn matches(&self, when: &Match, direction: Direction) -> String {

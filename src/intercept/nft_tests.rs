@@ -107,6 +107,12 @@ table inet segue_n1 {
 		meta nfproto ipv4 tcp dport { 6379 } fib daddr type local counter tproxy ip to :7001 accept comment "inbound ipv4"
 		meta nfproto ipv4 tcp dport { 6379 } fib daddr type local tcp flags & (fin | syn | rst | ack) == syn counter reject with tcp reset comment "inbound closed ipv4"
 	}
+	chain bridged {
+		type filter hook prerouting priority -2147483648; policy accept;
+		tcp flags & (syn | ack) != syn accept
+		iifname "lo" accept
+		meta nfproto ipv4 tcp dport { 6379 } fib daddr type local tproxy ip to :7001 accept
+	}
 	chain answers {
 		type route hook output priority mangle; policy accept;
 		meta mark & 0xffff == 0x100 fib saddr type != local ct mark set ct mark & 0xffff0000 | 0x101 accept
@@ -161,6 +167,7 @@ fn a_standby_has_the_same_rules_after_those_that_are_installed() {
         };
         let later = |priority: String| match &*priority {
             "-100" => "-99".to_owned(),
+            "-2147483648" => priority,
             name => format!("{name} + 1"),
         };
         assert_eq!(priorities(chains), priorities(installed).into_iter().map(later).collect::<Vec<_>>());
