@@ -311,6 +311,19 @@ fn open_session(context: &RelayContext, link: u64, configured: &config::Link) ->
     on_bus.unwrap_or_else(|| protocol.open(hints, limits))
 }
 
+/// Returns whether the server on one side of a link has answered before, and has now failed to for the first time. An upgrade
+/// can stop a replica in the middle of its handshake. One that is still running tries again a second later.
+fn may_be_stopping(context: &RelayContext, link: &Link, side: Side) -> bool {
+    let name = match side {
+        Side::Dialer => link.info().dialer.name.clone(),
+        Side::Listener => link.info().listener.name.clone(),
+    };
+    name.is_some_and(|name| {
+        context.directory.last_known(&name).is_some()
+            && !context.sessions.refusals.is_unanswered_again(&name, Instant::now())
+    })
+}
+
 /// Unregisters a closed link, and records the reason in the log and the metrics.
 fn on_link_end(context: &Arc<RelayContext>, link: &Link, configured: &config::Link, reason: EndReason) {
     unregister(context, link);
@@ -334,6 +347,13 @@ fn on_link_end(context: &Arc<RelayContext>, link: &Link, configured: &config::Li
                     link = link.id,
                     peer = peer_text,
                     "link ended, to continue in the receiver's own release"
+                );
+            }
+            FaultKind::Refused(Refusal::UnknownRelease { side }) if may_be_stopping(context, link, side) => {
+                tracing::info!(
+                    link = link.id,
+                    peer = peer_text,
+                    "link ended, because a server stopped answering"
                 );
             }
             FaultKind::Refused(refusal) => {

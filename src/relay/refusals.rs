@@ -25,6 +25,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Maximum backoff once the key that caused a refusal is gone from the master. It is not zero because the next attempt may run
 /// into another such key.
 const GONE_BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// The time within which a second unanswered query shows that a server isn't just being restarted.
+const UNANSWERED_TIME_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of peers to track. When the limit is reached, the table is cleared.
 const PEERS_MAX: usize = 1024;
 
@@ -42,6 +44,8 @@ struct Inner {
     cleared_at: Option<Instant>,
     /// The latest refusal of each peer, kept separately so that refusals of unknown dialers can't evict it.
     by_peer: HashMap<PeerName, Newest>,
+    /// When each server last failed to answer a query for its release.
+    unanswered: HashMap<PeerName, Instant>,
 }
 
 impl Inner {
@@ -166,6 +170,12 @@ impl Refusals {
         }
         let refusal = backoff.refusal.clone()?;
         Some(if now < backoff.until { LastRefusal::Repeated(refusal) } else { LastRefusal::Due(refusal) })
+    }
+
+    /// Records that a configured server hasn't answered, and returns whether that has happened recently too.
+    pub(crate) fn is_unanswered_again(&self, server: &PeerName, now: Instant) -> bool {
+        let before = self.inner.lock().unanswered.insert(server.clone(), now);
+        before.is_some_and(|at| now.saturating_duration_since(at) <= UNANSWERED_TIME_MAX)
     }
 
     /// Returns the peer's current run of consecutive refusals, if they were for this reason.
@@ -305,6 +315,17 @@ mod tests {
         }
         assert_eq!(refusals.last(&peer, Some((&release, &raised)), now), None);
         assert_eq!(refusals.last(&peer, None, now), None);
+    }
+
+    #[test]
+    fn a_server_that_misses_one_query_may_just_be_restarting() {
+        let (refusals, server, start) = (Refusals::default(), "n2".into(), Instant::now());
+        let late = UNANSWERED_TIME_MAX * 2 + Duration::from_millis(1);
+        let again = [Duration::ZERO, UNANSWERED_TIME_MAX, late];
+        assert_eq!(
+            again.map(|time| refusals.is_unanswered_again(&server, start + time)),
+            [false, true, false]
+        );
     }
 
     fn refusal(at_unix_s: u64, peer: Option<&str>) -> RefusalStatus {
