@@ -30,8 +30,11 @@ const TO: &str = "redis-8.0";
 const FAULT_TIME: Duration = Duration::from_secs(12);
 /// Time by which the longest pause in the status may exceed the one that clients saw.
 const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
-/// How long a link holds its clients for a notice that doesn't come: the default `pause_time_max`, plus 3 s.
+/// How long a link holds its clients for a notice that doesn't come, if the switchover hasn't demoted the master yet: the default
+/// `pause_time_max`, plus 3 s.
 const LINK_HOLD_TIME: Duration = Duration::from_secs(8);
+/// The same from the promotion on, when the link checks the servers itself.
+const LATE_LINK_HOLD_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
@@ -128,8 +131,10 @@ impl<'a> Run<'a> {
         self.is_upgraded = !self.is_upgraded;
         let ShownPause { overall, direct: shown } = self.shown_pause()?;
         let seen = self.longest_pause;
+        let is_late = matches!(step, Step::Promote | Step::Release | Step::Follow);
+        let hold_time = if is_late { LATE_LINK_HOLD_TIME } else { LINK_HOLD_TIME };
         ensure!(
-            overall <= seen.max(LINK_HOLD_TIME) + OVERSTATED_TIME_MAX,
+            overall <= seen.max(hold_time) + OVERSTATED_TIME_MAX,
             "the status shows a pause of {overall:?}, which no link's hold explains; clients saw {seen:?}"
         );
         ensure!(

@@ -280,7 +280,7 @@ impl Audience {
             let Ok(Some(reply)) = timeout_at(until, receive::<Reply>(&mut self.replies)).await else {
                 self.members.retain(|sidecar, _| answered.contains(sidecar));
                 return objection
-                    .or_else(|| Some("a sidecar with a link to the master does not answer, or the successor does not pass its answer on".to_owned()));
+                    .or_else(|| Some("a sidecar that forwards clients to the master did not confirm in time that it is ready".to_owned()));
             };
             let Reply { node, sender: sidecar, connections, answer, .. } = reply;
             let is_awaited = step == Step::Prepare || self.members.contains_key(&sidecar);

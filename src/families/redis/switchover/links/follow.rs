@@ -16,7 +16,7 @@ use segue_store::{
     directory::NodeDirectory,
     driver::{ConnectOptions, DriverError},
 };
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     earlier,
@@ -36,6 +36,10 @@ const HEARTBEAT_PERIOD: Duration = Duration::from_millis(200);
 const PREPARED_TIME_MAX: Duration = Duration::from_secs(120);
 /// How long a sidecar keeps waiting for a switchover's outcome after the time limit for the write pause has passed.
 pub(super) const OUTCOME_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long a switchover may be silent after the old master's demotion before a sidecar checks the servers itself. A switchover
+/// that is still running waits this long for the successor's replicas.
+const SILENCE_TIME_MAX: Duration = super::super::REPLICAS_TIME_MAX;
+const OUTCOME_POLL_PERIOD: Duration = Duration::from_millis(50);
 /// How long the first switchover attempt keeps all clients on hold while waiting for connections with unfinished commands to make
 /// progress. The limit doubles with each aborted attempt.
 const FIRST_STALL_TIME_MAX: Duration = Duration::from_millis(50);
@@ -142,9 +146,25 @@ pub(super) async fn is_master(server: &mut Connection) -> bool {
     info.is_ok_and(|info| Info::from(info).is_master())
 }
 
+/// Waits until a server is master, and its writes aren't paused.
+async fn await_service(options: &ConnectOptions) {
+    loop {
+        if let Ok(mut server) = Connection::open(options).await
+            && is_master(&mut server).await
+            // This waits for as long as a write would, and nobody takes it for a reply.
+            && server.ask::<()>(&publish(REPLIES, &())).await.is_ok()
+            && is_master(&mut server).await
+        {
+            return;
+        }
+        sleep(OUTCOME_POLL_PERIOD).await;
+    }
+}
+
 /// A sidecar's connections to the replica that is about to become master.
 struct Successor {
     master: Master,
+    options: ConnectOptions,
     notices: Messages,
     replies: Connection,
     scripts: Connection,
@@ -171,7 +191,7 @@ impl Follower<'_> {
                 return Err(error);
             }
         };
-        let Successor { master, notices, replies, scripts } = &mut successor;
+        let Successor { master, options, notices, replies, scripts } = &mut successor;
         let mut step = Step::Prepare;
         loop {
             let work = async {
@@ -193,7 +213,12 @@ impl Follower<'_> {
                 return Ok(None);
             }
 
-            let notice = self.next_notice(step, [&mut *on_old, &mut *notices]).await?;
+            let notice = tokio::select! {
+                notice = self.next_notice(step, [&mut *on_old, &mut *notices]) => notice?,
+                step = self.await_outcome(options), if step >= Step::Subscribe => {
+                    Notice { attempt: self.attempt.clone(), step }
+                }
+            };
             if notice.step == Step::Stay || notice.attempt != self.attempt {
                 self.stay(&mut old).await?;
                 return Ok((notice.step == Step::Prepare).then_some(notice.attempt));
@@ -220,7 +245,7 @@ impl Follower<'_> {
         };
         let (connections, master) = tokio::join!(connections, server.as_master(self.directory));
         let (notices, replies, scripts) = connections.map_err(not_yet(options))?;
-        Ok(Successor { master, notices, replies, scripts })
+        Ok(Successor { master, options: server.options, notices, replies, scripts })
     }
 
     async fn prepare(
@@ -276,6 +301,16 @@ impl Follower<'_> {
         let release = self.directory.last_known(&self.old.node).map(|known| known.release);
         self.clients.resume(&Master { node: self.old.node.clone(), release }).await;
         Ok(())
+    }
+
+    /// Waits until one of the servers accepts writes, and returns the step that a switchover would announce then. Its sidecar may be
+    /// frozen or dead, and another one that finishes or undoes its work sends no notices.
+    async fn await_outcome(&self, successor: &ConnectOptions) -> Step {
+        sleep(SILENCE_TIME_MAX).await;
+        tokio::select! {
+            () = await_service(successor) => Step::Resume,
+            () = await_service(&self.old.options) => Step::Stay,
+        }
     }
 
     /// Waits for a notice that announces either a step after `last` in this switchover attempt, or the start of a new attempt.
