@@ -235,6 +235,21 @@ impl Browser {
         })
     }
 
+    /// Makes the page log an error whenever its text matches a regular expression, however briefly. See [`Self::errors`].
+    ///
+    /// # Errors
+    /// The expression is invalid.
+    pub fn forbid_text(&self, pattern: &str) -> Result<()> {
+        let script = "const forbidden = new RegExp(`.*(${arguments[0]}).*`);
+            const check = () => {
+                const found = document.body.innerText.match(forbidden);
+                if (found) console.error(`forbidden text: ${found[0]}`);
+            };
+            new MutationObserver(check).observe(document.body, { subtree: true, childList: true, characterData: true });
+            check();";
+        self.send("execute/sync", &json!({ "script": script, "args": [pattern] })).map(drop)
+    }
+
     /// Returns the errors in the browser's log: script errors, security policy violations and missing files.
     pub fn errors(&self) -> Result<Vec<String>> {
         let log = self.send("se/log", &json!({ "type": "browser" }))?;

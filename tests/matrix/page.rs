@@ -22,6 +22,8 @@ use crate::{
 /// Named screen sizes.
 const WINDOWS: [(&str, (u32, u32)); 2] = [("desktop", (1280, 900)), ("phone", (360, 800))];
 const ENTER: char = '\u{e007}';
+/// Markup and values that a script has failed to format.
+const RAW_TEXT: &str = r"`|undefined|NaN|\[object";
 const SCREENSHOTS: &str = "SEGUE_SCREENSHOTS";
 
 /// Upgrades a cluster using only the page. The new binary is missing on the first node, so the upgrade pauses there.
@@ -35,6 +37,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     let lab = Lab::start(&plan)?;
     let browser = Browser::start(1280, 900)?;
     browser.open(&format!("http://{}/", lab.nodes[0].sidecar.admin()))?;
+    browser.forbid_text(RAW_TEXT)?;
     browser
         .await_text("#cluster", &["n1", "master", "n2", "n3", "in sync", "redis-6.0", "passed through"])?;
     browser.await_text("#upgrade", &["No upgrade was started yet"])?;
@@ -81,6 +84,8 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     answer_by_keyboard(&browser, "Roll back…", "Roll the upgrade back")?;
     browser.await_text("#upgrade", &["all nodes run redis-6.0 as before, with the newest writes"])?;
     assert_readable(&browser, "rolled-back")?;
+    let refusals = browser.text("#refusals");
+    ensure!(refusals.matches("refused by").count() == 1, "the upgrade has refused a link: {refusals}");
     browser.click_button("Start an upgrade…")?;
     browser.write("[name=to]", "redis-8.0")?;
     browser.click_button("Start the upgrade")?;
@@ -92,7 +97,7 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
     browser.await_text("#steps .timeline", &["n1", "n2", "n3"])?;
     browser.await_text("#cluster", &["passed through", "Write rate", "B/s"])?;
     let text = browser.text("main");
-    ensure!(!text.contains('`') && !text.contains("release unknown"), "{text}");
+    ensure!(!text.contains("release unknown"), "{text}");
     // The refused start above is an error for the browser, too.
     let errors: Vec<_> =
         browser.errors()?.into_iter().filter(|error| !error.contains("/v1/upgrade/start")).collect();

@@ -112,6 +112,14 @@ export function refusals(known) {
     .filter((node) => node.id !== status.node.id)
     .flatMap((node) => node.problems.filter(isRefusal).map((problem) => ({ ...problem, node: node.id })));
   const all = [...others, ...own];
+  const isLinked = ({ peer, at_unix_s, listen }) =>
+    status.links.some(
+      (link) =>
+        link.listen === listen &&
+        ["same", "rewrite"].includes(link.verdict) &&
+        now / 1000 - link.age_s > at_unix_s &&
+        [link.dialer.peer, link.listener.peer].includes(peer ?? ""),
+    );
   const item = (each, number) =>
     h(
       "li",
@@ -135,7 +143,7 @@ export function refusals(known) {
         ),
       ),
       h("p", null, prose(each.detail), "."),
-      remedy(advice(each, known)),
+      isLinked(each) ? h("p", { class: "good" }, "Its link has come up since.") : remedy(advice(each, known)),
     );
   const older = all.slice(REFUSALS_SHOWN_MAX);
   if (all.length === 0) {

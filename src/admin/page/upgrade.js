@@ -86,8 +86,7 @@ function state(transaction, mesh) {
     ),
   );
   const left =
-    transaction.left_ms > 0 &&
-    `${transaction.left_is_at_least ? "at least" : "about"} ${duration(transaction.left_ms + 999)} left`;
+    transaction.left_ms > 0 && !transaction.left_is_at_least && `about ${duration(transaction.left_ms + 999)} left`;
   const all = transaction.steps_done + transaction.steps_ahead;
   return [
     h(
