@@ -6,7 +6,7 @@
 //! | | `GET /v1/status`, `GET /v1/losses`, `GET /v1/audit`, `GET` and `PUT /v1/translation`, `/livez`, `/readyz` |
 //! | | `GET /v1/tap`, a stream of newline-delimited JSON |
 //! | | `PUT /v1/translation/all`, `PUT /v1/config/reload` |
-//! | | `GET /v1/upgrade`, `GET /v1/upgrade/report`, `POST /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize,forget,waive}` |
+//! | | `GET /v1/upgrade`, `GET /v1/upgrade/report`, `POST /v1/upgrade/{plan,start,pause,resume,abort,rollback,finalize,forget,hand-over,waive}` |
 //! | | [`CHALLENGE_PATH`](segue_ops::token::CHALLENGE_PATH), at which the sidecar proves that it knows the token |
 //! | metrics | `GET /metrics`, `/livez`, `/readyz` |
 //!

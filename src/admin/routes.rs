@@ -242,7 +242,7 @@ impl Routes {
         match self {
             Self::Admin => {
                 "/ (the status page), /v1/status, /v1/losses, /v1/tap, /v1/translation, /v1/translation/all, \
-                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,assess,rollback,finalize,forget,waive,report}, /v1/config/reload, \
+                 /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,assess,rollback,finalize,forget,hand-over,waive,report}, /v1/config/reload, \
                  /v1/challenge, /livez and /readyz"
             }
             Self::Metrics => "/metrics, /livez and /readyz",

@@ -284,7 +284,7 @@ async fn each_listener_serves_its_own_pages() {
     assert_eq!(
         missing.error(),
         "no such page; there are / (the status page), /v1/status, /v1/losses, /v1/tap, /v1/translation, \
-         /v1/translation/all, /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,assess,rollback,finalize,forget,waive,report}, /v1/config/reload, \
+         /v1/translation/all, /v1/audit, /v1/upgrade, /v1/upgrade/{plan,start,pause,resume,abort,assess,rollback,finalize,forget,hand-over,waive,report}, /v1/config/reload, \
          /v1/challenge, /livez and /readyz"
     );
     let missing = metrics.get("/v1/status").await;

@@ -57,6 +57,7 @@ pub(super) enum UpgradeAction {
     Rollback,
     Finalize,
     Forget,
+    HandOver,
     Waive,
     Assess,
 }
@@ -94,6 +95,13 @@ struct ForgetBody {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
+struct HandOverBody {
+    /// False before the role moves, and true afterwards, whatever the outcome.
+    is_over: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct WaiveBody {
     who: Option<String>,
     waive: Vec<String>,
@@ -110,6 +118,7 @@ impl UpgradeAction {
             "rollback" => Self::Rollback,
             "finalize" => Self::Finalize,
             "forget" => Self::Forget,
+            "hand-over" => Self::HandOver,
             "waive" => Self::Waive,
             "assess" => Self::Assess,
             _ => return None,
@@ -119,7 +128,13 @@ impl UpgradeAction {
     /// Converts the action to a command. Returns `None` for those that have their own handlers.
     fn command(self) -> Option<Command> {
         Some(match self {
-            Self::Plan | Self::Start | Self::Forget | Self::Waive | Self::Assess | Self::Rollback => {
+            Self::Plan
+            | Self::Start
+            | Self::Forget
+            | Self::HandOver
+            | Self::Waive
+            | Self::Assess
+            | Self::Rollback => {
                 return None;
             }
             Self::Pause => Command::Pause,
@@ -227,6 +242,10 @@ pub(super) async fn run_action(
     }
     if action == UpgradeAction::Rollback {
         return rollback::begin(&*control, body, client).await;
+    }
+    if action == UpgradeAction::HandOver {
+        let HandOverBody { is_over } = parse(body, "the stage of a hand-over")?;
+        return answer(control.note_hand_over(is_over).await);
     }
     if action == UpgradeAction::Forget {
         let ForgetBody { who, node } = parse(body, "the name of a node")?;

@@ -154,6 +154,15 @@ pub trait UpgradeControl: Send + Sync + 'static {
         Err(ProposeError::Failed("this sidecar can't drop nodes".to_owned()))
     }
 
+    /// Records in the running upgrade that `segue hand-over` is about to move this node's role, or that it `is_over`.
+    ///
+    /// # Errors
+    /// Same as [`Self::propose`].
+    #[doc(hidden)]
+    async fn note_hand_over(&self, _is_over: bool) -> Result<EntryResponse, ProposeError> {
+        Err(ProposeError::Failed("this sidecar can't record a hand-over".to_owned()))
+    }
+
     /// Waives checks for the running upgrade, or proposes `start` with those waivers.
     ///
     /// # Errors
@@ -318,6 +327,10 @@ impl UpgradeControl for Agent {
 
     async fn forget(&self, who: String, node: PeerName) -> Result<EntryResponse, ProposeError> {
         self.forget_node(who, node).await
+    }
+
+    async fn note_hand_over(&self, is_over: bool) -> Result<EntryResponse, ProposeError> {
+        self.record_hand_over(is_over).await
     }
 
     async fn waive(

@@ -18,6 +18,8 @@
 //! | `switchover_record` | records the successor of an unfenced switchover |
 //! | `report` | polls the server, reports to the leader, and registers changes |
 //! | `refused_writes` | counts the time in which the master refuses writes as a pause |
+//! | `absence` | measures for how long the server doesn't answer during its restart |
+//! | `hand_over` | records an operator's hand-over |
 //! | `node_report`, `supplement` | the status report types |
 //! | `problems` | diagnostics that sidecars exchange for `segue upgrade explain` |
 //! | `leader` | builds a topology from the reports and proposes it |
@@ -45,6 +47,7 @@
 //!
 //! Internal crate. It may depend on every core crate except `ops`, but not on any server family.
 
+mod absence;
 mod apply;
 pub mod checks;
 pub mod clock;
@@ -58,6 +61,7 @@ mod finalize;
 pub mod fixed_address;
 pub mod gates;
 pub mod guard;
+mod hand_over;
 mod leader;
 mod legacy;
 pub mod loss_counter;
@@ -189,6 +193,7 @@ pub struct Agent {
     was_second_master: AtomicBool,
     /// The latest progress reported by the built-in `[upgrade.host]` steps.
     host_activity: SyncMutex<Option<Activity>>,
+    absence: absence::Absence,
     /// The step that this process completed most recently. Cleared when the next step starts.
     last_step: SyncMutex<Option<Step>>,
     /// Set once this process has checked the agreed time against its own wall clock.
@@ -236,6 +241,7 @@ impl Agent {
             hook_ended_at: SyncMutex::default(),
             was_second_master: AtomicBool::new(false),
             host_activity: SyncMutex::default(),
+            absence: absence::Absence::default(),
             last_step: SyncMutex::default(),
             has_compared_clock: AtomicBool::new(false),
             outside_replicas: SyncMutex::default(),
@@ -259,6 +265,7 @@ impl Agent {
         tasks.spawn(stop.clone().run_until_cancelled_owned(evidence::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(routes::host::run(self.clone())));
         tasks.spawn(stop.clone().run_until_cancelled_owned(routes::probe::run(self.clone())));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(absence::run(self.clone())));
         for task in self.tasks() {
             tasks.spawn(stop.clone().run_until_cancelled_owned(task));
         }

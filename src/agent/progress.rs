@@ -10,6 +10,10 @@ use segue_upgrade::{
 
 use super::{Agent, PERIOD, executor::WAITS_PERIOD};
 
+const ANNOUNCE_TIME_MAX: Duration = Duration::from_millis(100);
+/// The share of the work that must have been timed before the rest is estimated. A save begins much more slowly than it goes on.
+const TIMED_PERCENT_MIN: u64 = 5;
+
 impl Agent {
     /// Returns an action's current deadline, including any extension for progress.
     pub(super) fn deadline(&self, action: &Action) -> Timestamp {
@@ -34,6 +38,14 @@ impl Agent {
             if done.is_some() || self.deadline(action) <= deadline {
                 return done;
             }
+        }
+    }
+
+    /// Shows in the status what an action is doing. This gives up quickly, because the action may be bound to a lease.
+    pub(super) async fn announce(&self, action: &Action, text: String) {
+        if self.state().running().is_some_and(|running| running.options().is_some()) {
+            let entry = Entry::Progressed { at: self.now(), id: action.id, text };
+            let _logged = self.clock.timeout(ANNOUNCE_TIME_MAX, self.propose(entry)).await;
         }
     }
 
@@ -96,7 +108,12 @@ fn describe(Activity { work, done_bytes, total_bytes }: Activity, bytes: u64, ti
         return format!("{work}: {}", mib(done_bytes));
     };
     let left_s = (u128::from(total - done_bytes) * time.as_millis() / 1000).checked_div(bytes.into());
-    let left = left_s.map(|seconds| format!(", about {} s left", seconds + 1)).unwrap_or_default();
+    let left = match left_s {
+        Some(seconds) if bytes >= total / 100 * TIMED_PERCENT_MIN => {
+            format!(", about {} s left", seconds + 1)
+        }
+        _ => String::new(),
+    };
     format!(
         "{work}: {} of {} ({} %){left}",
         mib(done_bytes),
@@ -120,6 +137,10 @@ mod tests {
         };
         assert_eq!(text(Some(12 << 20), 1 << 20), "loading: 3.0 MiB of 12.0 MiB (25 %), about 91 s left");
         assert_eq!(text(Some(12 << 20), 0), "loading: 3.0 MiB of 12.0 MiB (25 %)");
+        assert!(
+            text(Some(100 << 20), 5 << 20).ends_with("left")
+                && text(Some(100 << 20), (5 << 20) - 1).ends_with("%)")
+        );
         assert_eq!([text(None, 1), text(Some(1), 1)], ["loading: 3.0 MiB"; 2]);
     }
 }

@@ -269,6 +269,7 @@ impl Agent {
         {
             witness.begin().await;
         }
+        self.journal_absence().await;
         run.output.insert(0, format!("runs {}-{}", own.store, own.version));
         Ok(())
     }
@@ -448,6 +449,18 @@ impl Agent {
     ) -> Result<(), StepError> {
         let StepContext { upgrade, transaction, .. } = context;
         let Some(host) = &upgrade.host else { return Ok(()) };
+        let release = release_of(transaction, generation);
+        // The step's name alone would suggest that the server is down.
+        match task {
+            Task::Examine => {
+                self.announce(run.action, format!("trying {release}, while the server runs")).await
+            }
+            Task::Provide => {
+                self.announce(run.action, format!("installing {release}, while the server runs")).await
+            }
+            Task::Stop => self.announce(run.action, "shutting the server down".to_owned()).await,
+            _ => {}
+        }
         let request = Request {
             needs_room: self.needs_room_in_place(context),
             ..self.host_request(task, generation, transaction)

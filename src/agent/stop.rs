@@ -23,7 +23,7 @@ use super::{
     steps::{StepContext, StepRun},
 };
 
-/// The resolution at which a node's time out of service is reported.
+/// The wait before a stop from which the journal records when that wait ended.
 const NOTICEABLE_WAIT: Duration = Duration::from_secs(1);
 
 impl Agent {
@@ -70,6 +70,9 @@ impl Agent {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         let began_at = self.clock.now();
+        if run.silent_since.is_none() {
+            self.absence.begin(began_at);
+        }
         self.run_guarded_stop(context, run).await?;
         if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {
             let ms = self.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);

@@ -14,7 +14,12 @@ use segue_store::{
     switchover::{Agreement, Party, parking_address},
 };
 use segue_upgrade::{
-    authority::RoleChange, format, roles, state::Entry, steps::Action, transaction::Transaction,
+    authority::RoleChange,
+    format,
+    roles::{self, TIMERS},
+    state::Entry,
+    steps::Action,
+    transaction::Transaction,
 };
 
 use super::{
@@ -263,11 +268,30 @@ impl Mover<'_> {
                 self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
             }
             Proof::Claim => {
-                agent.claim(action).await && agent.state().running().map(Transaction::term) == Some(term)
+                // A later confirmation would be of no use, and clients may be waiting.
+                let is_claimed = agent.clock.timeout(TIMERS.lease, agent.claim(action)).await == Some(true);
+                is_claimed && agent.state().running().map(Transaction::term) == Some(term)
             }
         };
         self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
         is_confirmed && agent.check_lease(view.at).is_ok()
+    }
+
+    fn has_lease(&self) -> bool {
+        let observed_at = self.attempt.lock().observed_at;
+        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok())
+    }
+
+    /// Returns whether the servers themselves show that nobody has replaced the old master. Without a commit, another sidecar can
+    /// only promote a server after it has closed this one's sessions, and anybody else's promotion is visible.
+    async fn is_unreplaced(&self) -> bool {
+        let Self { agent, context, target, .. } = self;
+        let Ok(view) = agent.observe(&*context.driver, None).await else { return false };
+        view.servers.values().all(Option::is_some)
+            && view.transaction.topology.is_master(&agent.node)
+            && view.serving().all(|node| *node == agent.node)
+            && roles::is_undisputed(&view, target)
+            && agent.check_lease(view.at).is_ok()
     }
 
     async fn change(&self, change: RoleChange) -> bool {
@@ -282,6 +306,10 @@ impl Mover<'_> {
 impl Agreement for Mover<'_> {
     async fn begin(&self, run: Option<String>) -> bool {
         self.renew(Proof::Begin { successor_run: run }).await
+    }
+
+    fn can_commit(&self) -> bool {
+        self.agent.consensus.status().borrow().leader.is_some()
     }
 
     async fn commit(&self) -> bool {
@@ -312,8 +340,12 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     async fn may_act(&self) -> bool {
-        let observed_at = self.attempt.lock().observed_at;
-        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok()) || self.renew(Proof::Claim).await
+        self.has_lease() || self.renew(Proof::Claim).await
+    }
+
+    async fn may_undo(&self) -> bool {
+        let is_fenced = self.agent.is_fenced(&self.context.transaction);
+        self.has_lease() || is_fenced && self.is_unreplaced().await || self.renew(Proof::Claim).await
     }
 
     fn agreement(&self) -> Option<&dyn Agreement> {
@@ -343,12 +375,16 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn ignored_settings(&self) -> Vec<String> {
-        let StepContext { upgrade, transaction, .. } = self.context;
+        self.context.upgrade.ignore_settings.clone()
+    }
+
+    fn waived(&self) -> Vec<CauseCode> {
+        let transaction = &self.context.transaction;
         let mut waived =
             Vec::from_iter(transaction.facts().into_iter().flat_map(|facts| facts.waived.clone()));
         // A driver doesn't know whether it is rolling back.
         waived.extend(transaction.waives(room::memory_code(transaction)).then_some(CauseCode::MEMORY));
-        waived.iter().map(ToString::to_string).chain(upgrade.ignore_settings.iter().cloned()).collect()
+        waived
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

@@ -148,6 +148,8 @@ pub enum LineKind {
     FormatLevel,
     Stopped,
     RefusedWrites,
+    Absent,
+    HandedOver,
     /// Also stands for the kinds of later releases.
     #[serde(other)]
     Notice,

@@ -69,6 +69,9 @@ pub struct Probed {
     pub longest_gap_ms: u64,
     /// Number of acknowledged writes that have disappeared.
     pub lost_writes: u64,
+    /// Whether the probe has missed some time, because its sidecar was restarted, frozen or cut off.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_incomplete: bool,
     /// Why the route doesn't work now.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

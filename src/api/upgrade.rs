@@ -238,6 +238,7 @@ pub struct TransactionStatus {
     /// automatic `finalize`.
     pub until_ms: Option<u64>,
     pub steps_done: u64,
+    /// Number of steps until the upgrade is over, or waits to be finalized.
     pub steps_ahead: u64,
     /// Estimated time until the upgrade finishes or needs the operator, based on the measured durations of earlier steps.
     pub left_ms: Option<u64>,

@@ -58,7 +58,7 @@ pub(crate) fn hand_over(
         variables: variables.into_iter().filter_map(|name| Some((name, environment(name)?))).collect(),
         saves_roles: save_roles(environment) != SaveRoles::Off,
     };
-    let output = open(target, operator)?.hand_over(&order, &progress::on_stderr())?;
+    let output = open(target, operator)?.hand_over(&order, &progress::for_operator())?;
     if output.code == 0 {
         output.stderr.lines().for_each(progress::notify);
     }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use segue_hosts::helper::WARNING;
 use segue_ops::{Event, Progress};
 
 use crate::wrapping;
@@ -15,11 +16,21 @@ pub(super) fn notify(text: &str) {
     let _closed = writeln!(io::stderr(), "{}", wrapping::for_stream(&io::stderr(), text));
 }
 
+/// Begins each warning with the binary's name, which sets it apart in a container's log.
 pub(super) fn on_stderr() -> Progress {
+    with_prefix("segue: ")
+}
+
+/// For a command that an operator runs, and whose warnings must not look like its errors.
+pub(super) fn for_operator() -> Progress {
+    with_prefix(WARNING)
+}
+
+fn with_prefix(prefix: &'static str) -> Progress {
     let bar = OnceLock::new();
     Arc::new(move |event| match (event, bar.get()) {
         (Event::Step(text), _) => notify(&text),
-        (Event::Warning(text), _) => notify(&format!("segue: {text}")),
+        (Event::Warning(text), _) => notify(&format!("{prefix}{text}")),
         (Event::ReadStarted(bytes), _) => drop(bar.set(progress_bar(bytes))),
         (Event::Read(bytes), Some(bar)) => bar.inc(bytes),
         (Event::ReadFinished, Some(bar)) => bar.finish_and_clear(),

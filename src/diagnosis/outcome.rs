@@ -56,7 +56,8 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     Some((state, choice + &automatic.unwrap_or_default()))
 }
 
-fn missed_returns(status: &FullStatus) -> Option<String> {
+/// Describes the master roles that the plan was to return, and hasn't.
+pub fn missed_returns(status: &FullStatus) -> Option<String> {
     let is_missed = |node: &&UpgradeNode| {
         node.problems.iter().any(|problem| problem.reason == CauseCode::ROLE_NOT_RETURNED.label())
     };

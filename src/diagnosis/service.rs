@@ -17,7 +17,12 @@ pub fn interruption(status: &FullStatus) -> Option<String> {
     Some(match facts.slowest_route().filter(|route| route.probed.longest_gap_ms == ms) {
         Some(route) => {
             let bound = if route.probed.failure.is_some() { " and counting" } else { "" };
-            escape_control(&format!("{ms} ms{bound}, through {route}, probed every {PROBE_PERIOD_MS} ms"))
+            let is_incomplete =
+                facts.routes().any(|route| route.probed.is_incomplete && !route.way.is_unit());
+            let missed = if is_incomplete { ", except while a sidecar was away" } else { "" };
+            escape_control(&format!(
+                "{ms} ms{bound}, through {route}, probed every {PROBE_PERIOD_MS} ms{missed}"
+            ))
         }
         None => format!("{ms} ms, at the servers; no probe has measured it"),
     })

@@ -26,6 +26,8 @@ use tokio::{
     process::Command,
 };
 
+use crate::connections::Connection;
+
 /// The state directory of `segue-host@.service`. It is separate because root must not read files that the sidecar's user
 /// controls.
 pub const ROOT_STATE_DIR: &str = "/var/lib/segue-host";
@@ -98,6 +100,8 @@ pub enum Task {
     Settle,
     /// Reports the server's TLS files, so that the sidecar can accept its clients.
     ShareKeys,
+    /// Reports the process of one of the server's clients as a note.
+    FindClient(Connection),
     /// Writes the role in [`Request::master`] to the config files, if the running server has that role.
     WriteRole,
     /// Makes the config files of a running master start it as a replica of [`Request::master`].

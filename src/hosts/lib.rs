@@ -6,6 +6,7 @@
 //! | [`helper`] | the helper process that executes the `[upgrade.host]` steps, and its protocol |
 //! | [`process`], [`account`] | inspecting a running process through `/proc`, and acting as its user |
 //! | [`addresses`] | the host's IP addresses, and which of them may float |
+//! | [`connections`] | the local process at the other end of a connection |
 //! | [`properties`] | a process's umask, resource limits and priority |
 //! | [`supervisor`] | supervisors other than systemd |
 //! | [`service`], [`systemd`] | stopping and starting a server, with or without a systemd unit |
@@ -17,6 +18,7 @@
 pub mod account;
 pub mod addresses;
 pub mod command;
+pub mod connections;
 pub mod directory;
 pub mod helper;
 pub mod hooks;

@@ -37,6 +37,7 @@ const ROUTES: &[(&str, &str, Types, Types)] = &[
     ("POST /v1/upgrade/finalize", "Finalizes the upgrade.", COMMAND, &[]),
     ("POST /v1/upgrade/waive", "Waives checks for it.", &["WaiveBody"], &[]),
     ("POST /v1/upgrade/forget", "Drops a node that is gone.", &["ForgetBody"], &[]),
+    ("POST /v1/upgrade/hand-over", "Records that `segue hand-over` moves this node's role, so that it doesn't count as a failover.", &["HandOverBody"], &[]),
 ];
 
 const SOURCES: [&str; 7] = [

@@ -26,8 +26,8 @@ pub trait Clients: Send + Sync {
     /// Checks that a client can log in, and writes nothing.
     async fn knock(&self, door: &Door) -> Result<(), DriverError>;
 
-    /// Returns a writer whose counter has a name that no other writer uses.
-    fn writer(&self, counter: String) -> Box<dyn Writer + '_>;
+    /// Returns a writer. One that `detects_losses` keeps a counter, so each shard may have only one of those.
+    fn writer(&self, detects_losses: bool) -> Box<dyn Writer + '_>;
 }
 
 #[derive(Clone, Debug, Default)]
@@ -83,13 +83,18 @@ pub struct Client {
     pub user: Option<String>,
     pub last_command: String,
     pub idle_s: u64,
+    /// The server's file descriptor for it.
+    pub descriptor: Option<u32>,
+    /// Its process, if that is on the server's host and somebody has looked it up.
+    pub process: Option<String>,
 }
 
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { address, user, last_command, idle_s } = self;
+        let Self { address, user, last_command, idle_s, process, .. } = self;
+        let process = process.as_ref().map(|process| format!("{process}, ")).unwrap_or_default();
         let user = user.as_ref().map(|user| format!("user {user}, ")).unwrap_or_default();
-        write!(f, "{address} ({user}idle for {idle_s} s after {})", last_command.to_uppercase())
+        write!(f, "{address} ({process}{user}idle for {idle_s} s after {})", last_command.to_uppercase())
     }
 }
 
@@ -103,7 +108,7 @@ pub enum Door {
     Socket(PathBuf),
 }
 
-/// Increments a counter that expires by itself.
+/// Sends writes as an application does, but changes almost nothing.
 #[async_trait]
 pub trait Writer: Send {
     /// Writes once, through `door` if it has to connect.

@@ -432,6 +432,12 @@ pub trait SwitchoverControl: Send + Sync {
         true
     }
 
+    /// Like [`Self::may_act`], for promoting the old master again in an attempt that has never proposed its commit.
+    #[doc(hidden)]
+    async fn may_undo(&self) -> bool {
+        self.may_act().await
+    }
+
     /// Returns the handle for recording the switchover in the agreed state, or `None` if other sidecars can't take it over.
     fn agreement(&self) -> Option<&dyn Agreement> {
         None
@@ -455,9 +461,15 @@ pub trait SwitchoverControl: Send + Sync {
     #[doc(hidden)]
     fn clients_resumed(&self, _impact: ClientImpact) {}
 
-    /// Returns the settings that the operator allows to differ between servers, and the codes of the checks that are waived.
+    /// Returns the settings that the operator allows to differ between servers.
     #[doc(hidden)]
     fn ignored_settings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the checks that the operator has waived.
+    #[doc(hidden)]
+    fn waived(&self) -> Vec<segue_api::cause_code::CauseCode> {
         Vec::new()
     }
 

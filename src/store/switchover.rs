@@ -151,6 +151,12 @@ pub trait Agreement: Send + Sync {
     /// recorded.
     async fn begin(&self, successor_run: Option<String>) -> bool;
 
+    /// Returns false if a commit would have to wait, in which case the attempt is undone instead.
+    #[doc(hidden)]
+    fn can_commit(&self) -> bool {
+        true
+    }
+
     /// Commits the successor as the agreed master. If this returns false, the commit may still take effect later.
     async fn commit(&self) -> bool;
 
@@ -225,7 +231,12 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         Ok(is_held) => is_held,
         Err(why) => return Err(undo(pair, control, &why, false).await),
     };
-    if !(control.may_act().await && agreement.commit().await) {
+    if !(control.may_act().await && agreement.can_commit()) {
+        let why = StepError::not_yet("the other sidecars did not confirm it in time");
+        return Err(undo(pair, control, &why, false).await);
+    }
+    // The commit may take effect at any later time, so only a majority can decide from here on.
+    if !agreement.commit().await {
         return Err(left_to_sidecars());
     }
     permit(control).await?;
@@ -319,7 +330,9 @@ async fn undo(pair: &mut dyn Pair, control: Control<'_>, why: &StepError, is_rel
 /// Undoes a failed switchover by promoting the demoted old master again, and returns the error to report.
 pub async fn restore(old_master: &mut dyn Session, control: Control<'_>, why: &str) -> StepError {
     let restored = async {
-        permit(control).await?;
+        if !control.may_undo().await {
+            return Err(left_to_sidecars());
+        }
         old_master.promote().await?;
         Ok::<_, StepError>(old_master.release().await?)
     };

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     consent::{Terms, Verdict},
+    hand_over::Stage,
     journal::{Line, Measurement},
     state::{Entry, EntryResponse, State},
     steps::{ActionId, Outcome, Timestamp},
@@ -59,6 +60,8 @@ pub enum AddedEntry {
     Touch { stop: ActionId },
     /// Reports that a pending stop has undone its changes, and has left the server running. Requires format level 12.
     Untouch { stop: ActionId },
+    /// Reports on an operator's `segue hand-over`. Requires format level 12.
+    HandOver { from: PeerName, stage: Stage },
 }
 
 impl AddedEntry {
@@ -108,6 +111,9 @@ impl AddedEntry {
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Touch { stop } => state.change(at, |running| running.touch(stop, at)),
             Self::Untouch { stop } => state.change(at, |running| running.untouch(stop)),
+            Self::HandOver { from, stage } => {
+                state.change(at, |running| running.note_hand_over(from, stage, at))
+            }
             Self::Obstructed { id, outcome, output, code } => {
                 state.end_action(id, outcome, Some(code), output, at)
             }

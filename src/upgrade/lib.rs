@@ -12,6 +12,7 @@
 //! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
 //! | [`authority`] | the agreed term and the switchover in progress |
 //! | [`outage`] | measures how long no master accepted writes |
+//! | `hand_over` | records a hand-over during an upgrade |
 //! | `observed` | adapts the plan to the releases that the servers actually run |
 //! | [`members`] | nodes that join or leave a running transaction |
 //! | `rollback` | returns all nodes to their original release |
@@ -52,6 +53,8 @@ mod finalize;
 pub mod forecast;
 pub mod format;
 mod format_11;
+#[doc(hidden)]
+pub mod hand_over;
 mod index;
 mod inquiry;
 pub mod journal;

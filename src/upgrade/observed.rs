@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     consent::Turn,
+    hand_over::HandOver,
     index::Index,
     journal::Line,
     state::NodeRecord,
@@ -46,6 +47,11 @@ pub(super) struct Observed {
     /// level 12 on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_touch: bool,
+    /// Whether the return of a master role gets `attempts_max` attempts instead of one. True from format level 12 on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub retries_returns: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hand_over: Option<HandOver>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub turn: Option<Turn>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
@@ -60,6 +66,7 @@ pub(super) struct Observed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum News {
     FailedOver(String),
+    HandedOver(String),
     Notice(String),
 }
 
@@ -67,6 +74,7 @@ impl News {
     pub fn line(&self) -> Line<'_> {
         match self {
             Self::FailedOver(text) => Line::FailedOver(text),
+            Self::HandedOver(text) => Line::HandedOver(text),
             Self::Notice(text) => Line::Notice(text),
         }
     }
@@ -227,7 +235,20 @@ impl Transaction {
             let (Some(master), Some(Some(old))) = (master, before.get(&shard)) else { continue };
             let is_planned =
                 self.pending.iter().any(|pending| pending.action.new_master.as_ref() == Some(master));
-            if master != *old && !is_planned {
+            if master == *old || is_planned {
+                continue;
+            }
+            let hand_over = observed.hand_over.take_if(|hand_over| hand_over.from == **old);
+            if hand_over.is_some_and(|hand_over| hand_over.explains(new)) {
+                let text = format!("it has taken the master role from {old} in a hand-over");
+                observed.news.push((master.clone(), News::HandedOver(text)));
+                // The operator has chosen another home for the role.
+                if let Some(options) = &mut self.options
+                    && options.return_to.remove(*old)
+                {
+                    options.return_to.insert(master.clone());
+                }
+            } else {
                 let text = format!("it has replaced {old} {}", JournalLine::UNPLANNED_FAILOVER);
                 observed.news.push((master.clone(), News::FailedOver(text)));
                 if let Some(facts) = &mut observed.facts {

@@ -42,6 +42,9 @@ pub struct Returning {
     /// The deadline for the nodes in `left` to catch up. Once `left` is empty, it is the deadline for the replicas to switch to
     /// the restored master.
     until: Option<Timestamp>,
+    /// Number of switchovers that were begun for each node, from format level 12 on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    attempts: BTreeMap<PeerName, u32>,
 }
 
 impl Options {
@@ -109,18 +112,19 @@ impl Transaction {
         self.options()?.returning.as_ref()?.until
     }
 
-    /// Hands the master roles back to the nodes in [`Options::return_to`], one at a time, and returns true when finished. Each
-    /// node gets only one attempt, because the cluster is healthy either way.
+    /// Hands the master roles back to the nodes in [`Options::return_to`], one at a time, and returns true when finished. A
+    /// node that doesn't get its role back doesn't hold up the end, because the cluster has a master. The status reports it.
     pub(super) fn return_roles(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
+        let retries = self.observed.as_ref().is_some_and(|observed| observed.retries_returns);
         let Self { options: Some(options), topology, pending, strategy, .. } = self else { return true };
         if !pending.is_empty() {
             return false;
         }
         let left = || options.return_to.iter().filter(|node| !topology.is_master(node)).cloned().collect();
-        let Returning { left, until } = match &mut options.returning {
+        let Returning { left, until, attempts } = match &mut options.returning {
             Some(returning) => returning,
             None if options.return_to.iter().all(|node| topology.is_master(node)) => return true,
-            none => none.insert(Returning { left: left(), until: None }),
+            none => none.insert(Returning { left: left(), until: None, attempts: BTreeMap::new() }),
         };
         left.retain(|node| !topology.is_master(node));
         let ready = left.iter().find_map(|node| {
@@ -132,7 +136,12 @@ impl Transaction {
             let wait = if left.is_empty() { TIMERS.grace } else { strategy.gate_time_max };
             return *until.get_or_insert(now.after(wait)) <= now;
         };
-        left.remove(&node);
+        if retries {
+            *attempts.entry(node.clone()).or_default() += 1;
+        }
+        if attempts.get(&node).is_none_or(|made| *made >= strategy.attempts_max) {
+            left.remove(&node);
+        }
         *until = None;
         self.schedule(master, NextStep::move_to(node), now, actions);
         false

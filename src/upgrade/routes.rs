@@ -138,7 +138,7 @@ mod tests {
             has_worked: true,
             longest_gap_ms: 700,
             failure: Some("refused".to_owned()),
-            lost_writes: 0,
+            ..Probed::default()
         };
         let route = Route {
             node: "n1".into(),

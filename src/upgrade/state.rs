@@ -363,6 +363,7 @@ impl State {
                 }
                 if let Some(observed) = &mut transaction.observed {
                     observed.awaits_touch = self.format >= format::REFUSALS;
+                    observed.retries_returns = self.format >= format::RETURNS;
                 }
                 // A server stays held after its transaction.
                 let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());
@@ -422,7 +423,9 @@ impl State {
         }
         if transaction.topology.master_moves != moves {
             let master = transaction.topology.master().cloned();
-            self.journal(at, master, None, journal::Line::Appointed);
+            if !transaction.has_just_handed_over() {
+                self.journal(at, master, None, journal::Line::Appointed);
+            }
             self.apply_event(Event::Tick, at);
         }
         EntryResponse::Done

@@ -259,6 +259,7 @@ pub(super) fn transaction_status(
     let (left, left_is_at_least) = time_left(&items, &durations, now);
     let over = transaction.phase.is_over();
     let is_step = |item: &&ForecastItem| matches!(item.event, ForecastEvent::Step(_));
+    let is_before_decision = |item: &&ForecastItem| !matches!(item.event, ForecastEvent::Decide(None));
     let next = items.get(transaction.pending.len()).filter(|_| !over);
     let snapshots = snapshots(transaction);
     TransactionStatus {
@@ -279,7 +280,7 @@ pub(super) fn transaction_status(
         snapshots,
         until_ms: wait_end(&transaction.phase).map(|until| transaction.time_of_day(until).0),
         steps_done: steps_done(transaction, state),
-        steps_ahead: items.iter().filter(is_step).count() as u64,
+        steps_ahead: items.iter().take_while(is_before_decision).filter(is_step).count() as u64,
         left_ms: left.filter(|_| !over && transaction.paused.is_none()),
         left_is_at_least,
         next: next.map(|next| describe_with_node(&next.event, transaction)),

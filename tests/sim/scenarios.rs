@@ -64,6 +64,28 @@ fn a_sidecar_that_freezes_after_the_demotion_costs_seconds() {
 }
 
 #[test]
+fn a_switchover_that_loses_its_majority_before_the_commit_is_undone_alone() {
+    let setup = faults! {
+        At(Park) => FreezeSidecar Actor, 3;
+        After(0) => CutMesh Node(1), 30;
+        After(0) => CutMesh Node(2), 30;
+    };
+    for outcome in run(&setup, Seen::Done) {
+        assert!(outcome.longest_outage <= 7000, "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_commit_that_has_been_proposed_is_left_to_the_majority() {
+    let setup = faults! {
+        At(Promote) => Nothing Actor, 0;
+        At(Propose) => CutMesh Node(1), 20;
+        After(0) => CutMesh Node(2), 20;
+    };
+    run(&setup, Seen::Done);
+}
+
+#[test]
 fn a_sidecar_that_thaws_after_a_failover_promotes_nothing() {
     let setup = faults! { At(Park) => Suspend Actor, 15; };
     run(&Setup { down_after: Some(3000), ..setup.clone() }, Seen::Failover);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use segue_api::routes::Port;
-use segue_config::{Cidr, Config, LinkTarget};
+use segue_config::{Config, LinkTarget};
 use segue_core::PeerName;
 use segue_hosts::{
     addresses,
@@ -31,9 +31,6 @@ const LISTED_MAX: usize = 32;
 pub struct Host {
     pub addresses: Vec<IpAddr>,
     pub floating: Vec<IpAddr>,
-    /// See [`addresses::filtered_bridges`]. Only the node's own checks have them.
-    #[serde(skip)]
-    pub bridges: Vec<Cidr>,
     /// The services that stop with the server, and that are meant to run all the time.
     pub dependents: Vec<String>,
     /// The sidecar's links to the master.
@@ -61,7 +58,6 @@ impl Host {
         Self {
             addresses: addresses::all(),
             floating: own.into_iter().flat_map(|own| addresses::floating(own.ip())).collect(),
-            bridges: addresses::filtered_bridges(),
             dependents: names.filter(|name| name.ends_with(".service")).collect(),
             links: links.map(|link| Port { address: link.listen, tls: link.tls }).collect(),
             carried: 0,

@@ -15,6 +15,7 @@ use segue_hosts::systemd::running_services;
 use segue_store::clients::{Clients, Door, Writer};
 use segue_upgrade::{
     added::AddedEntry,
+    format,
     roles::TIMERS,
     transaction::{Phase, Transaction},
 };
@@ -126,9 +127,14 @@ struct Probe<'a> {
 impl Probe<'_> {
     async fn run(self) {
         let mut states = self.agent.consensus.state();
+        let mut is_first = true;
         loop {
-            let recorded = self.recorded().unwrap_or_default();
-            match self.duty(&recorded) {
+            let mut recorded = self.recorded().unwrap_or_default();
+            let duty = self.duty(&recorded);
+            // An earlier process of this sidecar has begun the measurement.
+            recorded.is_incomplete |=
+                std::mem::take(&mut is_first) && duty == Duty::Measure && recorded.has_worked;
+            match duty {
                 Duty::Over => return,
                 Duty::Rest => {
                     self.agent.clock.timeout(PERIOD, states.changed()).await;
@@ -171,9 +177,9 @@ impl Probe<'_> {
         probed.has_worked &= !self.route.way.is_unit() || probed.failure.is_some();
         let keys = self.keys().await;
         let gaps = Mutex::new(Gaps::new(probed, self.agent.clock.now()));
-        let beside = async { tokio::join!(self.discount_freezes(&gaps), self.keep_recording(&gaps)) };
+        let beside = async { tokio::join!(self.discount_absences(&gaps), self.keep_recording(&gaps)) };
         select(pin!(beside), pin!(self.keep_writing(&gaps, keys))).await;
-        let last = gaps.into_inner().probed;
+        let last = self.storable(gaps.into_inner().probed);
         if self
             .recorded()
             .is_some_and(|recorded| is_news(&last, &recorded) || last.failure.is_some() && last != recorded)
@@ -184,7 +190,9 @@ impl Probe<'_> {
 
     async fn keep_writing(&self, gaps: &Mutex<Gaps>, mut keys: Option<Arc<Keys>>) {
         let clock = &self.agent.clock;
-        let mut writer = self.clients.writer(format!("{} {}", self.route.node, self.route.way));
+        let detects_losses =
+            self.route.way == Way::Master && self.agent.state().format >= format::LIGHT_PROBES;
+        let mut writer = self.clients.writer(detects_losses);
         let mut running_at = clock.now();
         while clock.since(running_at) < TIMERS.aftercare {
             let began_at = clock.now();
@@ -257,7 +265,7 @@ impl Probe<'_> {
         nodes.into_iter().filter_map(|node| store_of(&config, node).cloned()).collect()
     }
 
-    async fn discount_freezes(&self, gaps: &Mutex<Gaps>) {
+    async fn discount_absences(&self, gaps: &Mutex<Gaps>) {
         let clock = &self.agent.clock;
         loop {
             let slept_at = clock.now();
@@ -265,18 +273,34 @@ impl Probe<'_> {
             if clock.since(slept_at) >= FROZEN_AFTER {
                 gaps.lock().restart(clock.now());
             }
+            if self.is_cut_off() && gaps.lock().probed.failure.is_some() {
+                gaps.lock().discard(clock.now());
+            }
         }
+    }
+
+    /// Returns whether this host reaches no other sidecar, so that its failures on another node's route say nothing about others.
+    fn is_cut_off(&self) -> bool {
+        let mesh = self.agent.consensus.status().borrow().clone();
+        let is_alone = mesh.members.iter().all(|member| member.name == self.agent.node || !member.reachable);
+        self.route.node != self.agent.node && mesh.leader.is_none() && is_alone
     }
 
     /// Runs beside the writes, because a proposal waits for as long as the mesh has no leader.
     async fn keep_recording(&self, gaps: &Mutex<Gaps>) {
         loop {
             self.agent.clock.sleep(WRITE_PERIOD).await;
-            let probed = gaps.lock().probed.clone();
+            let probed = self.storable(gaps.lock().probed.clone());
             if self.recorded().is_some_and(|recorded| is_news(&probed, &recorded)) {
                 self.propose(probed).await;
             }
         }
+    }
+
+    /// Omits what an older sidecar in the mesh couldn't store.
+    fn storable(&self, mut probed: Probed) -> Probed {
+        probed.is_incomplete &= self.agent.state().format >= format::LIGHT_PROBES;
+        probed
     }
 
     async fn propose(&self, probed: Probed) {

@@ -12,13 +12,18 @@ use segue_api::{
     routes::{Outlook, Route, Way},
 };
 use segue_base::tls::Keys;
-use segue_config::{Cidr, Config, InterceptMode, StoreAddress};
+use segue_config::{Cidr, Config, StoreAddress};
 use segue_core::PeerName;
+use segue_hosts::{
+    connections::{Connection, client_process},
+    helper::{Event, Request, Task},
+};
 use segue_store::{
     cause::DriverError,
     clients::{Census, Client, Clients, Door, Listeners},
     finding::Finding,
 };
+use tokio::task::spawn_blocking;
 
 use super::{
     forecast::{Part, Site},
@@ -81,7 +86,6 @@ impl Surveyor<'_> {
             served_ports: &served_ports,
             bypasses: &|ip, port| {
                 self.is_never_intercepted(ip)
-                    || self.uses_tproxy() && is_among(&host.bridges, ip)
                     || port == main.port() && (peer_hosts.contains(&ip) || self.is_included(ip))
             },
             is_master_restarted: self.is_master_restarted,
@@ -89,8 +93,15 @@ impl Surveyor<'_> {
         };
         let mut routes = site.routes();
         let groups = census.iter().flat_map(|census| &census.groups);
-        let examples = site.by_way(groups.map(|(ends, group)| (ends, &group.example)));
-        let idle = site.by_way(census.iter().flat_map(|census| &census.idle));
+        let mut examples = site.by_way(groups.map(|(ends, group)| (ends, &group.example)));
+        let mut idle = site.by_way(census.iter().flat_map(|census| &census.idle));
+        if *node == self.config.node.id {
+            for route in routes.iter().filter(|route| route.outlook == Outlook::Stranded) {
+                if let Some(client) = examples.get_mut(&route.way).or_else(|| idle.get_mut(&route.way)) {
+                    client.process = self.process_of(client).await;
+                }
+            }
+        }
         let others =
             self.hosts.iter().filter(|(other, _)| *other != node).flat_map(|(_, host)| &host.addresses);
         let shared_addresses = others.copied().filter(|ip| *ip != main.ip()).collect();
@@ -108,6 +119,24 @@ impl Surveyor<'_> {
             census_error,
             part,
         })
+    }
+
+    /// Looks up a client of this node's server. The sidecar usually can't see other users' processes, but the host's helper can.
+    async fn process_of(&self, client: &Client) -> Option<String> {
+        let port = client.address.rsplit(':').next()?.parse().ok()?;
+        let connection = Connection { descriptor: client.descriptor?, port };
+        let Some(host) = self.config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
+            let server = self.clients.own_process_id().await?;
+            return spawn_blocking(move || client_process(server, connection)).await.ok()?;
+        };
+        let mut process = None;
+        let receive = |event| {
+            if let Event::Note(found) = event {
+                process = Some(found);
+            }
+        };
+        Request::outside_upgrade(Task::FindClient(connection), None).send(host, receive).await.ok()?;
+        process
     }
 
     /// Returns the ports whose clients the fixed address could take to any other server.
@@ -164,10 +193,6 @@ impl Surveyor<'_> {
             !ip.is_loopback() && self.hosts.get(node).is_none_or(|own| !own.addresses.contains(ip))
         });
         hosts
-    }
-
-    fn uses_tproxy(&self) -> bool {
-        self.config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
     }
 
     fn is_included(&self, ip: IpAddr) -> bool {

@@ -54,6 +54,8 @@ pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;
 
+/// How long a hand-over waits for the sidecars to record it.
+const NOTE_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long the readiness check waits for the pod's server to start listening. After that, the pod may not have a server at all,
 /// so the check leaves readiness to the pod's other probes.
 const SERVER_WAIT: Duration = Duration::from_secs(30);
@@ -245,7 +247,7 @@ pub(crate) async fn move_role(
         .map(Arc::new);
     let append =
         move |text: &str| drop(log.as_deref().map(|mut log| writeln!(log, "segue hand-over: {text}")));
-    let shown = progress::on_stderr();
+    let shown = progress::for_operator();
     let logged = append.clone();
     let progress: Progress = Arc::new(move |event| {
         if let Event::Step(text) | Event::Warning(text) = &event {
@@ -257,6 +259,7 @@ pub(crate) async fn move_role(
     let moved = async {
         let (config, directory, _state) = load(&args.target, known, environment)?;
         let to = args.to.as_ref().map(|to| to.in_config(&config)).transpose()?;
+        let sidecar = sidecar_of(&args.target);
         let driver = DriverOptions {
             directory: Arc::new(directory),
             state_dir: config.state.dir,
@@ -285,11 +288,17 @@ pub(crate) async fn move_role(
             }
             std::future::pending().await
         };
+        let recorded = async {
+            note_hand_over(sidecar.as_ref(), false).await;
+            let outcome = hand_over::run(driver, &options, &progress).await;
+            note_hand_over(sidecar.as_ref(), true).await;
+            outcome
+        };
         let outcome = tokio::select! {
             // First, so that the signals are handled before anything is changed.
             biased;
             never = await_signal => never,
-            outcome = hand_over::run(driver, &options, &progress) => outcome,
+            outcome = recorded => outcome,
         };
         is_interrupted = options.is_interrupted.load(Relaxed);
         let outcome = outcome?;
@@ -312,6 +321,20 @@ pub(crate) async fn move_role(
     }
     moved.err().as_ref().map(Failure::report);
     execute(&args.command)
+}
+
+/// Returns the sidecar of a hand-over's server, if it has a config.
+fn sidecar_of(target: &TargetArgs) -> Option<client::Sidecar> {
+    let default = (target.server == ServerArgs::default()).then_some(Path::new(super::SYSTEM_CONFIG));
+    Config::admin_client(target.config.as_deref().or(default)?).ok().map(client::Sidecar::of_config)
+}
+
+/// Informs an open upgrade of a hand-over. That must work without a sidecar too, so a failure is ignored.
+async fn note_hand_over(sidecar: Option<&client::Sidecar>, is_over: bool) {
+    let Some(sidecar) = sidecar else { return };
+    let body = json!({ "is_over": is_over }).to_string().into_bytes();
+    let request = client::request(sidecar, hyper::Method::POST, "/v1/upgrade/hand-over", body);
+    let _unrecorded = tokio::time::timeout(NOTE_TIME_MAX, request).await;
 }
 
 fn outcome_json(outcome: &Outcome) -> serde_json::Value {

@@ -1,6 +1,9 @@
 //! Condenses the upgrade journal into the events that matter to an operator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use segue_api::{facts::FullStatus, upgrade::JournalLine};
 use segue_hosts::helper::WARNING;
@@ -52,18 +55,36 @@ struct Running {
     last_wait: Option<String>,
 }
 
-/// A node's downtime during a restart, from when its server stops until it has caught up.
-struct Absence {
+/// A node's restart, from when its server was told to stop.
+struct Restart {
     stopped_at_ms: u64,
     caught_up_at_ms: Option<u64>,
-    /// Whether the server may have served for a part of that time, as it does while its stop waits.
-    is_upper_bound: bool,
+    measured_ms: Option<u64>,
 }
 
-impl Absence {
-    fn duration_ms(&self, now_ms: u64) -> u64 {
-        self.caught_up_at_ms.unwrap_or(now_ms).saturating_sub(self.stopped_at_ms)
+impl Restart {
+    fn absence(&self, now_ms: u64) -> Absence {
+        let steps_ms = self.caught_up_at_ms.unwrap_or(now_ms).saturating_sub(self.stopped_at_ms);
+        Absence { ms: self.measured_ms.unwrap_or(steps_ms), is_upper_bound: self.measured_ms.is_none() }
     }
+}
+
+/// The time for which a node's server didn't answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Absence {
+    pub ms: u64,
+    /// Whether the duration of the steps stands in for a measurement, because the sidecar is older or was restarted.
+    pub is_upper_bound: bool,
+}
+
+impl fmt::Display for Absence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_upper_bound { "at most " } else { "" }, duration(self.ms))
+    }
+}
+
+pub(super) fn duration(ms: u64) -> String {
+    if ms < 60_000 { format!("{:.1} s", ms as f64 / 1000.0) } else { seconds(ms / 1000) }
 }
 
 /// Turns journal lines into events. Lines must be fed in chronological order.
@@ -72,9 +93,9 @@ pub(super) struct Narrator {
     /// The current step of each node.
     running: BTreeMap<String, Running>,
     /// The nodes that are being restarted.
-    absences: BTreeMap<String, Absence>,
+    restarts: BTreeMap<String, Restart>,
     /// Each node's total downtime over its completed restarts, including failed attempts.
-    absent_ms: BTreeMap<String, u64>,
+    absences: BTreeMap<String, Absence>,
     /// Preflight notes seen so far, kept for deduplication because most nodes report the same ones.
     notes: BTreeSet<String>,
     /// The node and reason of each failure since the last operator command, kept for deduplication because retries usually fail
@@ -145,6 +166,11 @@ impl Narrator {
             Line::Measured(Measurement::Stopped { ms }) => {
                 self.running.entry(node).or_default().stopped_at_ms = Some(line.at_ms.saturating_sub(ms));
             }
+            Line::Measured(Measurement::Absent { ms }) => {
+                let unseen = Restart { stopped_at_ms: line.at_ms, caught_up_at_ms: None, measured_ms: None };
+                self.restarts.entry(node).or_insert(unseen).measured_ms = Some(ms);
+            }
+            Line::HandedOver(_) => emit(Topic::Switchover, line.text.clone()),
             Line::FormatLevel(_) => {}
             Line::Measured(Measurement::RefusedWrites { .. })
             | Line::Started { .. }
@@ -175,10 +201,16 @@ impl Narrator {
         let Running { began_at_ms, stopped_at_ms, output, last_wait, .. } =
             self.running.remove(&node).unwrap_or_default();
         let took_ms = began_at_ms.map_or(0, |began| at_ms.saturating_sub(began));
+        // A stop also installs and saves, so its duration says nothing about its wait.
         if let Some(why) = &last_wait
             && took_ms > NORMAL_WAIT_MS_MAX
         {
-            emit(Topic::Detail, format!("{} waited for {}: {why}", step.label(), seconds(took_ms / 1000)));
+            let (label, took) = (step.label(), seconds(took_ms / 1000));
+            let text = match step {
+                Step::Stop => format!("{label} took {took}, and last had to wait because {why}"),
+                _ => format!("{label} waited for {took}: {why}"),
+            };
+            emit(Topic::Detail, text);
         }
         match step {
             Step::MoveMaster if output.is_empty() => {
@@ -188,27 +220,27 @@ impl Narrator {
                 // Sidecars before 0.4 don't report the release.
                 let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
                 let mut text = format!("{state}, back in service");
-                if let Some(absence) = self.absences.remove(&node) {
-                    let away_ms = absence.duration_ms(at_ms);
-                    *self.absent_ms.entry(node).or_default() += away_ms;
-                    let bound = if absence.is_upper_bound { "at most " } else { "" };
-                    text += &format!(" after {bound}{}", seconds(away_ms.div_ceil(1000)));
+                if let Some(restart) = self.restarts.remove(&node) {
+                    let absence = restart.absence(at_ms);
+                    let total = self.absences.entry(node).or_default();
+                    total.ms += absence.ms;
+                    total.is_upper_bound |= absence.is_upper_bound;
+                    text += &format!(" after {absence}");
                 }
                 emit(Topic::Progress, text);
             }
             Step::Stop => {
-                let is_upper_bound = stopped_at_ms.is_none() && last_wait.is_some() && took_ms >= 1000;
                 let stopped_at_ms = stopped_at_ms.or(began_at_ms).unwrap_or(at_ms);
-                self.absences.entry(node).or_insert(Absence {
+                self.restarts.entry(node).or_insert(Restart {
                     stopped_at_ms,
                     caught_up_at_ms: None,
-                    is_upper_bound,
+                    measured_ms: None,
                 });
                 self.emit_output(step, output, emit);
             }
             Step::CatchUp => {
-                if let Some(absence) = self.absences.get_mut(&node) {
-                    absence.caught_up_at_ms = Some(at_ms);
+                if let Some(restart) = self.restarts.get_mut(&node) {
+                    restart.caught_up_at_ms = Some(at_ms);
                 }
                 self.emit_output(step, output, emit);
             }
@@ -235,8 +267,8 @@ impl Narrator {
         let had_passed = std::mem::replace(&mut self.has_passed_preflight, true);
         self.is_rolling_back = phase == PhaseKind::RollingBack;
         if phase.is_over() {
-            let Self { failures, absent_ms, .. } = std::mem::take(self);
-            *self = Self { failures, absent_ms, ..Self::default() };
+            let Self { failures, absences, .. } = std::mem::take(self);
+            *self = Self { failures, absences, ..Self::default() };
         }
         Some(match phase {
             PhaseKind::Rolling if had_passed => (Topic::Progress, "the next nodes are upgraded"),
@@ -257,7 +289,7 @@ impl Narrator {
 pub(super) struct Narration {
     pub events: Vec<Event>,
     /// How long each node was out of service, including failed attempts.
-    pub absent_ms: BTreeMap<String, u64>,
+    pub absences: BTreeMap<String, Absence>,
 }
 
 /// Summarizes journal lines, which are given newest first.
@@ -270,7 +302,7 @@ pub(super) fn narrate<'a>(lines: impl Iterator<Item = TypedLine<'a>>) -> Narrati
     }
     let mut narrator = Narrator::default();
     let events = lines.into_iter().flat_map(|line| narrator.read(line)).collect();
-    Narration { events, absent_ms: narrator.absent_ms }
+    Narration { events, absences: narrator.absences }
 }
 
 /// Returns the events of the latest upgrade, newest first.
@@ -317,7 +349,10 @@ pub(super) mod tests {
             (3400, "runs redis-8.0.6"),
             (3400, "notify is done"),
         ]);
-        assert_eq!(events, [(Topic::Progress, "runs redis-8.0.6, back in service after 3s".to_owned())]);
+        assert_eq!(
+            events,
+            [(Topic::Progress, "runs redis-8.0.6, back in service after at most 2.9 s".to_owned())]
+        );
     }
 
     #[test]
@@ -341,20 +376,25 @@ pub(super) mod tests {
             (63_000, "catch-up is done"),
             (63_100, "notify is done"),
         ];
-        assert_eq!(narrate(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text))).absent_ms["n2"], 23_000);
+        assert_eq!(narrate(&lines.map(|(at_ms, text)| of_step(at_ms, "n2", text))).absences["n2"].ms, 23_000);
     }
 
     #[test]
-    fn a_server_is_in_service_while_its_stop_waits() {
-        let lines = [
-            (0, Line::Begins(Step::Stop)),
-            (60_500, Line::Measured(Measurement::Stopped { ms: 500 })),
-            (60_600, Line::Done(Step::Stop)),
-            (63_000, Line::Done(Step::Notify)),
-        ];
-        let lines = lines.map(|(at_ms, meaning)| (of_step(at_ms, "n2", ""), meaning));
-        let narration = super::narrate(lines.iter().rev().map(|(line, meaning)| (line, *meaning)));
-        assert_eq!(narration.absent_ms["n2"], 3000);
+    fn a_measurement_replaces_the_duration_of_the_steps() {
+        let absence = |measured: Line<'static>| {
+            let lines = [
+                (0, Line::Begins(Step::Stop)),
+                (60_500, Line::Measured(Measurement::Stopped { ms: 500 })),
+                (60_600, Line::Done(Step::Stop)),
+                (62_990, measured),
+                (63_000, Line::Done(Step::Notify)),
+            ];
+            let lines = lines.map(|(at_ms, meaning)| (of_step(at_ms, "n2", ""), meaning));
+            super::narrate(lines.iter().rev().map(|(line, meaning)| (line, *meaning))).absences["n2"]
+                .to_string()
+        };
+        assert_eq!(absence(Line::Measured(Measurement::Absent { ms: 800 })), "0.8 s");
+        assert_eq!(absence(Line::Begins(Step::Notify)), "at most 3.0 s");
     }
 
     #[test]
@@ -403,12 +443,5 @@ pub(super) mod tests {
                 (Topic::Detail, "install failed again for the same reason".to_owned())
             ]
         );
-    }
-
-    #[test]
-    fn without_the_moment_of_the_stop_the_time_is_an_upper_bound() {
-        let lines =
-            [(0, "stop begins"), (1, "stop waits: saving"), (8000, "stop is done"), (9000, "notify is done")];
-        assert_eq!(narrated(&lines)[0].1, "has restarted, back in service after at most 9s");
     }
 }

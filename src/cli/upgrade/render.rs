@@ -270,16 +270,19 @@ fn next(transaction: &TransactionStatus) -> Option<String> {
     })
 }
 
-/// Returns the progress, such as `15 of 31 steps done, about 40s left`.
+/// Returns the progress, such as `15 of 31 steps done, about 40s left`. The time appears once every kind of step has been timed.
 pub(super) fn progress(transaction: &TransactionStatus) -> Option<String> {
     if transaction.over {
         return None;
     }
     let done = transaction.steps_done;
     let all = transaction.steps_done + transaction.steps_ahead;
-    let about = if transaction.left_is_at_least { "at least" } else { "about" };
-    let left = transaction.left_ms.map(|left| left.div_ceil(1000)).filter(|left| *left > 0);
-    let left = left.map(|left| format!(", {about} {} left", seconds(left))).unwrap_or_default();
+    let left = match transaction.left_ms {
+        Some(ms @ 1..) if !transaction.left_is_at_least => {
+            format!(", about {} left", seconds(ms.div_ceil(1000)))
+        }
+        _ => String::new(),
+    };
     Some(format!("{done} of {all} steps done{left}"))
 }
 

@@ -17,8 +17,8 @@ use segue_upgrade::{
 };
 
 use super::{
-    super::{Failure, host_names::HostNames, render::seconds, table::escape_control},
-    journal::{self, Event, Narration, Topic},
+    super::{Failure, host_names::HostNames, table::escape_control},
+    journal::{self, Absence, Event, Narration, Topic, duration},
     render::{self, clock},
     watch,
 };
@@ -57,10 +57,10 @@ impl Record {
     }
 
     pub fn markdown(&self, hosts: &HostNames) -> String {
-        let Narration { events, absent_ms } = journal::narrate(self.lines());
+        let Narration { events, absences } = journal::narrate(self.lines());
         let sections = [
             ("Commands", self.commands()),
-            ("Nodes", self.nodes(hosts, &absent_ms)),
+            ("Nodes", self.nodes(hosts, &absences)),
             ("Applications", self.routes()),
             ("Not upgraded", list(&self.remarks.notes)),
             ("Known before the rollback", self.concerns()),
@@ -190,12 +190,15 @@ impl Record {
 
     fn routes(&self) -> String {
         let row = |route: &Route| {
-            let Probed { has_worked, longest_gap_ms, failure, .. } = &route.probed;
+            let Probed { has_worked, longest_gap_ms, failure, is_incomplete, .. } = &route.probed;
             let result = match (has_worked, failure) {
                 (false, None) => "not measured".to_owned(),
                 (false, Some(why)) => format!("not measured: {why}"),
                 (true, Some(why)) => format!("failing when last probed: {why}"),
                 (true, None) if route.way.is_unit() => "running".to_owned(),
+                (true, None) if *is_incomplete => {
+                    format!("longest gap {longest_gap_ms} ms, while its sidecar was watching")
+                }
                 (true, None) => format!("longest gap {longest_gap_ms} ms"),
             };
             [route.node.to_string(), route.way.to_string(), route.outlook.describe().to_owned(), result]
@@ -211,7 +214,7 @@ impl Record {
         )
     }
 
-    fn nodes(&self, hosts: &HostNames, absent_ms: &BTreeMap<String, u64>) -> String {
+    fn nodes(&self, hosts: &HostNames, absences: &BTreeMap<String, Absence>) -> String {
         let known = |text: Option<&String>| text.map_or("unknown", String::as_str).to_owned();
         let row = |node: &NodeRecord| {
             let tally = node.tally.as_ref();
@@ -221,20 +224,18 @@ impl Record {
             let role = current.map_or("unknown", |current| render::role(current.role));
             let away = node.steps.iter().filter(|done| AWAY.iter().any(|step| step.label() == done.step));
             let steps_ms: u64 = away.map(|done| done.took_ms).sum();
-            let journalled_ms = absent_ms.get(&node.id).copied().unwrap_or_default();
-            let time_away = if steps_ms == 0 || self.has_each_stop_of(node) && journalled_ms > 0 {
-                duration(journalled_ms)
-            } else {
+            let mut absence = absences.get(&node.id).copied().unwrap_or_default();
+            if steps_ms > 0 && (absence.ms == 0 || !self.has_each_stop_of(node)) {
                 // The steps include the wait before a stop, and only the journal has failed attempts.
-                format!("{} with waits", duration(steps_ms.max(journalled_ms)))
-            };
+                absence = Absence { ms: steps_ms.max(absence.ms), is_upper_bound: true };
+            }
             [
                 hosts.label(&node.id),
                 known(node.store.as_ref()),
                 role.to_owned(),
                 known(before),
                 known(after),
-                time_away,
+                absence.to_string(),
                 node.sidecar.clone(),
             ]
         };
@@ -355,10 +356,6 @@ fn table<const COLUMNS: usize>(
 fn text(plain: &str) -> String {
     let escaped = |c: char| "\\`*_[]<>|&~".contains(c).then_some('\\').into_iter().chain([c]);
     escape_control(plain).chars().flat_map(escaped).collect()
-}
-
-fn duration(ms: u64) -> String {
-    if ms < 60_000 { format!("{:.1} s", ms as f64 / 1000.0) } else { seconds(ms / 1000) }
 }
 
 #[cfg(test)]

@@ -215,7 +215,7 @@ fn the_status_lists_nodes_steps_and_the_next_step() {
         "n2: gate-before, 1s so far, ",
         "not yet started by its sidecar",
         "next: n2: stop the server",
-        "3 of 31 steps done\n",
+        "3 of 28 steps done\n",
         "operator starts the upgrade from redis-6.0 to redis-8.0",
     ] {
         assert!(text.contains(part), "{part} is not in\n{text}");

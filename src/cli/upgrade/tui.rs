@@ -263,7 +263,7 @@ mod tests {
             "old → new",
             "▶········ 0/9 gate-before",
             "next: n2: stop the server",
-            "3 of 31 steps done",
+            "3 of 28 steps done",
             "not up to date: no answer",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");

@@ -14,7 +14,7 @@ use super::{
     view::View,
     watch::{REFRESH, fetch},
 };
-use crate::diagnosis::service;
+use crate::diagnosis::{outcome, service};
 
 /// How long a route may take to recover after the last step of a rollback, which doesn't wait for that.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);
@@ -142,7 +142,14 @@ impl Waiting {
         let TransactionStatus { phase, reason, paused, over, .. } = transaction;
         let phase = PhaseKind::of(phase);
         if goal.0.contains(&phase) {
-            return Some(service::broken(status).map_or(Ok(()), |route| Err(failure(Exit::Missed, route))));
+            let missed = match phase {
+                // The upgrade has reported that already.
+                PhaseKind::Done => None,
+                _ => outcome::missed_returns(status),
+            };
+            return Some(
+                service::broken(status).or(missed).map_or(Ok(()), |why| Err(failure(Exit::Missed, why))),
+            );
         }
         if *over {
             let reason = reason.as_ref().map(|reason| format!(": {}", escape_control(reason)));

@@ -16,10 +16,12 @@ use segue_agent::guard;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::{boot_time, net};
 use segue_config::{Credentials, StoreAddress};
+use segue_hosts::addresses;
 use segue_ops::{Error, Event, Progress};
 use segue_store::{
     carried::ClientImpact,
     cause::StepError,
+    clients::{Ends, Group},
     control::Store,
     directory::DriverOptions,
     driver::{ConnectOptions, Switchover, SwitchoverControl},
@@ -29,10 +31,13 @@ use segue_store::{
 use tokio::time::Instant;
 
 use crate::{
-    RedisDriver, assess, cluster, config_rewrite,
+    RedisDriver, assess,
+    clients::census,
+    cluster, config_rewrite,
     connection::{Connection, StoreError, same_address},
     info::Info,
     promotion, replica_login, role_file,
+    switchover::links,
 };
 
 /// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
@@ -139,7 +144,7 @@ impl HandOver<'_> {
         if self.options.to.is_none() && info.is_master() && info.replicas().is_empty() {
             return Ok(Outcome::Skipped("the master has no replica"));
         }
-        self.warn_of_floating_addresses();
+        self.warn_of_clients(info).await;
         if let Some(to) = &self.options.to {
             self.check_logins(to, info).await?;
         }
@@ -169,18 +174,34 @@ impl HandOver<'_> {
         }
     }
 
-    fn warn_of_floating_addresses(&self) {
-        let Some(own) =
-            self.own.address.to_string().to_socket_addrs().ok().and_then(|mut found| found.next())
+    /// Warns of the applications that nothing would lead to the new master.
+    async fn warn_of_clients(&self, info: &Info) {
+        let Ok(mut server) = Connection::open(self.own).await else { return };
+        let own = self.own.address.to_string().to_socket_addrs().ok().and_then(|mut found| found.next());
+        let Ok(census) = census::take(&mut server, 1, own.is_some_and(|own| net::is_own_ip(own.ip()))).await
         else {
             return;
         };
-        for ip in segue_hosts::addresses::floating(own.ip()) {
-            let warning = format!(
-                "{ip} may be a floating address: its clients can't write until it has followed the role"
-            );
-            (self.progress)(Event::Warning(warning));
-        }
+        let floating = own.map(|own| addresses::floating(own.ip())).unwrap_or_default();
+        let floating_client = census.groups.iter().find_map(|(ends, group)| match ends {
+            Ends::Tcp { to: Some(to), .. } if floating.contains(&to.ip()) => Some((to.ip(), &group.example)),
+            _ => None,
+        });
+        let warning = if let Some((ip, client)) = floating_client {
+            format!("clients such as {client} can't write until {ip} has followed the role")
+        } else if let Some(Group { example, .. }) = census.groups.values().next()
+            && !info.is_of_cluster()
+            // The server can't tell its direct clients from those that a sidecar carries.
+            && !links::are_listening(&mut server).await
+            && !self.has_sentinels().await.unwrap_or(true)
+        {
+            format!(
+                "no Sentinel leads clients such as {example} to the new master: they can't write until you point them there"
+            )
+        } else {
+            return;
+        };
+        (self.progress)(Event::Warning(warning));
     }
 
     /// Refuses a hand-over after which the old master couldn't replicate. A server that has always been the master has never
@@ -338,6 +359,7 @@ impl HandOver<'_> {
     async fn save_replicas(&self, replicas: &[(StoreAddress, Info)], master: &StoreAddress) {
         for (address, info) in replicas {
             if same_address(address, master).await {
+                // Only its own host can see those lines.
                 let has_file = info.get("config_file").is_some_and(|file| !file.is_empty());
                 if has_file && !self.options.saved_by_caller.contains(master) {
                     (self.progress)(Event::Step(format!(
@@ -498,8 +520,11 @@ impl SwitchoverControl for HandOver<'_> {
     }
 
     fn ignored_settings(&self) -> Vec<String> {
-        let HandOverOptions { waived, ignored_settings, .. } = self.options;
-        waived.iter().map(ToString::to_string).chain(ignored_settings.iter().cloned()).collect()
+        self.options.ignored_settings.clone()
+    }
+
+    fn waived(&self) -> Vec<CauseCode> {
+        self.options.waived.clone()
     }
 
     fn relies_on_acknowledgements(&self) -> bool {

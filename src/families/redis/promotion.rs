@@ -110,14 +110,15 @@ pub struct Promotion {
     pub successor: Observed,
     /// What messages call the successor.
     pub name: String,
-    /// The entries of `ignore_settings`, and the codes of the waived checks.
-    pub accepted: Vec<String>,
+    /// The entries of `ignore_settings`.
+    pub ignored: Vec<String>,
+    pub waived: Vec<CauseCode>,
 }
 
 impl Promotion {
     /// Lists what would change for clients.
     fn judge(&self) -> Vec<Finding> {
-        let demotion = self.judge_demotion().filter(|finding| !is_exempt(finding, &self.accepted));
+        let demotion = self.judge_demotion().filter(|finding| !is_exempt(finding, &self.ignored));
         demotion.into_iter().chain(self.judge_successor()).collect()
     }
 
@@ -135,7 +136,7 @@ impl Promotion {
                 format!("without CONFIG, most settings of {} can't be compared with the master's", self.name);
             findings.push(Finding::note(text));
         }
-        findings.retain(|finding| !is_exempt(finding, &self.accepted));
+        findings.retain(|finding| !is_exempt(finding, &self.ignored));
         findings
     }
 
@@ -165,7 +166,7 @@ impl Promotion {
         carries_clients: bool,
     ) -> Result<Vec<String>, StepError> {
         let mut findings = Vec::new();
-        for setting in COPIED.into_iter().filter(|setting| !is_ignored(setting, &self.accepted)) {
+        for setting in COPIED.into_iter().filter(|setting| !is_ignored(setting, &self.ignored)) {
             let Some(difference) = self.compare(setting, Severity::Note) else { continue };
             let is_copied = occasion == Occasion::Step || carries_clients;
             findings.push(if is_copied {
@@ -195,7 +196,7 @@ impl Promotion {
     }
 
     fn decide(&self, findings: Vec<Finding>, occasion: Occasion) -> Result<Vec<String>, StepError> {
-        finding::decide(findings, occasion, |code| self.accepted.iter().any(|entry| entry == code.label()))
+        finding::decide(findings, occasion, |code| self.waived.contains(code))
     }
 
     /// If the master's setting can't be read, its replica's is the best evidence.
@@ -314,7 +315,7 @@ mod tests {
     }
 
     fn promotion(master: Observed, successor: Observed) -> Promotion {
-        Promotion { master, successor, name: "db2".to_owned(), accepted: Vec::new() }
+        Promotion { master, successor, name: "db2".to_owned(), ignored: Vec::new(), waived: Vec::new() }
     }
 
     fn is_permitted(master: Observed, successor: Observed) -> bool {
@@ -388,9 +389,10 @@ mod tests {
         fn either_kind_of_waiver_leads_on(master in any_server(), successor in any_server()) {
             let mut promotion = promotion(master, successor);
             let findings = promotion.judge();
-            promotion.accepted = findings.iter().filter_map(|finding| finding.setting.clone()).collect();
+            promotion.ignored = findings.iter().filter_map(|finding| finding.setting.clone()).collect();
             prop_assert_eq!(promotion.judge(), []);
-            promotion.accepted = findings.iter().flat_map(|finding| &finding.waiver).map(ToString::to_string).collect();
+            promotion.ignored.clear();
+            promotion.waived = findings.iter().flat_map(|finding| &finding.waiver).cloned().collect();
             prop_assert!(promotion.permit(Occasion::Step, true).is_ok());
         }
     }

@@ -17,7 +17,7 @@ const fn rights(since: &'static str, rules: &'static str, purpose: &'static str)
 pub const RIGHTS: &[Rights] = &[
     rights("6.0", "~* +info +command +module|list", "Read roles, offsets, releases, modules and renamed commands."),
     rights("6.0", "+replicaof +client +config +multi +exec +set", "Move the master role, check that clients can write, size the backlog and restore settings."),
-    rights("6.0", "+hincrby +expire +hdel", "Measure the interruption as a client."),
+    rights("6.0", "+expire", "Remove the key of the probe."),
     rights("6.0", "+cluster +readonly", "Do the same in a Redis Cluster."),
     rights("6.0", "+select +randomkey +type +pttl +memory +@read", "Compare a sample of keys, and check whether refused content still exists."),
     rights("6.0", "+publish +subscribe +psubscribe +pubsub", "Discover Sentinels, and announce a new master to them and to other sidecars."),

@@ -72,9 +72,6 @@ impl Fleet {
             _ => {}
         }
         if status.managers.is_empty() && status.nodes.iter().all(|node| node.shard.is_none()) {
-            progress(Event::Warning(format!(
-                "no Sentinel leads clients to the new master: those that dial the server of {id} can't write until you point them there"
-            )));
             let silent = status.nodes.iter().filter(|node| node.store.is_some() && is_silent(node));
             for node in silent.filter(|node| successor.is_none_or(|successor| successor.id != node.id)) {
                 progress(Event::Warning(format!(

@@ -28,6 +28,8 @@ pub enum Line<'a> {
     Appointed,
     /// The node replaced the master outside a switchover. Sidecars before 0.4 don't record this.
     FailedOver(&'a str),
+    /// The node became master through an operator's `segue hand-over`.
+    HandedOver(&'a str),
     Started {
         who: &'a str,
         what: &'a str,
@@ -57,6 +59,8 @@ pub enum Measurement {
     Stopped { ms: u64 },
     /// For how long the master refused writes.
     RefusedWrites { ms: u64 },
+    /// For how long the server didn't answer during the restart that is just ending. Requires format level 12.
+    Absent { ms: u64 },
 }
 
 impl<'a> Line<'a> {
@@ -77,6 +81,7 @@ impl<'a> Line<'a> {
             Self::Resumed => plain(LineKind::Resumed, RESUMED, ""),
             Self::Appointed => plain(LineKind::Appointed, APPOINTED, ""),
             Self::FailedOver(text) => plain(LineKind::FailedOver, "", text),
+            Self::HandedOver(text) => plain(LineKind::HandedOver, "", text),
             Self::Started { who, what } => plain(LineKind::Started, &format!("{who} "), what),
             Self::Command { who, label } => plain(LineKind::Command, &format!("{who}: "), label),
             Self::Dropped { who, node } => plain(LineKind::Dropped, &format!("{who}: {FORGET}"), node),
@@ -90,10 +95,15 @@ impl<'a> Line<'a> {
                 &format!("refused writes for about {} s", ms.saturating_add(500) / 1000),
                 "",
             ),
+            Self::Measured(Measurement::Absent { ms }) => {
+                plain(LineKind::Absent, &format!("the server didn't answer for {ms} ms"), "")
+            }
             Self::Notice(text) => plain(LineKind::Notice, "", text),
         };
         let ms = match self {
-            Self::Measured(Measurement::Stopped { ms } | Measurement::RefusedWrites { ms }) => Some(ms),
+            Self::Measured(
+                Measurement::Stopped { ms } | Measurement::RefusedWrites { ms } | Measurement::Absent { ms },
+            ) => Some(ms),
             _ => None,
         };
         let line_type = LineType { kind, step: step.map(|step| step.label().to_owned()), at: head.len(), ms };
@@ -121,6 +131,7 @@ impl<'a> Line<'a> {
             LineKind::Resumed => Self::Resumed,
             LineKind::Appointed => Self::Appointed,
             LineKind::FailedOver => Self::FailedOver(detail),
+            LineKind::HandedOver => Self::HandedOver(detail),
             LineKind::Started => Self::Started { who: head.strip_suffix(' ')?, what: detail },
             LineKind::Command => Self::Command { who: author("")?, label: detail },
             LineKind::Dropped => Self::Dropped { who: author(FORGET)?, node: detail },
@@ -128,6 +139,7 @@ impl<'a> Line<'a> {
             LineKind::FormatLevel => Self::FormatLevel(detail),
             LineKind::Stopped => Self::Measured(Measurement::Stopped { ms: (*ms)? }),
             LineKind::RefusedWrites => Self::Measured(Measurement::RefusedWrites { ms: (*ms)? }),
+            LineKind::Absent => Self::Measured(Measurement::Absent { ms: (*ms)? }),
             LineKind::Notice => Self::Notice(text),
         })
     }

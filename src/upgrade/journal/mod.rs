@@ -176,8 +176,12 @@ mod tests {
 
     #[test]
     fn a_measurement_keeps_its_exact_value() {
-        for line in
-            [Measurement::Stopped { ms: 7 }, Measurement::RefusedWrites { ms: u64::MAX }].map(Line::Measured)
+        for line in [
+            Measurement::Stopped { ms: 7 },
+            Measurement::RefusedWrites { ms: u64::MAX },
+            Measurement::Absent { ms: 9 },
+        ]
+        .map(Line::Measured)
         {
             let (stored, line_type) = line.encode();
             assert_eq!(Line::of(&stored, &line_type), line);

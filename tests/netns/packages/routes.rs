@@ -1,4 +1,4 @@
-//! Runs an application on each route at once, and compares what it experiences with what the plan has said.
+//! Runs an application on each route at once, and compares what it experiences with what the plan and the report say.
 
 use segue_api::routes::{
     Outlook::{self, *},
@@ -14,12 +14,18 @@ use super::{
 const FLOATING: &str = "10.77.0.100";
 const WAIVERS: &str = "--waive stranded-clients,floating-address";
 const WAIT: &str = "--wait --timeout 5m";
+/// The address of the bridge for containers, which is the same on every host.
+const BRIDGE: &str = "172.17.0.1";
+const IN_CONTAINER: &str = "[Service]\nNetworkNamespacePath=/run/netns/container";
+/// How far a figure of the report may be from an observer's, unless it is within a fifth. An observer restarts its client after
+/// each error, and shares two processors with four hosts.
+const ERROR_S_MAX: f64 = 0.6;
 
 /// A service that increments a counter with `redis-cli`, and logs each reply.
 struct Application {
     name: &'static str,
     route: &'static str,
-    /// `None` if it runs on another host than the master, and otherwise its unit's dependencies.
+    /// `None` if it runs on another host than the master, and otherwise more lines of its unit.
     beside_master: Option<&'static str>,
     options: &'static str,
     with_switchover: Outlook,
@@ -37,10 +43,12 @@ const fn application(
 }
 
 #[rustfmt::skip]
-const APPLICATIONS: [Application; 7] = [
+const APPLICATIONS: [Application; 9] = [
     application("plain", "10.77.0.1:6379", None, "-h 10.77.0.1", [Carried, Downtime]),
     application("ipv6", "[fd77::1]:6379", None, "-h fd77::1", [Carried, Downtime]),
     application("tls", "10.77.0.1:6380 (TLS)", None, "-h 10.77.0.1 -p 6380 --tls --cacert /etc/redis/ca", [Carried, Downtime]),
+    application("container", "10.77.0.1:6379", Some(IN_CONTAINER), "-h 10.77.0.1", [Carried, Downtime]),
+    application("bridge", "172.17.0.1:6379", Some(IN_CONTAINER), "-h 172.17.0.1", [Carried, Downtime]),
     application("floating", "floating 10.77.0.100:6379", None, "-h 10.77.0.100", [Floats, Downtime]),
     application("loopback", "127.0.0.1:6379", Some(""), "", [Stranded, Downtime]),
     application("socket", "/run/redis/redis.sock", Some(""), "-s /run/redis/redis.sock", [Stranded, Downtime]),
@@ -54,16 +62,8 @@ impl Application {
 
     fn start(&self, site: &Site) -> Result<()> {
         let Self { name, options, .. } = self;
-        let script = format!(
-            "echo started; while sleep 0.05; do /usr/sbin/client {options} -r -1 -i 0.05 incr {name}; done"
-        );
-        let unit = format!(
-            "[Unit]\n{}\n[Service]\nUser=nobody\nGroup=redis\nStandardOutput=append:/run/{name}.log\nExecStart=sh -c '{script}'\n",
-            self.beside_master.unwrap_or_default()
-        );
-        let machine = self.machine(site);
-        fs::write(machine.path(&format!("/etc/systemd/system/{name}.service")), unit)?;
-        machine.run(&format!("systemctl start {name}"))?;
+        let lines = self.beside_master.unwrap_or_default();
+        start_client(self.machine(site), name, &format!("{options} incr {name}"), lines)?;
         self.take_log(site).map(drop)
     }
 
@@ -79,11 +79,12 @@ impl Application {
         Ok(log)
     }
 
-    fn assert_experienced(&self, site: &Site, outlook: Outlook) -> Result<()> {
+    /// Returns the longest time between two writes, in seconds.
+    fn assert_experienced(&self, site: &Site, outlook: Outlook) -> Result<f64> {
         let log = self.take_log(site)?;
         ensure!(counts(&log).is_sorted_by(|one, next| one < next), "{} has lost a write", self.name);
         let errors: Vec<_> =
-            log.lines().filter(|line| !line.is_empty() && line.parse::<u64>().is_err()).collect();
+            replies(&log).map(|(_, reply)| reply).filter(|reply| reply.parse::<u64>().is_err()).collect();
         let was_read_only = log.contains("READONLY");
         let is_as_planned = match outlook {
             // Its connection is closed once.
@@ -95,12 +96,69 @@ impl Application {
             Led | LeftToHooks | Unled | Untried => false,
         };
         ensure!(is_as_planned, "{} was to be {outlook:?}, but has seen {errors:?}", self.name);
-        Ok(())
+        let writes: Vec<_> = replies(&log).filter(|(_, reply)| reply.parse::<u64>().is_ok()).collect();
+        Ok(writes.windows(2).map(|pair| pair[1].0 - pair[0].0).fold(0.0, f64::max))
     }
 }
 
+/// Starts a unit that repeats a command with `redis-cli`, and logs each reply with its time.
+fn start_client(machine: &Machine, name: &str, command: &str, unit_lines: &str) -> Result<()> {
+    let script = format!(
+        "(echo started; while sleep 0.02; do /usr/sbin/client -r -1 -i 0.02 {command}; done) 2>&1 |\n\
+         while read -r reply; do echo \"$EPOCHREALTIME $reply\"; done\n"
+    );
+    fs::write(machine.path(&format!("/etc/{name}.sh")), script)?;
+    let unit = format!(
+        "[Unit]\n{unit_lines}\n[Service]\nUser=nobody\nGroup=redis\nStandardOutput=append:/run/{name}.log\nExecStart=bash /etc/{name}.sh\n"
+    );
+    fs::write(machine.path(&format!("/etc/systemd/system/{name}.service")), unit)?;
+    machine.run(&format!("systemctl start {name}")).map(drop)
+}
+
+fn replies(log: &str) -> impl Iterator<Item = (f64, &str)> {
+    let lines = log.lines().filter_map(|line| line.split_once(' '));
+    lines.filter_map(|(time, reply)| Some((time.parse().ok()?, reply))).filter(|(_, reply)| !reply.is_empty())
+}
+
 fn counts(log: &str) -> Vec<u64> {
-    log.lines().filter_map(|line| line.parse().ok()).collect()
+    replies(log).filter_map(|(_, reply)| reply.parse().ok()).collect()
+}
+
+/// Returns for how many seconds a host's server hasn't answered its local observer since the last call.
+fn take_absence(machine: &Machine) -> Result<f64> {
+    let file = machine.path("/run/observer.log");
+    let log = fs::read_to_string(&file)?;
+    fs::write(&file, "")?;
+    let (mut answered_at, mut is_away, mut absence) = (None, false, 0.0);
+    for (time, reply) in replies(&log) {
+        if reply != "PONG" {
+            is_away = true;
+        } else if let (Some(before), true) = (answered_at.replace(time), std::mem::take(&mut is_away)) {
+            absence += time - before;
+        }
+    }
+    Ok(absence)
+}
+
+/// Compares a figure in the report's line that contains `row` with what an observer has measured.
+fn assert_reported(report: &str, row: &str, read: fn(&[&str]) -> Option<f64>, observed_s: f64) -> Result<()> {
+    let line = report.lines().find(|line| line.replace('\\', "").contains(row));
+    let cells: Vec<_> = line.with_context(|| format!("no {row} in {report}"))?.split(" | ").collect();
+    let reported_s = read(&cells).with_context(|| format!("no measurement in {cells:?}"))?;
+    println!("{row} reported {reported_s:.2} s, observed {observed_s:.2} s");
+    ensure!(
+        (reported_s - observed_s).abs() <= ERROR_S_MAX.max(observed_s / 5.0),
+        "{cells:?}, but {observed_s} s"
+    );
+    Ok(())
+}
+
+fn gap_s(cells: &[&str]) -> Option<f64> {
+    Some(cells.last()?.strip_prefix("longest gap ")?.strip_suffix(" ms |")?.parse::<f64>().ok()? / 1000.0)
+}
+
+fn absence_s(cells: &[&str]) -> Option<f64> {
+    cells.get(5)?.strip_suffix(" s")?.parse().ok()
 }
 
 /// Deploys Segue beside a master and a replica with keepalived. The replica connects from another address than it announces.
@@ -136,7 +194,17 @@ fn start_site() -> Result<Site> {
         machine.run("apt-get -qq install -y --no-install-recommends keepalived")?;
         fs::write(machine.path("/etc/keepalived/keepalived.conf"), &recipe)?;
         machine.run("systemctl restart keepalived")?;
+        machine
+            .run(&format!("ip link add docker0 up type bridge && ip address add {BRIDGE}/16 dev docker0"))?;
+        start_client(machine, "observer", "ping", "")?;
     }
+    // As with Docker, the container's packets pass the host's IP rules while they are on the bridge.
+    master.run(&format!(
+        "ip link set docker0 type bridge nf_call_iptables 1 && ip netns add container && \
+         ip link add veth1 type veth peer name eth0 netns container && ip link set veth1 master docker0 up && \
+         ip -n container address add 172.17.0.2/16 dev eth0 && ip -n container link set eth0 up && \
+         ip -n container route add default via {BRIDGE}"
+    ))?;
     APPLICATIONS.iter().try_for_each(|application| application.start(&site))?;
     site.expect(&format!("{DEPLOY} --witness {}", witness.host.ipv4()), 0, &["ready:"])?;
     Ok(site)
@@ -161,13 +229,28 @@ fn round_trip(site: &Site, arguments: &str, expected: fn(&Application) -> Outloo
             .collect()
     );
 
+    let nodes = [("| db1 | 10.", &site.machines[0]), ("| db2 | 10.", &site.machines[1])];
+    nodes.iter().try_for_each(|(_, machine)| take_absence(machine).map(drop))?;
+    let mut gaps_s = [0.0_f64; APPLICATIONS.len()];
     for command in [&*format!("start {arguments}"), "rollback"] {
         site.expect(&format!("segue upgrade {command} {WAIT}"), 0, &["probed every 20 ms"])?;
-        for application in &APPLICATIONS {
-            application.assert_experienced(site, expected(application)).context(command.to_owned())?;
+        for (application, gap_s) in APPLICATIONS.iter().zip(&mut gaps_s) {
+            *gap_s = gap_s.max(
+                application.assert_experienced(site, expected(application)).context(command.to_owned())?,
+            );
         }
     }
-    site.expect("segue upgrade report", 0, &["## Applications", "longest gap"]).map(drop)
+
+    let report = site.laptop.run("segue upgrade report")?;
+    for (Application { route, .. }, observed_s) in APPLICATIONS.iter().zip(gaps_s) {
+        // A unit has no gap, and no other node can reach this host's bridge.
+        if !route.ends_with(".service") && !route.starts_with(BRIDGE) {
+            assert_reported(&report, &format!("| db1 | {route} |"), gap_s, observed_s)?;
+        }
+    }
+    nodes
+        .iter()
+        .try_for_each(|(row, machine)| assert_reported(&report, row, absence_s, take_absence(machine)?))
 }
 
 #[test]
@@ -178,7 +261,7 @@ fn each_route_fares_as_planned_and_a_broken_one_pauses_the_upgrade() -> Result<(
     site.expect(
         "segue check --live --to redis-8.0",
         1,
-        &["127.0.0.1:6379, /run/redis/redis.sock", FLOATING, "--restart-master"],
+        &["127.0.0.1:6379, /run/redis/redis.sock", "(client, pid ", FLOATING, "--restart-master"],
     )?;
     round_trip(&site, &format!("--to redis-8.0 {WAIVERS}"), |application| application.with_switchover)?;
 

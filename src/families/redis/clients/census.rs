@@ -78,6 +78,8 @@ pub fn count(lists: &[String]) -> Census {
                 user: client_field(line, "user").map(str::to_owned),
                 last_command: command.to_owned(),
                 idle_s: field("idle").parse().unwrap_or_default(),
+                descriptor: field("fd").parse().ok(),
+                process: None,
             };
             let idle_s_max = if may_write(command) { WRITER_IDLE_S_MAX } else { READER_IDLE_S_MAX };
             if client.idle_s > idle_s_max && !field("flags").contains('b') {

@@ -1,6 +1,7 @@
-//! Sees a server from its applications' side. `census` counts them, and `writer` acts as one.
+//! Sees a server from its applications' side. `census` counts them, and `writer` acts as one, with the writes of `counter`.
 
 pub mod census;
+mod counter;
 mod writer;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -50,8 +51,8 @@ impl Clients for RedisDriver {
         writer::enter(&self.directory, door).await.map(drop)
     }
 
-    fn writer(&self, counter: String) -> Box<dyn Writer + '_> {
-        Box::new(writer::Counter::new(&self.directory, counter))
+    fn writer(&self, detects_losses: bool) -> Box<dyn Writer + '_> {
+        Box::new(writer::Probe::new(&self.directory, detects_losses))
     }
 }
 

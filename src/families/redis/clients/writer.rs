@@ -1,9 +1,7 @@
-//! The probe's client. Each probe increments its own field of one hash in each shard, so a reply shows whether a write was lost.
+//! The probe's client. Its write sets a key only if that exists, which it never does, so a server pauses or refuses it like any
+//! other, and changes nothing. One probe of each shard also keeps a [`Counter`].
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use redis::{RedisResult, Value};
@@ -17,6 +15,7 @@ use segue_store::{
 };
 use tokio::net::UnixStream;
 
+use super::counter::Counter;
 use crate::{
     bounded::AnswerLimit,
     cluster,
@@ -26,41 +25,23 @@ use crate::{
 
 /// The client name of a probe that must reach the very server that it dials. [`PROBE_CLIENT`] begins with it.
 pub const PROBE_NAME: &str = "segue-probe";
-/// How long the hash outlives the last write, and so the longest gap across which a loss can be seen.
-const LIFETIME: Duration = Duration::from_secs(60);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-/// How often a probe checks which server it is connected to, since a sidecar may carry it to another.
-const IDENTIFY_PERIOD: Duration = Duration::from_secs(1);
 
-pub struct Counter<'a> {
+pub struct Probe<'a> {
     directory: &'a NodeDirectory,
-    field: String,
+    /// The counter's key, which in a cluster has the hash tag of one of the server's slots.
     key: String,
     connection: Option<Connection>,
-    last: Option<Acknowledged>,
-    lost: u64,
-    /// When the server was last checked, if it had no keys then. Replicas refuse to sync with a master that has come up
-    /// empty, and a key of the probe would disguise that.
-    empty_at: Option<Instant>,
+    counter: Option<Counter>,
 }
 
-struct Acknowledged {
-    count: u64,
-    /// The run ID of the server that had the count at that time.
-    run: String,
-    at: Instant,
-}
-
-impl<'a> Counter<'a> {
-    pub fn new(directory: &'a NodeDirectory, field: String) -> Self {
+impl<'a> Probe<'a> {
+    pub fn new(directory: &'a NodeDirectory, detects_losses: bool) -> Self {
         Self {
             directory,
-            field,
             key: COUNTERS_KEY.to_owned(),
             connection: None,
-            last: None,
-            lost: 0,
-            empty_at: None,
+            counter: detects_losses.then(Counter::default),
         }
     }
 
@@ -71,86 +52,48 @@ impl<'a> Counter<'a> {
                 .await
                 .ok_or_else(|| failed("the server has no slots"))?;
             if std::mem::replace(&mut self.key, key) != self.key {
-                self.last = None;
+                self.counter.iter_mut().for_each(Counter::forget);
             }
         }
-        self.empty_at = (info.keys() == 0).then(Instant::now);
-        if info.is_master() && !info.is_set("loading") && info.keys() == 0 && self.note_count(0, &info) {
-            return Err(failed("the server has come up without any keys"));
+        if let Some(counter) = &mut self.counter {
+            counter.compare(&mut server, &info, &self.key).await?;
         }
         Ok(server)
     }
 
-    /// Compares the count that a server had with the acknowledged one. Returns false if the hash may have gone for a harmless
-    /// reason: it has expired, or was evicted, or an application has flushed the same server.
-    fn note_count(&mut self, count: u64, server: &Info) -> bool {
-        let Some(last) = &mut self.last else { return false };
-        let may_be_gone = count == 0 && (last.at.elapsed() >= LIFETIME || server.is_set("evicted_keys"));
-        if may_be_gone || server.get("run_id") == Some(&last.run) {
-            return false;
+    async fn write_to(&mut self, server: &mut Connection) -> Result<(), StoreError> {
+        if let Some(counter) = &mut self.counter
+            && counter.may_change(server).await?
+        {
+            return counter.increment(server, &self.key).await;
         }
-        self.lost += last.count.saturating_sub(count);
-        last.count = count;
-        true
-    }
-
-    async fn delete(&self, server: &mut Connection) -> Result<(), StoreError> {
-        server.ask(redis::cmd("HDEL").arg(&self.key).arg(&self.field)).await
-    }
-
-    async fn increment(&mut self, server: &mut Connection) -> Result<(), DriverError> {
-        if self.empty_at.is_some_and(|at| at.elapsed() >= IDENTIFY_PERIOD) {
-            self.empty_at = (server.info().await.map_err(failed)?.keys() == 0).then(Instant::now);
-        }
-        if self.empty_at.is_some() {
-            // This creates nothing, but is paused and refused like any other write.
-            return self.delete(server).await.map_err(failed);
-        }
-        let mut write = redis::pipe();
-        write.ignore_errors().cmd("MULTI");
-        write.cmd("HINCRBY").arg(&self.key).arg(&self.field).arg(1);
-        write.cmd("EXPIRE").arg(&self.key).arg(LIFETIME.as_secs()).cmd("EXEC");
-        let at = Instant::now();
-        let replies: Vec<RedisResult<Value>> = server.ask_all(&write).await.map_err(failed)?;
-        let executed = replies.into_iter().collect::<RedisResult<Vec<_>>>().map_err(failed)?.pop();
-        let (count, _expires): (u64, Value) =
-            redis::from_redis_value(executed.unwrap_or(Value::Nil)).map_err(failed)?;
-        match &mut self.last {
-            Some(last) if count > last.count && last.at.elapsed() < IDENTIFY_PERIOD => last.count = count,
-            _ => {
-                let info = server.info().await.map_err(failed)?;
-                self.note_count(count.saturating_sub(1), &info);
-                self.last =
-                    Some(Acknowledged { count, run: info.get("run_id").unwrap_or_default().to_owned(), at });
-            }
-        }
-        Ok(())
+        server.ask(redis::cmd("SET").arg(format!("{}:none", self.key)).arg(0).arg("XX")).await
     }
 }
 
 #[async_trait]
-impl Writer for Counter<'_> {
+impl Writer for Probe<'_> {
     async fn write(&mut self, door: &Door) -> Result<(), DriverError> {
         // Like a client library, it reconnects at once.
         if let Some(mut server) = self.connection.take()
-            && self.increment(&mut server).await.is_ok()
+            && self.write_to(&mut server).await.is_ok()
         {
             self.connection = Some(server);
             return Ok(());
         }
         let mut server = self.connect(door).await?;
-        self.increment(&mut server).await?;
+        self.write_to(&mut server).await.map_err(failed)?;
         self.connection = Some(server);
         Ok(())
     }
 
     fn take_lost(&mut self) -> u64 {
-        std::mem::take(&mut self.lost)
+        self.counter.as_mut().map_or(0, Counter::take_lost)
     }
 
     async fn clean_up(&mut self) {
-        if let Some(mut server) = self.connection.take() {
-            let _expires_anyway = self.delete(&mut server).await;
+        if let (Some(mut server), Some(_)) = (self.connection.take(), &self.counter) {
+            let _expires_anyway = server.ask::<()>(redis::cmd("EXPIRE").arg(&self.key).arg(0)).await;
         }
     }
 }
@@ -203,6 +146,6 @@ async fn log_in(
     Ok((server, info))
 }
 
-fn failed(why: impl ToString) -> DriverError {
+pub(super) fn failed(why: impl ToString) -> DriverError {
     DriverError::NotYet(why.to_string())
 }

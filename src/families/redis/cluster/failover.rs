@@ -82,7 +82,8 @@ impl Pair<'_> {
             master: Observed::read(&mut self.own, self.own_options).await?,
             successor: Observed::read(&mut self.replica, self.replica_options).await?,
             name: self.replica_options.address.to_string(),
-            accepted: self.control.ignored_settings(),
+            ignored: self.control.ignored_settings(),
+            waived: self.control.waived(),
         };
         let mut notes = promotion.permit(occasion, false)?;
         notes.extend(promotion.copy_settings(&mut self.replica, occasion, false).await?);

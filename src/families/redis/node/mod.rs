@@ -52,6 +52,7 @@ use segue_base::atomic_file;
 use segue_config::{Config, Credentials, StoreAddress, Upgrade, hook::Hook, host::Host};
 use segue_core::Release;
 use segue_hosts::{
+    connections,
     helper::{ROOT_STATE_DIR, Reporter, Request, Task},
     process::is_listened_on,
     properties::Properties,
@@ -60,9 +61,12 @@ use segue_hosts::{
 use segue_ops::init::tls;
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
-use crate::files::{
-    DataFiles, Fitted, ModuleFiles, Refit, fit_nodes,
-    judge::{Judge, Modules},
+use crate::{
+    files::{
+        DataFiles, Fitted, ModuleFiles, Refit, fit_nodes,
+        judge::{Judge, Modules},
+    },
+    pool,
 };
 pub use builds::Build;
 pub(crate) use builds::PRODUCTS;
@@ -105,7 +109,7 @@ pub async fn run(
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     // An abandoned installation runs to its end, and the next task waits for it.
-    let is_query = matches!(request.task, Task::ShareKeys | Task::CheckOnlyCopy);
+    let is_query = matches!(request.task, Task::ShareKeys | Task::CheckOnlyCopy | Task::FindClient(_));
     let lock = if is_query { None } else { File::open(dir).ok() };
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         reporter.pause().await?;
@@ -128,11 +132,12 @@ pub async fn run(
             node.provide().await
         }
         Task::Withdraw => node.withdraw().await,
-        Task::Stop => node.stop().await,
-        Task::SetAside => node.set_aside().await,
-        Task::Install => node.install().await,
+        Task::Stop => node.keeping_down(node.stop()).await,
+        Task::SetAside => node.keeping_down(node.set_aside()).await,
+        Task::Install => node.keeping_down(node.install()).await,
         Task::Start => node.start().await,
         Task::ShareKeys => node.share_keys().await,
+        Task::FindClient(connection) => node.find_client(connection).await,
         Task::Settle => node.settle().await,
         Task::WriteRole => {
             node.observe_for_files().await?.write_role(StartRole::Current(node.master()?.as_ref())).await
@@ -429,6 +434,27 @@ impl Node<'_> {
             |name| copies.iter().find(|copy| copy.0 == name).map(|copy| copy.1.clone()).unwrap_or_default();
         self.reporter.keys([tls::CERTIFICATE_FILE, tls::KEY_FILE, tls::CA_FILE].map(text));
         Ok(())
+    }
+
+    async fn find_client(&self, connection: connections::Connection) -> Result<()> {
+        let pid = pool::info(&self.options, "server").await?.number("process_id");
+        if let Some(process) = connections::client_process(pid, connection) {
+            self.reporter.note(process);
+        }
+        Ok(())
+    }
+
+    /// Runs a task after which the server is to stay down. If it fails, the operator may want to start the server.
+    async fn keeping_down(&self, task: impl Future<Output = Result<()>>) -> Result<()> {
+        // A hook may start the server with the same command as any other unit.
+        if !self.upgrade.hooks.start.is_built_in() {
+            return task.await;
+        }
+        let unit = async || anyhow::Ok(self.record().await?.server()?.service.unit.clone());
+        unit().await?.iter().try_for_each(Unit::keep_down)?;
+        task.await?;
+        // The task may have moved the server to another unit.
+        unit().await?.iter().try_for_each(Unit::keep_down_for_next_step)
     }
 
     fn check_down(&self) -> Result<()> {

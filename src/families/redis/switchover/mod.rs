@@ -398,7 +398,8 @@ impl StorePair<'_> {
             master: Observed::read(&mut own.connection, &own.options).await?,
             successor: Observed::read(&mut secondary.connection, &secondary.options).await?,
             name: self.switchover.to.to_string(),
-            accepted: self.control.ignored_settings(),
+            ignored: self.control.ignored_settings(),
+            waived: self.control.waived(),
         };
         let occasion = self.shared.tools.occasion;
         // The sidecars' connections count towards the limits, so those come first.

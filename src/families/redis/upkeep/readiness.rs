@@ -63,7 +63,8 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
             master: observe(&driver.directory.connect_options(&master.store).await).await?,
             successor: own,
             name: "this node".to_owned(),
-            accepted: roles.ignored.to_vec(),
+            ignored: roles.ignored.to_vec(),
+            waived: Vec::new(),
         };
         found.extend(promotion.judge_successor());
     }
