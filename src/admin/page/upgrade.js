@@ -143,7 +143,7 @@ function now(transaction, mesh) {
       { key: each.id },
       h("b", null, `${each.node}: ${each.step}`),
       `${attempt}, for ${duration(mesh.at_ms - each.asked_at_ms)}, at most ${duration(each.deadline_ms - mesh.at_ms)} more`,
-      waits && h("span", { class: "waits" }, "waits for: ", waits),
+      waits && h("span", { class: "waits" }, "waits for: ", prose(waits)),
     );
   });
   const next = transaction.phase !== "upgraded" && transaction.next;
