@@ -22,6 +22,8 @@ use segue_core::Release;
 #[doc(hidden)]
 pub use fuzzing::fuzz;
 pub use manifest::{File, FileKind, Manifest};
+#[doc(hidden)]
+pub use rewriter::Whole;
 pub use rewriter::{Ending, Kept, Rewriter, begins_commands};
 
 use crate::releases::{Since, StoreVersion, payload_target, since};

@@ -54,6 +54,8 @@ pub struct Rewriter {
     /// Summary of the input so far, excluding the snapshot currently being read.
     content: Content,
     caveat: Option<&'static str>,
+    /// The number of keys in the snapshots that have ended.
+    snapshot_keys: u64,
 }
 
 enum Stage {
@@ -81,6 +83,17 @@ pub struct Kept {
     pub read_bytes: u64,
     /// Number of output bytes up to this position.
     pub written_bytes: u64,
+}
+
+/// The start of a file that consists of whole keys, commands and transactions.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Whole {
+    pub bytes: u64,
+    /// The number of keys in the snapshots so far.
+    pub keys: u64,
+    /// Whether it ends within a snapshot.
+    pub is_in_snapshot: bool,
 }
 
 /// Maximum length of an annotation line, well above anything that a server writes.
@@ -115,6 +128,7 @@ impl Rewriter {
             kept: Kept::default(),
             content: Content::default(),
             caveat: None,
+            snapshot_keys: 0,
         })
     }
 
@@ -253,6 +267,17 @@ impl Rewriter {
         self.done.read_bytes
     }
 
+    /// Returns how much of the current file is whole. This may also be called after an error.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn whole(&self) -> Whole {
+        let Stage::Snapshot(rewriter) = &self.stage else {
+            return Whole { bytes: self.kept.read_bytes, keys: self.snapshot_keys, is_in_snapshot: false };
+        };
+        let (bytes, keys) = rewriter.whole_items();
+        Whole { bytes, keys: self.snapshot_keys.saturating_add(keys), is_in_snapshot: true }
+    }
+
     fn advance(&mut self, editor: &mut Editor<'_>, losses: &mut Vec<Loss>) -> Result<(), FaultKind> {
         loop {
             match &mut self.stage {
@@ -280,6 +305,7 @@ impl Rewriter {
                         return Ok(());
                     }
                     self.kept = editor.done;
+                    self.snapshot_keys = self.snapshot_keys.saturating_add(rewriter.whole_items().1);
                     self.content.add(rewriter.content());
                     self.highest_db = self.highest_db.max(rewriter.database());
                     self.stage = Stage::BehindSnapshot;

@@ -166,6 +166,11 @@ impl Rewriter {
         self.position
     }
 
+    /// Returns the number of input bytes up to the end of the last whole item, and the number of keys in them.
+    pub(crate) const fn whole_items(&self) -> (u64, u64) {
+        (self.walk.whole_bytes, self.walk.whole_keys)
+    }
+
     /// Returns the number of bytes written so far.
     #[must_use]
     pub fn emitted(&self) -> u64 {
@@ -250,6 +255,10 @@ fn scan(
                     return Ok(());
                 }
                 silence.bytes = left_out;
+                if walk.item.role != Role::Attribute {
+                    walk.whole_bytes = base + editor.at() as u64;
+                    walk.whole_keys += u64::from(walk.item.role == Role::Value);
+                }
                 if let Some(ends) = &mut walk.item_ends
                     && walk.item.role != Role::Attribute
                 {

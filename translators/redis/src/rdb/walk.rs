@@ -43,6 +43,9 @@ pub struct Walk {
     pub ziplist: Vec<u8>,
     pub code: u8,
     pub item_ends: Option<Vec<ItemEnd>>,
+    /// The number of input bytes up to the end of the last whole item, and the number of keys in them.
+    pub whole_bytes: u64,
+    pub whole_keys: u64,
     /// Byte offset of the current item in the snapshot.
     start: u64,
 }
@@ -110,6 +113,8 @@ impl Walk {
             ziplist: Vec::new(),
             code: 0,
             item_ends: None,
+            whole_bytes: 0,
+            whole_keys: 0,
             start: 0,
         }
     }
