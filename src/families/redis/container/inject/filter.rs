@@ -1,7 +1,9 @@
 //! Injects Segue into the pods in a stream of Kubernetes manifests. Documents without a server pass through byte for byte.
 
+use segue_family_redis::node::PRODUCTS;
 use segue_ops::Error;
 use serde_json::Value;
+use serde_saphyr::options::DuplicateKeyPolicy;
 
 use super::{
     Add, BINARY, INIT, NAME, PREPARE, STATE_VOLUME, Term, annotations,
@@ -12,6 +14,8 @@ use crate::{
     prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE},
     survey::admission,
 };
+
+const WORKLOADS: [&str; 4] = ["StatefulSet", "Deployment", "DaemonSet", "ReplicaSet"];
 
 #[derive(Debug, Default)]
 pub struct Filtered {
@@ -24,17 +28,23 @@ pub struct Filtered {
 /// Injects Segue into every pod in `manifests` that runs a server, replacing any earlier injection.
 ///
 /// # Errors
-/// Fails if a document is not valid YAML.
+/// Fails if a document that may have a server is not valid YAML. Others are left for Kubernetes to judge.
 pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, Error> {
     let patch = patch(image);
     let mut filtered = Filtered::default();
     for (line, document) in documents(manifests.trim_start_matches('\u{feff}')) {
-        let invalid =
-            |error| Error::invalid(format_args!("the document at line {line} is not valid YAML: {error}"));
-        // Kubernetes reads YAML 1.1, in which file modes such as 0755 are octal.
-        let mut options = serde_saphyr::Options::default();
-        options.legacy_octal_numbers = true;
-        let original: Value = serde_saphyr::from_str_with_options(document, options).map_err(invalid)?;
+        let original = match parse(document) {
+            Ok(original) => original,
+            Err(error) if may_have_server(document) => {
+                return Err(Error::invalid(format_args!(
+                    "the document at line {line} may have a server, but is not valid YAML: {error}"
+                )));
+            }
+            Err(_) => {
+                filtered.manifests += document;
+                continue;
+            }
+        };
         let mut changed = original.clone();
         filtered.count += inject(&mut changed, &patch, is_front, &mut filtered.warnings);
         if changed == original {
@@ -45,6 +55,25 @@ pub fn filter(manifests: &str, image: &str, is_front: bool) -> Result<Filtered, 
         }
     }
     Ok(filtered)
+}
+
+/// Parses a document as Kubernetes does: file modes such as 0755 are octal, and the last of repeated keys counts.
+fn parse(document: &str) -> Result<Value, serde_saphyr::Error> {
+    let mut options = serde_saphyr::Options::default();
+    options.legacy_octal_numbers = true;
+    options.duplicate_keys = DuplicateKeyPolicy::LastWins;
+    serde_saphyr::from_str_with_options(document, options)
+}
+
+/// Returns whether a document that can't be parsed might be a server's workload, which must not go without Segue unnoticed.
+fn may_have_server(document: &str) -> bool {
+    let is_workload = |line: &str| {
+        line.contains("kind") && WORKLOADS.iter().chain(&["Pod"]).any(|kind| line.contains(kind))
+    };
+    let text = document.to_lowercase();
+    document.lines().any(is_workload)
+        && text.contains("containers")
+        && PRODUCTS.iter().any(|product| text.contains(product))
 }
 
 /// Returns `pod` with the changes that the admission policy would apply.
@@ -75,7 +104,7 @@ fn documents(stream: &str) -> Vec<(usize, &str)> {
 fn inject(resource: &mut Value, patch: &[Add], is_front: bool, warnings: &mut Vec<String>) -> usize {
     let path = match resource["kind"].as_str().unwrap_or_default() {
         "Pod" => "",
-        "StatefulSet" | "Deployment" | "DaemonSet" | "ReplicaSet" => "/spec/template",
+        kind if WORKLOADS.contains(&kind) => "/spec/template",
         _ => {
             let listed = resource.get_mut("items").and_then(Value::as_array_mut).into_iter().flatten();
             return listed.map(|item| inject(item, patch, is_front, warnings)).sum();
@@ -273,9 +302,20 @@ spec:
     }
 
     #[test]
-    fn invalid_yaml_is_reported_with_its_place() {
-        let error = filter(&[SERVICE, "---\na: [\n"].concat(), "segue:1", false).unwrap_err().to_string();
+    fn invalid_yaml_is_reported_only_if_it_may_hide_a_server() {
+        for other in ["---\na: [\n", "---\nkind: ConfigMap\ndata: {redis: .inf, redis: !odd b}\n"] {
+            let stream = [SERVICE, other].concat();
+            assert_eq!(filter(&stream, "segue:1", false).unwrap().manifests, stream);
+        }
+        let broken = "---\nkind: Pod\nspec: {containers: [{image: redis}\n";
+        let error = filter(&[SERVICE, broken].concat(), "segue:1", false).unwrap_err().to_string();
         assert!(error.starts_with("the document at line 4 "), "{error}");
+    }
+
+    #[test]
+    fn the_last_of_repeated_keys_counts() {
+        let manifest = SET.replace("name: server", "name: server\n          args: [a]\n          args: [b]");
+        assert_eq!(spec(&manifest)["containers"][1]["args"], json!(["b"]));
     }
 
     proptest! {
