@@ -167,7 +167,7 @@ pub fn describe_unsaved(server: &StoreAddress, party: Option<Party>, error: &Not
     let consequence = consequence(party);
     format!(
         "{server} can't save its new role ({error}). Unless its start command looks up the master, it will restart {consequence}: \
-         correct its replicaof option first"
+         correct its replicaof option before it next starts"
     )
 }
 

@@ -41,6 +41,10 @@ use in_pod::{Report, Role, State};
 use volume::Data;
 
 const NO_POLICY: &str = "its manifest was not filtered, and the namespace lacks the label segue=enabled or the policy is not installed";
+const NO_FILTER: &str = "Helm has applied its current revision without --post-renderer segue";
+const HOW_TO_FILTER: &str = "add --post-renderer segue to helm upgrade. A helm rollback to a revision that had it is safe nevertheless";
+const HOW_TO_RESCUE: &str =
+    "see kubectl describe pod and kubectl logs. If it fails on its files, docs/rescue.md shows the rescue";
 const UNKNOWN_POLICY: &str = "no pod has it, and your rights don't show whether the namespace enables it";
 const HOW_TO_QUERY: &str = "correct the cause; SEGUE_PASSWORD in the server's container supplies a login, and the \
                             annotation segue/port a port";
@@ -156,6 +160,7 @@ pub fn run(
         labels,
         target,
         uses_front,
+        uses_helm: false,
         survey,
         images: BTreeSet::new(),
         commands: BTreeSet::new(),
@@ -208,6 +213,8 @@ struct Surveyor<'a> {
     target: Option<&'a Target>,
     /// Whether pods have or will get their sidecar in front mode.
     uses_front: bool,
+    /// Whether Helm has installed a workload.
+    uses_helm: bool,
     survey: Survey,
     /// The images from which the next pods get Segue.
     images: BTreeSet<String>,
@@ -228,6 +235,8 @@ impl Surveyor<'_> {
         let mut observed = None;
         for (workload, pod) in workloads {
             let object = admission::label(workload);
+            let is_of_helm = workload["metadata"]["annotations"]["meta.helm.sh/release-name"].is_string();
+            self.uses_helm |= is_of_helm;
             self.survey.problems.extend(admission::check_strategy(workload, pod));
             self.survey.problems.extend(means::check_template(workload, pod, pods));
             self.survey.notes.extend(pod.mistakes.iter().map(|mistake| format!("{object}: {mistake}")));
@@ -275,12 +284,13 @@ impl Surveyor<'_> {
                     "its next pod would not get Segue: {}",
                     pod.exemption.unwrap_or(self.no_policy())
                 );
-                self.report(
-                    ProblemKind::NoSegue,
-                    object,
-                    text,
-                    "see docs/kubernetes.md, and enable Segue first",
-                );
+                let lacks_filter = is_of_helm && pod.exemption.is_none();
+                let remedy = if lacks_filter {
+                    HOW_TO_FILTER
+                } else {
+                    "see docs/kubernetes.md, and enable Segue first"
+                };
+                self.report(ProblemKind::NoSegue, object, text, remedy);
             }
         }
         observed.unwrap_or(seems_enabled)
@@ -303,7 +313,11 @@ impl Surveyor<'_> {
     }
 
     fn no_policy(&self) -> &'static str {
-        if self.labels.is_some() { NO_POLICY } else { UNKNOWN_POLICY }
+        match (&self.labels, self.uses_helm) {
+            (None, _) => UNKNOWN_POLICY,
+            (Some(_), true) => NO_FILTER,
+            (Some(_), false) => NO_POLICY,
+        }
     }
 
     fn add_server(&mut self, pod: &Value, summary: &Summary, injects: bool) {
@@ -312,7 +326,7 @@ impl Surveyor<'_> {
         let (mut state, why_without_state) = match status::why_not_running(pod, &summary.container) {
             Some(why) => {
                 let text = format!("its server is not running: {why}");
-                self.report(ProblemKind::NotRunning, object.clone(), text, "see kubectl describe pod");
+                self.report(ProblemKind::NotRunning, object.clone(), text, HOW_TO_RESCUE);
                 (None, None)
             }
             None => match self.query(name, summary) {
