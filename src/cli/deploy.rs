@@ -48,7 +48,7 @@ Examples:
 Each host needs systemd and nftables. The servers are neither restarted nor reconfigured.")]
 pub struct DeployArgs {
     /// SSH host with a server or a Sentinel of the cluster. A port selects one of several.
-    #[arg(long, value_name = "HOST[:PORT]", visible_alias = "server")]
+    #[arg(long, value_name = "HOST[:PORT]", visible_alias = "server", value_parser = init::refuse_socket)]
     pub store: Option<String>,
     /// User to log in as, who must be root or have sudo [default: as in ~/.ssh/config].
     #[arg(long, value_name = "USER")]

@@ -106,8 +106,20 @@ pub struct TlsArgs {
     pub tls_key: Option<PathBuf>,
 }
 
-fn with_default_port(text: &str) -> Result<StoreAddress, ParseStoreAddressError> {
-    text.parse().or_else(|error| StoreAddress::from_parts(text, "6379").ok_or(error))
+fn with_default_port(text: &str) -> Result<StoreAddress, String> {
+    refuse_socket(text)?;
+    let address = text
+        .parse()
+        .or_else(|error: ParseStoreAddressError| StoreAddress::from_parts(text, "6379").ok_or(error));
+    address.map_err(|error| error.to_string())
+}
+
+/// Returns the value of `--store`, unless it is the path of a Unix socket.
+pub(super) fn refuse_socket(text: &str) -> Result<String, String> {
+    if text.contains('/') && !text.contains("://") || text.starts_with("unix:") {
+        return Err(format!("expected a host, not a path. {}", init::NEEDS_PORT));
+    }
+    Ok(text.to_owned())
 }
 
 /// Returns the probe that `segue init` and `segue deploy` use to discover a cluster of Redis servers.

@@ -155,12 +155,16 @@ fn check_tls(
     }
 }
 
+/// Explains why a server that listens only on a Unix socket can't get a sidecar.
+pub const NEEDS_PORT: &str = "A sidecar needs a TCP port, so a server with only a Unix socket (port 0) must get one first. Or upgrade \
+                              its package as usual: if the server then fails to start, segue rescue repairs it";
+
 fn unreachable(error: &DriverError, named_by: Option<StoreAddress>) -> Error {
     Error::failed(match (error, named_by) {
         (DriverError::NoLogin(_), _) => format!("{error}; specify its password with --password-file"),
         (DriverError::Failed(_), _) => format!("{error}; correct --password-file or --username"),
         (DriverError::NotYet(_), None) => format!(
-            "{error}; check that a server listens there. If it uses TLS, add --tls-ca, --tls-certificate and --tls-key"
+            "{error}; check that a server listens there. If it uses TLS, add --tls-ca, --tls-certificate and --tls-key. {NEEDS_PORT}"
         ),
         (DriverError::NotYet(_), Some(other)) => {
             format!(

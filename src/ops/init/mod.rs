@@ -38,7 +38,7 @@ use segue_config::{
 use segue_store::{driver::Probe, family::Wording};
 
 use crate::{Error, scrape, token};
-pub use cluster::Node;
+pub use cluster::{NEEDS_PORT, Node};
 use config::Content;
 pub use config::{Member, USUAL, Way};
 pub(crate) use config::{Ports, SLOTS_MAX};

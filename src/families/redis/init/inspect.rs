@@ -10,6 +10,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use segue_base::{accounts::user_name, tls::AuthClients};
 use segue_config::{Secret, StoreAddress};
 use segue_hosts::{process::Process, supervisor::Supervisor, systemd::Unit};
+use segue_ops::init::NEEDS_PORT;
 use segue_ops::{
     deploy::node::{Found, Login, Search, Server},
     init::tls,
@@ -99,7 +100,14 @@ pub async fn inspect(search: &Search) -> Result<Found> {
         (.., Some(port)) if search.port.is_some() || !servers.is_empty() => {
             bail!("no server or Sentinel listens on port {port}")
         }
-        _ => bail!("no Redis or Valkey server is running: start it, or specify another host"),
+        _ if servers.is_empty()
+            && Process::all().any(|process| is_ours(&process) && process.title().contains("-server ")) =>
+        {
+            bail!("the server listens only on a Unix socket. {NEEDS_PORT}")
+        }
+        _ => bail!(
+            "no Redis or Valkey server is running: start it, or specify another host. If it fails to start, run segue rescue there"
+        ),
     }
 }
 
