@@ -5,7 +5,8 @@ use clap::Command;
 use super::table::WIDTH_MAX;
 
 /// The visible commands, grouped by use.
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("Commands for a server that no longer starts", &["rescue"]),
     (
         "Commands for servers on hosts",
         &["deploy", "check", "upgrade", "rehearse", "ui", "scrape-config", "remove"],
@@ -18,6 +19,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
 
 pub const EXAMPLES: &str = "\
 Examples:
+  sudo segue rescue                           make a failed server start again
   segue deploy --store db1 --ssh admin        set up a cluster over SSH
   segue init --store 10.0.0.1:6379            or only write its files
   segue check --config FILE                   check a config file

@@ -10,8 +10,8 @@ use clap::{
 
 use super::{
     CheckArgs, ConfigArgs, ConvertArgs, RunArgs, SendLaterArgs, VerdictsArgs, container, deploy, help, host,
-    init, intercept, leave, manual, protocol, rehearse, routing::SidecarCommand, sample, scrape_config,
-    target::Placed,
+    init, intercept, leave, manual, protocol, rehearse, rescue, routing::SidecarCommand, sample,
+    scrape_config, target::Placed,
 };
 
 /// Upgrades Redis and Valkey node by node, and rolls them back, by translating the links between old and new servers.
@@ -24,6 +24,8 @@ struct Line {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Make a server start again after its release has changed or its files were damaged.
+    Rescue(rescue::Arguments),
     /// Install or update the sidecars of a running cluster, over SSH.
     Deploy(deploy::Arguments),
     /// Remove Segue from all hosts of a deployed cluster.

@@ -22,6 +22,7 @@
 //! | [`rehearse`] | `segue rehearse`: tests a rollback against a scratch server |
 //! | [`convert`] | `segue convert`: translates an RDB file or an AOF |
 //! | [`container`] | `segue prepare`, `inject`, `ready` and `hand-over`, for servers in containers |
+//! | `rescue` | `segue rescue`: makes a server start again |
 //! | [`protocol`] | `segue protocol`: checks and inspects protocol descriptions |
 //! | [`manual`] | `segue completions` and `segue man` |
 //! | [`verdicts`] | `segue verdicts`: compares releases |
@@ -55,6 +56,7 @@ mod overview;
 mod progress;
 mod released;
 mod render;
+pub(crate) mod rescue;
 mod routing;
 mod saved_report;
 pub(crate) mod scrape_config;

@@ -2,10 +2,11 @@
 
 use std::{
     io::{self, Write as _},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use parking_lot::Mutex;
 use segue_hosts::helper::WARNING;
 use segue_ops::{Event, Progress};
 
@@ -27,14 +28,13 @@ pub(super) fn for_operator() -> Progress {
 }
 
 fn with_prefix(prefix: &'static str) -> Progress {
-    let bar = OnceLock::new();
-    Arc::new(move |event| match (event, bar.get()) {
-        (Event::Step(text), _) => notify(&text),
-        (Event::Warning(text), _) => notify(&format!("{prefix}{text}")),
-        (Event::ReadStarted(bytes), _) => drop(bar.set(progress_bar(bytes))),
-        (Event::Read(bytes), Some(bar)) => bar.inc(bytes),
-        (Event::ReadFinished, Some(bar)) => bar.finish_and_clear(),
-        (Event::Read(_) | Event::ReadFinished, None) => {}
+    let bar = Mutex::new(ProgressBar::hidden());
+    Arc::new(move |event| match event {
+        Event::Step(text) => notify(&text),
+        Event::Warning(text) => notify(&format!("{prefix}{text}")),
+        Event::ReadStarted(bytes) => *bar.lock() = progress_bar(bytes),
+        Event::Read(bytes) => bar.lock().inc(bytes),
+        Event::ReadFinished => bar.lock().finish_and_clear(),
     })
 }
 

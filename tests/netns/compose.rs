@@ -1,9 +1,11 @@
-//! Tests the Compose guide on a real Docker engine.
+//! Tests the Compose guide and the README's lines on a real Docker engine.
 
 use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{build, child::wait_for, docker::Docker, image};
+
+use crate::readme;
 
 const GUIDE: &str = include_str!("../../docs/compose.md");
 const NEW_IMAGE: &str = "valkey/valkey:8.1";
@@ -142,4 +144,37 @@ fn a_replica_waits_until_the_guides_sidecar_translates_for_it() -> Result<()> {
     await_output("compose logs --tail=3 replica", "nothing translates")?;
     docker.docker("compose restart replica")?;
     replicates("third").map(drop)
+}
+
+#[test]
+fn the_readmes_lines_revive_a_crashed_service_and_keep_it_alive() -> Result<()> {
+    let service = Service(start_engine()?);
+    let plain = format!(
+        "services:\n  cache:\n    image: {NEW_IMAGE}\n    command: [valkey-server]\n    volumes: [data:/data]\n"
+    );
+    let file = |services: &str| format!("{services}\nvolumes:\n  data:\n");
+    let write_with_redis = |key: &str| {
+        service.up(&with_old_image(&file(&plain)))?;
+        service.ask(&format!("SET {key} 1")).and_then(|_| service.ask("SAVE"))
+    };
+    write_with_redis("first")?;
+    let crash = service.up(&file(&plain))?;
+    ensure!(service.keys().is_none() && crash.contains("Can't handle RDB format version"), "{crash}");
+    for line in readme::block("In Compose")? {
+        let line = line
+            .replace("SERVICE", "cache")
+            .replace("$PWD", &service.0.dir().to_string_lossy())
+            .replace('"', "");
+        println!("{}", service.0.docker(line.strip_prefix("docker ").context("not a command of Docker")?)?);
+    }
+    wait_for(START_TIME_MAX, || Ok(service.keys().filter(|keys| *keys == 1)))?.context("the key is gone")?;
+
+    write_with_redis("second")?;
+    let lasting = readme::block("With a new image in Compose")?.join("\n");
+    let log = service.up(&file(&lasting))?;
+    ensure!(service.keys() == Some(2), "{log}");
+    let without_command: Vec<_> = lasting.lines().filter(|line| !line.contains("command:")).collect();
+    let refusal = service.up(&file(&without_command.join("\n")))?;
+    ensure!(refusal.contains("command: [valkey-server]"), "{refusal}");
+    Ok(())
 }

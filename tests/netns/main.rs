@@ -15,6 +15,7 @@ mod links;
 mod moosefs;
 mod own;
 mod packages;
+mod readme;
 mod rules;
 mod sentinel;
 mod static_binary;

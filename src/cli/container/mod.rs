@@ -15,6 +15,8 @@ mod preparation;
 pub mod server;
 mod upkeep;
 
+pub(crate) use preparation::snapshot_age_max;
+
 use std::{
     ffi::OsString,
     fs::{self, File},

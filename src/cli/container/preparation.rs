@@ -81,11 +81,12 @@ pub async fn prepare(args: &PrepareArgs, environment: Environment<'_>) -> Result
     if let (Some(first), Start::Indirect) = (first, start) {
         let search_path = OsString::from(environment("PATH").unwrap_or_default());
         if stand_in::lacks_arguments(&args.command, &search_path) {
-            progress(Event::Warning(format!(
-                "{} has no command to run. An entrypoint replaces the image's default command, so set one too",
-                first.display()
+            return Err(Failure::failed(format_args!(
+                "{} has no command to run, because an entrypoint replaces the image's default command. Add this line to the \
+                 service:\n  command: [{}]",
+                first.display(),
+                stand_in::server_name(&search_path)
             )));
-            return execute(&args.command);
         }
         if stand_in::is_tool(&args.command) {
             return execute(&args.command);
@@ -239,7 +240,7 @@ async fn until_interrupted<T>(work: impl Future<Output = Result<T, Error>>) -> R
     }
 }
 
-fn snapshot_age_max(environment: Environment<'_>, progress: &Progress) -> Duration {
+pub(crate) fn snapshot_age_max(environment: Environment<'_>, progress: &Progress) -> Duration {
     let Some(text) = environment("SEGUE_SNAPSHOT_AGE_MAX") else { return prepare::SNAPSHOT_AGE_MAX_DEFAULT };
     humantime::parse_duration(&text).unwrap_or_else(|_| {
         progress(Event::Warning(format!(
@@ -281,14 +282,13 @@ fn how_to_accept(environment: Environment<'_>) -> String {
 
 /// Returns a progress reporter that draws a bar per file on a terminal, and logs percentages otherwise.
 fn conversion_progress() -> Progress {
-    let state = Mutex::new((progress::on_stderr(), 0, 0, Instant::now()));
+    let shown = progress::on_stderr();
+    let state = Mutex::new((0, 0, Instant::now()));
     let is_terminal = io::stderr().is_terminal();
     Arc::new(move |event| {
-        let (shown, done_bytes, total_bytes, logged_at) = &mut *state.lock();
+        let (done_bytes, total_bytes, logged_at) = &mut *state.lock();
         match event {
-            Event::ReadStarted(bytes) => {
-                (*shown, *done_bytes, *total_bytes) = (progress::on_stderr(), 0, bytes.unwrap_or(0))
-            }
+            Event::ReadStarted(bytes) => (*done_bytes, *total_bytes) = (0, bytes.unwrap_or(0)),
             Event::Read(bytes) if !is_terminal => {
                 *done_bytes += bytes;
                 if logged_at.elapsed() >= PROGRESS_PERIOD {

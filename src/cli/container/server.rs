@@ -68,7 +68,7 @@ pub struct PodArgs {
 
 /// Returns the loss policy from `SEGUE_LOSS`. An invalid value only logs a warning and falls back to `refuse`, so that a typo
 /// doesn't stop a server with no data at risk.
-pub(super) fn loss_or_default(environment: Environment<'_>, progress: &Progress) -> LossChoice {
+pub(crate) fn loss_or_default(environment: Environment<'_>, progress: &Progress) -> LossChoice {
     let Some(text) = environment("SEGUE_LOSS") else { return LossChoice::Refuse };
     LossChoice::from_str(&text, true).unwrap_or_else(|_| {
         progress(Event::Warning(format!(

@@ -1,6 +1,6 @@
 //! Connections from the sidecar to a server.
 
-use std::{fmt::Display, future::poll_fn, io, pin::Pin, time::Duration};
+use std::{fmt::Display, future::poll_fn, io, path::Path, pin::Pin, time::Duration};
 
 use futures_core::Stream as _;
 use redis::{
@@ -13,7 +13,7 @@ use segue_base::{
 };
 use segue_config::{Credentials, StoreAddress};
 use segue_store::driver::{ConnectOptions, DriverError, StoreStatus};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
@@ -87,6 +87,15 @@ impl Connection {
     /// Fails if the server is unreachable, times out, or rejects the credentials. For `NOAUTH`, set `password_file`.
     pub async fn open(options: &ConnectOptions) -> Result<Self, StoreError> {
         Self::open_on(options, open_stream(options).await?).await
+    }
+
+    /// Connects to the server's Unix socket instead of its address, and authenticates.
+    ///
+    /// # Errors
+    /// Same as [`Self::open`].
+    pub async fn open_socket(path: &Path, options: &ConnectOptions) -> Result<Self, StoreError> {
+        let stream = UnixStream::connect(path).await?;
+        Self::open_on(options, (Box::new(stream), AnswerLimit::new(u64::MAX))).await
     }
 
     /// Authenticates on an already established stream.

@@ -206,6 +206,15 @@ impl Info {
         self.get("master_failover_state").is_some_and(|state| state != "no-failover")
     }
 
+    /// Returns the number of keys that have a TTL.
+    pub fn expiring_keys(&self) -> u64 {
+        let of_database = |(number, _)| {
+            let mut fields = self.get(&format!("db{number}"))?.split(',');
+            fields.find_map(|field| field.strip_prefix("expires="))?.parse::<u64>().ok()
+        };
+        self.databases().into_iter().filter_map(of_database).fold(0, u64::saturating_add)
+    }
+
     /// Returns the index and key count of each non-empty database.
     pub fn databases(&self) -> Vec<(u64, u64)> {
         let database = |line: &str| {

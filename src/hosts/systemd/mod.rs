@@ -19,6 +19,7 @@ mod staging;
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context, Result};
@@ -193,11 +194,20 @@ impl Unit {
     /// Returns the last lines that the unit's processes have logged.
     #[must_use]
     pub fn journal(&self) -> String {
+        self.read_journal(&[])
+    }
+
+    /// Like [`Self::journal`], without the lines from before `time`.
+    #[must_use]
+    pub fn journal_since(&self, time: SystemTime) -> String {
+        let seconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        self.read_journal(&[&format!("--since=@{seconds:.6}")])
+    }
+
+    fn read_journal(&self, options: &[&str]) -> String {
         let filter = format!("_SYSTEMD_UNIT={}", self.0);
-        tail(
-            &run(&mut tool("journalctl", &["--no-pager", "--output=cat", "--lines=10", &filter]))
-                .unwrap_or_default(),
-        )
+        let mut journalctl = tool("journalctl", &["--no-pager", "--output=cat", "--lines=10", &filter]);
+        tail(&run(journalctl.args(options)).unwrap_or_default())
     }
 
     /// Permanently points the unit at `program`, keeping its arguments.

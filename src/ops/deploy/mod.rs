@@ -59,7 +59,7 @@ pub use naming::is_numbered;
 pub use planning::plan;
 pub use removal::{drop_host, manual_removal, remove};
 pub use sentinels::upgrade_sentinels;
-pub use ssh::{Destination, Output, Shell};
+pub use ssh::{Destination, Output, Shell, quote};
 use trust::Trust;
 pub use tunnel::{LastingTunnel, Tunnel, TunnelEnd};
 

@@ -6,6 +6,7 @@ mod originals;
 mod pod;
 mod prepare;
 mod recorded;
+mod rescue;
 mod sidecar;
 mod survey;
 

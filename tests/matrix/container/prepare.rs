@@ -430,11 +430,14 @@ fn a_config_that_changes_during_a_wait_is_read_again() -> Result<()> {
 
 #[test]
 fn a_server_that_may_be_made_a_replica_gets_a_warning_with_its_conversion() -> Result<()> {
-    let volume = Volume::new()?;
-    volume.add("redis-8.0", false, &APPENDS)?;
-    let (is_done, messages) = volume.prepare("redis-7.0", &["--only"])?;
-    ensure!(is_done && messages.contains("an untranslated sync will empty it"), "{messages}");
-    ensure!(volume.prepare("redis-7.0", &["--only"])? == (true, String::new()));
+    for (login, warns) in [(&["--masterauth", "secret"][..], true), (&[], false)] {
+        let volume = Volume::new()?;
+        volume.add("redis-8.0", false, &APPENDS)?;
+        let flags = [&["--only", "--", "redis-server"], &APPENDS[..], login].concat();
+        let (is_done, messages) = volume.prepare("redis-7.0", &flags)?;
+        ensure!(is_done && messages.contains("an untranslated sync will empty it") == warns, "{messages}");
+        ensure!(volume.prepare("redis-7.0", &flags)? == (true, String::new()));
+    }
     Ok(())
 }
 

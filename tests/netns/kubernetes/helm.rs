@@ -7,7 +7,6 @@ use segue_lab::kubernetes::{IMAGE, Kubernetes};
 
 use super::set::{EXAMPLE, Set, Shape};
 
-const README: &str = include_str!("../../../README.md");
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 const NAMESPACE: &str = "default";
 
@@ -18,12 +17,6 @@ fn write_chart(dir: &Path) -> Result<()> {
     fs::write(dir.join("templates/redis.yaml"), EXAMPLE.replace("image: redis:7.0", fields))?;
     fs::write(dir.join("values.yaml"), "image: {tag: '7.0'}\n")?;
     Ok(fs::write(dir.join("Chart.yaml"), "apiVersion: v2\nname: sample\nversion: 0.1.0\n")?)
-}
-
-fn readme_commands() -> Option<[&'static str; 4]> {
-    let (_, section) = README.split_once("**In Kubernetes,**")?;
-    let block = section.split("```").nth(1)?;
-    block.lines().skip(1).collect::<Vec<_>>().try_into().ok()
 }
 
 /// Runs a command line of the README, with its placeholders filled in.
@@ -43,7 +36,7 @@ fn run(cluster: &Kubernetes, chart: &Path, line: &str) -> Result<()> {
 #[test]
 fn the_readme_takes_a_release_up_and_back_without_feature_gates() -> Result<()> {
     let [install_plugin, add_segue, upgrade, roll_back] =
-        readme_commands().context("the README has other steps")?;
+        crate::readme::block("In Kubernetes")?.try_into().ok().context("the README has other steps")?;
     let cluster = Kubernetes::start_without_policies()?;
     let chart = tempfile::tempdir()?;
     write_chart(chart.path())?;

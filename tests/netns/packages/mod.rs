@@ -10,6 +10,7 @@ mod members;
 mod monitored;
 mod moved;
 mod previous;
+mod rescue;
 mod routes;
 mod supervisors;
 mod volume;

@@ -52,6 +52,8 @@ pub struct ServerCommand {
     pub(super) dir: PathBuf,
     /// Whether some of the config couldn't be read, in which case any setting may differ from the parsed value.
     pub(super) is_incomplete: bool,
+    /// The reason why a config file couldn't be read.
+    pub(super) config_error: Option<String>,
 }
 
 /// The address, credentials and TLS files that the sidecar can use to connect to its server.
@@ -145,10 +147,9 @@ impl ServerCommand {
             directives(read(path_of(file))).into_iter().for_each(|(name, values)| self.set(name, &values));
             return None;
         }
-        let Ok(files) = ConfigFiles::read(path_of(file), &self.dir) else {
-            self.is_incomplete = true;
-            return None;
-        };
+        let read = ConfigFiles::read(path_of(file), &self.dir);
+        self.is_incomplete |= read.is_err();
+        let files = read.map_err(|error| self.config_error = Some(format!("{error:#}"))).ok()?;
         files.directives().for_each(|line| self.set(line.name.clone(), line.arguments()));
         self.dir.clone_from(&files.dir);
         Some(files)
@@ -162,6 +163,22 @@ impl ServerCommand {
     /// Returns the arguments of each occurrence of an option.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [Word]> {
         self.options.iter().filter(move |(option, _)| option == name).map(|(_, arguments)| &**arguments)
+    }
+
+    /// Returns the options that follow those of the config file.
+    pub(super) fn beyond_config(&self) -> &[(String, Vec<Word>)] {
+        let of_config = self.config.as_ref().map_or(0, |config| config.directives().count());
+        self.options.get(of_config..).unwrap_or_default()
+    }
+
+    /// Returns the `rename-command` pairs: each command and its new name.
+    pub(super) fn renamed_commands(&self) -> Vec<(String, String)> {
+        let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
+        let pairs = self.all("rename-command").filter_map(|arguments| match arguments {
+            [original, new] if !new.is_empty() => Some((text(original), text(new))),
+            _ => None,
+        });
+        pairs.collect()
     }
 
     /// Returns the value of a `yes`/`no` option, or `None` if it isn't set.

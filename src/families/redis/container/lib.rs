@@ -1,5 +1,6 @@
 //! Support for servers in containers, where an orchestrator replaces the image. There is no mesh in this mode: each component
-//! sees only its own server and that server's peers.
+//! sees only its own server and that server's peers. The rescue is here too, although it also serves hosts, because it is built from
+//! [`prepare`].
 //!
 //! Internal crate. It may depend on the Redis family, and only the root crate may depend on it.
 //!
@@ -7,6 +8,7 @@
 //! |---|---|
 //! | `command` | extracts the server's settings from the container's command and environment |
 //! | [`prepare`] | converts the data directory for the server that is about to start |
+//! | [`rescue`] | repairs the files of a server that no longer starts |
 //! | [`converted`] | records a conversion, after which the other components may not step aside |
 //! | [`originals`] | limits the room that the original files take |
 //! | [`login`] | finds credentials that the server accepts |
@@ -31,6 +33,7 @@ pub mod originals;
 mod overrides;
 pub mod prepare;
 pub mod ready;
+pub mod rescue;
 pub mod shield;
 pub mod survey;
 

@@ -115,9 +115,12 @@ pub(crate) fn originals_in(dir: &Path) -> Vec<PathBuf> {
 
 /// Returns the name for the next conversion's originals, whose number is above all others.
 pub(crate) fn next_name(dir: &Path) -> PathBuf {
-    let number = |path: &PathBuf| path.file_stem()?.to_str()?.strip_prefix(ORIGINALS)?.parse::<u32>().ok();
-    let highest = originals_in(dir).iter().filter_map(number).max().unwrap_or(0);
+    let highest = originals_in(dir).iter().filter_map(|originals| number_of(originals)).max().unwrap_or(0);
     format!("{ORIGINALS}{}", u64::from(highest) + 1).into()
+}
+
+pub(crate) fn number_of(originals: &Path) -> Option<u32> {
+    originals.file_stem()?.to_str()?.strip_prefix(ORIGINALS)?.parse().ok()
 }
 
 /// Records that the conversion of these files in `originals` has omitted nothing.

@@ -9,6 +9,7 @@
 //! | `failure` | the typed error |
 //! | `inspect` | checks whether a file needs converting |
 //! | [`preview`] | lists what a server's files would lose in a conversion |
+//! | `salvage` | finds the damage in a file, and keeps what lies before it |
 //! | `loss_summary` | counts losses by kind |
 
 mod failure;
@@ -17,6 +18,7 @@ mod loss_summary;
 mod output;
 pub mod preview;
 mod rewrite;
+mod salvage;
 mod source;
 
 use std::{path::PathBuf, thread};
@@ -37,6 +39,7 @@ pub use self::{
     failure::{Cause, Failure},
     inspect::{Inspection, Inspector},
     rewrite::Report,
+    salvage::{Cut, Damage, Salvage},
 };
 use self::{
     output::{Output, Sink},

@@ -51,11 +51,17 @@ pub struct Report {
     pub changed: bool,
     /// Whether the output is an exact copy of the input.
     pub copied: bool,
-    /// Whether a command may have another result on the target, although nothing was omitted.
+    /// Whether the output may differ from the original, although nothing was omitted, as if a command has another result on the target.
     has_caveat: bool,
 }
 
 impl Report {
+    /// Returns the report for a damaged file, of which only the repaired copy was converted.
+    #[must_use]
+    pub fn of_damaged_file(self) -> Self {
+        Self { changed: true, copied: false, has_caveat: true, ..self }
+    }
+
     /// Returns whether the output has all the data of the input.
     #[must_use]
     pub fn is_complete(&self) -> bool {

@@ -84,6 +84,14 @@ impl ConfigFiles {
         Self::read_as(main, cwd, false)
     }
 
+    /// Returns the empty config of a server that has no config file, and works in `dir`.
+    #[must_use]
+    pub fn none(dir: &Path) -> Self {
+        let main =
+            File { path: "its options".into(), lines: Vec::new(), original: Vec::new(), revision: None };
+        Self { files: vec![main], order: Vec::new(), is_acl: false, dir: dir.to_owned(), edits: Vec::new() }
+    }
+
     /// Reads an ACL file.
     ///
     /// # Errors

@@ -44,6 +44,14 @@ pub struct Volume {
     pub has_save_points: bool,
 }
 
+impl Volume {
+    /// Returns whether any file with one of the server's own names has data.
+    #[must_use]
+    pub fn has_data(&self) -> bool {
+        [&self.snapshot, &self.log_file, &self.log_directory].into_iter().flatten().any(|file| file.has_data)
+    }
+}
+
 /// A snapshot, or an AOF in either layout.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DataFile {
@@ -293,9 +301,10 @@ impl Plan {
             Fit::Loadable | Fit::Unreadable(_) if is_misplaced => (true, Vec::new()),
             Fit::Loadable => return,
             Fit::Unreadable(why) => {
-                return self
-                    .warnings
-                    .push(format!("cannot check {}, so it stays as it is: {why}", file.name.display()));
+                return self.warnings.push(format!(
+                    "cannot check {}, so it stays as it is: {why}. If the server fails on it, segue rescue can keep what is readable",
+                    file.name.display()
+                ));
             }
         };
         let obsolete = volume.log_directory.as_ref().filter(|_| is_misplaced);

@@ -23,11 +23,11 @@ pub fn saved_at_s(file: &Path) -> Option<u32> {
     head.get(at + FIELD.len()..)?.first_chunk().copied().map(u32::from_le_bytes)
 }
 
-/// Returns whether a snapshot was saved by a server that had neither a master nor, recently, a replica.
+/// Returns whether a snapshot was saved by a server that had a master or, recently, a replica.
 #[must_use]
-pub fn is_of_lone_server(file: &Path) -> bool {
+pub fn is_of_replication(file: &Path) -> bool {
     const FIELD: &[u8] = b"\xfa\x0erepl-stream-db";
-    head(file).is_some_and(|head| in_head(&head).is_some() && memchr::memmem::find(&head, FIELD).is_none())
+    head(file).is_some_and(|head| memchr::memmem::find(&head, FIELD).is_some())
 }
 
 /// Returns whether a file starts with an RDB magic string.

@@ -53,11 +53,13 @@ pub enum Modules {
 enum Question {
     HasData,
     NeedsChange,
+    /// This takes a pass over the whole file.
+    IsReadable,
 }
 
 impl Judge {
     /// Describes the files that have the server's configured names.
-    pub(super) fn own_files(&self) -> Volume {
+    pub fn own_files(&self) -> Volume {
         let files = &self.files;
         let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
         let manifest =
@@ -78,7 +80,12 @@ impl Judge {
         let others = entries(&self.dir).filter(|path| looks_like_data(path));
         let others =
             others.filter_map(|path| path.file_name().map(PathBuf::from)).filter(|name| !is_own(name));
+        // A file that can't be read is no alternative to starting empty. It may have been renamed for that very reason.
+        let is_readable = |name: &PathBuf| self.inspect(name, Question::IsReadable).error.is_none();
         volume.others = others.filter_map(|name| self.data_file(&name)).collect();
+        if !volume.has_data() {
+            volume.others.retain(|file| is_readable(&file.name));
+        }
         volume
     }
 
@@ -133,7 +140,8 @@ impl Judge {
         let files = &self.files;
         let checks_encodings = question == Question::NeedsChange && self.may_have_newer_encodings(name);
         let module_versions = if checks_encodings { self.module_versions() } else { Vec::new() };
-        let reads_keys = self.drops_module_keys || !module_versions.is_empty();
+        let reads_keys =
+            self.drops_module_keys || !module_versions.is_empty() || question == Question::IsReadable;
         let snapshot = self.dir.join(&files.snapshot);
         let skips_keys_of = |part: &Path| {
             let is_snapshot = part == snapshot || part.to_string_lossy().ends_with(BASE);
@@ -150,6 +158,7 @@ impl Judge {
             is_enough: match question {
                 Question::HasData => |content| content.has_data,
                 Question::NeedsChange => |content| content.is_changed,
+                Question::IsReadable => |_| false,
             },
             skips_keys_of: &skips_keys_of,
         };
@@ -184,7 +193,7 @@ impl Judge {
 
     /// Returns the release to assume when parsing a file. A snapshot records the release that wrote it, but any later release may
     /// have appended commands to an AOF, so the newest one is assumed there.
-    fn source_release(&self, name: &Path) -> Release {
+    pub(crate) fn source_release(&self, name: &Path) -> Release {
         match writer(&self.dir.join(name)) {
             Some(writer) if name == self.files.snapshot => writer,
             writer => self

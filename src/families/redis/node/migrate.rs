@@ -23,7 +23,7 @@ use super::{
     left_files::LeftFiles,
     server::Server,
 };
-use crate::files::{DataFiles, Edit, Word, path_of};
+use crate::files::{ConfigFiles, DataFiles, Edit, Word, path_of};
 
 /// The directories under which each product's package creates its own subdirectory.
 const PARENTS: [&str; 5] = ["/etc", "/var/lib", "/var/log", "/run", "/var/run"];
@@ -40,7 +40,8 @@ fn unit_to_leave<'a>(server: &'a Server, build: &Build) -> Option<&'a Unit> {
 }
 
 /// Maps a path from the layout of product `from` to that of product `to`. A data directory on a separate volume keeps its path.
-fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
+#[must_use]
+pub fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
     let is_volume = |own: &Path| {
         let parent = own.parent().and_then(|parent| fs::metadata(parent).ok());
         let differs =
@@ -56,7 +57,7 @@ fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
 }
 
 /// Reports how migrating to `build` will affect the server's unit, user and paths, so that the operator can adapt.
-pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
+pub(super) fn announce(server: &Server, build: &Build, reporter: &Reporter) {
     let from = &server.product;
     let to = &build.product;
     if let Some(Unit(unit)) = server.service.unit.as_ref().filter(|_| server.keeps_place && from != to) {
@@ -75,7 +76,7 @@ pub fn announce(server: &Server, build: &Build, reporter: &Reporter) {
 }
 
 /// Returns the systemd units to mask while installing another product's packages, so that they don't start.
-pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
+pub(super) fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
     let Some(packages) = build.packages.as_ref().filter(|_| build.product != server.product) else {
         return Ok(Vec::new());
     };
@@ -91,7 +92,7 @@ pub fn units_to_hold(server: &Server, build: &Build) -> Result<Vec<Unit>> {
 
 /// Unmasks and disables the systemd units that were masked during a package installation. The package has enabled them, so they
 /// would otherwise start with the stock config at the next boot.
-pub fn release_units(held: &[Unit]) -> Result<()> {
+pub(super) fn release_units(held: &[Unit]) -> Result<()> {
     for unit in held {
         unit.control(&["unmask"])?;
         if unit.property("LoadState")? != "not-found" {
@@ -102,12 +103,12 @@ pub fn release_units(held: &[Unit]) -> Result<()> {
 }
 
 /// Returns the unit to which `build` moves the server, if any.
-pub fn destination(server: &Server, build: &Build) -> Option<Unit> {
+pub(super) fn destination(server: &Server, build: &Build) -> Option<Unit> {
     unit_to_leave(server, build).map(|unit| Unit(renamed(&unit.0, &build.product)))
 }
 
 /// Describes the move of a server to the unit `destination` of the product `to`.
-pub fn crossing(server: &Server, destination: &Unit, to: &str) -> Result<Crossing> {
+pub(super) fn crossing(server: &Server, destination: &Unit, to: &str) -> Result<Crossing> {
     let origin = server.service.unit.as_ref().context("the server has no unit")?;
     let socket = server.socket.clone().map(|socket| {
         let path = moved(&socket.path, &server.product, to);
@@ -117,7 +118,7 @@ pub fn crossing(server: &Server, destination: &Unit, to: &str) -> Result<Crossin
 }
 
 /// Sets up the unit `destination` of the product `to` like the server's present one. The server may still be running.
-pub fn open(server: &Server, crossing: &Crossing, destination: &Unit, to: &str) -> Result<()> {
+pub(super) fn open(server: &Server, crossing: &Crossing, destination: &Unit, to: &str) -> Result<()> {
     let origin = server.service.unit.as_ref().context("the server has no unit")?;
     copy_drop_ins(origin, &server.product, to)?;
     crossing.open(origin)?;
@@ -153,8 +154,29 @@ fn copy_drop_ins(old_unit: &Unit, from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
+/// Replaces each path in a config with its new `place`, and returns the absolute paths that it had.
+pub fn relocate(config: &mut ConfigFiles, place: impl Fn(&Path) -> PathBuf) -> Vec<PathBuf> {
+    let mut named = Vec::new();
+    config.edit(|line| {
+        let mut placed = |word: &Word| {
+            named.extend(word.starts_with(b"/").then(|| path_of(word).to_owned()));
+            place(path_of(word)).as_os_str().as_bytes().to_vec()
+        };
+        let is_secret = ["masterauth", "requirepass", "user"].contains(&&*line.name);
+        let words: Vec<Word> =
+            line.words.iter().map(|word| if is_secret { word.clone() } else { placed(word) }).collect();
+        if words == line.words { Edit::Keep } else { Edit::Replace(words) }
+    });
+    named
+}
+
+/// Returns the `named` files that move along with the config, such as certificates and keys.
+pub fn companions(named: &[PathBuf], place: impl Fn(&Path) -> PathBuf) -> impl Iterator<Item = &PathBuf> {
+    named.iter().filter(move |file| file.starts_with("/etc") && file.is_file() && place(file) != **file)
+}
+
 /// Copies a stopped server's config files to the paths of the product of `build`, and returns its description under `unit`.
-pub fn copy_config(
+pub(super) fn copy_config(
     server: &Server,
     unit: Unit,
     build: &Build,
@@ -167,21 +189,8 @@ pub fn copy_config(
     let new = unit.account()?;
 
     let mut files = server.read()?;
-    let mut named = Vec::new();
-    files.config.edit(|line| {
-        let mut placed = |word: &Word| {
-            named.extend(word.starts_with(b"/").then(|| path_of(word).to_owned()));
-            place(path_of(word)).as_os_str().as_bytes().to_vec()
-        };
-        let is_secret = ["masterauth", "requirepass", "user"].contains(&&*line.name);
-        let words: Vec<Word> =
-            line.words.iter().map(|word| if is_secret { word.clone() } else { placed(word) }).collect();
-        if words == line.words { Edit::Keep } else { Edit::Replace(words) }
-    });
-    // Certificates and keys come along.
-    let others =
-        named.iter().filter(|file| file.starts_with("/etc") && file.is_file() && place(file) != **file);
-    let mut contents = others
+    let named = relocate(&mut files.config, place);
+    let mut contents = companions(&named, place)
         .map(|file| Ok((file.clone(), old.run(|| Ok(fs::read(file)?))?)))
         .collect::<Result<Vec<_>>>()?;
     contents.extend(files.each().flat_map(|set| {
@@ -219,7 +228,7 @@ pub fn copy_config(
 
 /// Moves a server's data files to another product's paths, and changes the owner of files that stay in place. `left` describes the
 /// server before the migration, and `server` after it. Neither unit can start while the files are moving.
-pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Result<()> {
+pub(super) fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Result<()> {
     let old = &left.service.account;
     let new = &server.service.account;
     let (Some(old_unit), Some(unit)) = (&left.service.unit, &server.service.unit) else { return Ok(()) };
@@ -251,7 +260,7 @@ pub fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>) -> Re
 
 /// Keeps other products' packages away from the data of a server that runs `build`, if that has stayed in their directory. The
 /// product's own packages get their directory back.
-pub fn guard_data(server: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+pub(super) fn guard_data(server: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
     let Some(packages) = &build.packages else { return Ok(()) };
     for product in PRODUCTS {
         let directory = packages.data_directory(product);
@@ -274,7 +283,10 @@ pub fn guard_data(server: &Server, build: &Build, reporter: &Reporter) -> Result
 }
 
 /// Creates a directory owned by the product's user, if it doesn't exist yet.
-fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
+///
+/// # Errors
+/// Fails if that user can't create it.
+pub fn create_dir(dir: &Path, product: &str, account: &Account) -> Result<()> {
     // Some packages leave the product's directory in /etc to root.
     if dir == Path::new("/etc").join(product) {
         lchown(dir, Some(account.uid), None)?;

@@ -25,7 +25,7 @@ mod builds;
 mod carry;
 mod install;
 mod left_files;
-mod migrate;
+pub mod migrate;
 mod neighbours;
 mod placement;
 mod record;
@@ -68,14 +68,17 @@ use crate::{
     },
     pool,
 };
-pub use builds::Build;
-pub(crate) use builds::PRODUCTS;
+pub use builds::{Build, PRODUCTS, renamed};
 use carry::Changes;
 use install::Installer;
 use record::{Record, Side};
 pub(crate) use sentinels::watched;
+pub(crate) use server::is_sentinel;
 use server::{Running, Server};
-pub(crate) use server::{is_sentinel, log_tail};
+pub use server::{ServerFiles, log_tail};
+pub use trial::{LoadingBar, Refusal, Trial, trial};
+
+pub use crate::effective::Effective;
 pub(crate) use trial::{Started, cluster_port};
 
 /// The context for running one task on this node.

@@ -1,37 +1,39 @@
 //! Test-starts a build with a node's config, and reads back its effective settings. The trial server uses a temporary directory
-//! and Unix socket, and has no data or master.
+//! and Unix socket, and has no master.
 
 use std::{
     fs::{self, File},
     io::{Read, Write},
     net::{Ipv4Addr, TcpListener},
-    os::unix::ffi::OsStrExt,
+    os::unix::{ffi::OsStrExt, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, Stdio},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use segue_config::{Credentials, Secret, secret};
+use rustix::process::Signal;
+use segue_config::{Secret, secret};
 use segue_hosts::{
     account::Account,
     helper::Reporter,
     packages::Packages,
     systemd::{Sandboxed, Unit},
 };
+use segue_ops::{Event, Progress};
 use segue_redis::releases::settings::{lacks_option, portable_name};
 use segue_store::driver::ConnectOptions;
-use tokio::net::UnixStream;
+use tempfile::TempDir;
 
 use super::{
     builds::Build,
     server::{ServerFiles, log_tail},
 };
 use crate::{
-    bounded::AnswerLimit,
     connection::Connection,
     effective::{Effective, OF_RUN, PLACES, is_tls_path},
-    files::{Word, join, path_of},
+    files::{Word, access, join, path_of},
+    info::Info,
 };
 
 /// Startup timeout for the trial server.
@@ -39,7 +41,7 @@ const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// The ACL user that is added to the trial server in order to query it.
 const USER: &str = "segue-trial";
 /// Commands that the trial relies on, for which `rename-command` is ignored.
-const COMMANDS: [&str; 6] = ["acl", "auth", "client", "config", "info", "module"];
+const COMMANDS: [&str; 7] = ["acl", "auth", "client", "config", "info", "module", "save"];
 /// The offset from a node's client port to its cluster bus port.
 const BUS_OFFSET: u16 = 10_000;
 
@@ -50,6 +52,10 @@ pub struct Refusal {
     message: String,
     /// The unrecognized option that caused the failure, if any.
     pub unknown: Option<String>,
+    /// The last lines of the server's log.
+    pub log: String,
+    /// Whether something else ended the server, such as the kernel for a lack of memory.
+    pub was_killed: bool,
 }
 
 /// A guard that kills the trial server when dropped.
@@ -61,8 +67,17 @@ impl Drop for Started {
     }
 }
 
-/// Starts `build` with `files` plus the `extra` config lines, and returns its effective settings, users and modules. Fails with a
-/// [`Refusal`] if it doesn't start.
+/// A trial server that is ready. It is killed when this is dropped.
+pub struct Trial {
+    pub connection: Connection,
+    _server: Started,
+    dir: TempDir,
+}
+
+/// Starts `build` with `files` plus the `extra` config lines, and returns its effective settings, users and modules.
+///
+/// # Errors
+/// Fails with a [`Refusal`] if it doesn't start.
 pub async fn trial(
     build: &Build,
     files: &ServerFiles,
@@ -70,54 +85,124 @@ pub async fn trial(
     account: &Account,
     reporter: &Reporter,
 ) -> Result<Effective> {
-    let password = secret::random()?.reveal().to_owned();
-    let has_users = !lacks_option(build.level()?, "user");
-    let (dir, origins, mut started) = account.run(|| {
-        let dir = tempfile::tempdir()?;
-        let origins = write_config(dir.path(), files, extra, has_users.then_some(&password))?;
-        let log = File::create(dir.path().join("log"))?;
-        let mut command = build.command();
-        command.arg(dir.path().join("conf")).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("cannot run {}", build.program.display()))?;
-        Ok((dir, origins, Started(child)))
-    })?;
-    let until = Instant::now() + START_TIME_MAX;
-    let own_password = extra.iter().rfind(|line| line[0] == b"requirepass").map(|line| line[1..].concat());
-    let login = match own_password.or_else(|| files.config.value("requirepass")) {
-        _ if has_users => Some((Some(USER.to_owned()), password)),
-        own => {
-            own.filter(|own| !own.is_empty()).map(|own| (None, String::from_utf8_lossy(&own).into_owned()))
+    let mut trial = Trial::start(build, files, extra, None, account, reporter).await?;
+    let mut effective = Effective::read(&mut trial.connection, b"CONFIG").await?;
+    effective.users.iter_mut().for_each(|users| drop(users.remove(USER)));
+    Ok(effective)
+}
+
+impl Trial {
+    /// Starts a server as [`trial`] does. If `data` is given, it loads the files in that directory, and may change them.
+    ///
+    /// # Errors
+    /// Fails with a [`Refusal`] if it doesn't start.
+    pub async fn start(
+        build: &Build,
+        files: &ServerFiles,
+        extra: &[Vec<Word>],
+        data: Option<(&Path, &Progress)>,
+        account: &Account,
+        reporter: &Reporter,
+    ) -> Result<Self> {
+        let has_users = !lacks_option(build.level()?, "user");
+        let password = has_users.then(secret::random).transpose()?.map(|secret| secret.reveal().to_owned());
+        let (dir, origins, mut server) = account.run(|| {
+            // A read-only container has no other place to write to.
+            let dir = tempfile::tempdir().or_else(|_| tempfile::tempdir_in("/dev/shm"))?;
+            let data_dir = data.map_or(dir.path(), |(data, _)| data);
+            let origins = write_config((dir.path(), data_dir), files, extra, password.as_ref())?;
+            let log = File::create(dir.path().join("log"))?;
+            let mut command = build.command();
+            command.arg(dir.path().join("conf")).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+            let child = command.spawn().with_context(|| format!("cannot run {}", build.program.display()))?;
+            Ok((dir, origins, Started(child)))
+        })?;
+        let options = connect_options(files, extra, password);
+        let mut bar = data.map(|(_, progress)| LoadingBar::new(progress));
+        let until = Instant::now() + START_TIME_MAX;
+        let status = loop {
+            if let Some(status) = server.0.try_wait()? {
+                break status;
+            }
+            // A server listens before it has loaded its users and modules, and may still exit.
+            if let Ok(mut connection) = Connection::open_socket(&dir.path().join("socket"), &options).await
+                && let Ok(info) = connection.info().await
+            {
+                if !info.is_set("loading") {
+                    return Ok(Self { connection, _server: server, dir });
+                }
+                bar.iter_mut().for_each(|bar| bar.show(&info));
+            } else {
+                let may_be_loading = bar.as_ref().is_some_and(LoadingBar::has_begun);
+                ensure!(
+                    may_be_loading || Instant::now() < until,
+                    "{} did not start within {START_TIME_MAX:?}",
+                    build.name()
+                );
+            }
+            reporter.pause().await?;
+        };
+        let log = account.run(|| Ok(log_tail(&dir.path().join("log")).unwrap_or_default()))?;
+        let mut refusal = refusal(build, files, &log, &origins, dir.path());
+        refusal.was_killed = status.signal() == Some(Signal::KILL.as_raw()) || status.success();
+        if data.is_some() {
+            refusal.message =
+                format!("{} does not load the data: {}", build.name(), log.replace(" | ", "\n  "));
         }
-    };
-    let credentials = login.map(|(username, password)| Credentials {
-        username,
-        password_file: PathBuf::new(),
-        password: Secret::new(password),
-    });
-    let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into();
-    let options = ConnectOptions {
-        address,
-        credentials,
-        keys: None,
-        mark: None,
-        limit: START_TIME_MAX,
-        bytes_max: None,
-    };
-    while started.0.try_wait()?.is_none() {
-        // A server listens before it has loaded its users and modules, and may still exit.
-        if let Ok(stream) = UnixStream::connect(dir.path().join("socket")).await
-            && let Ok(mut connection) =
-                Connection::open_on(&options, (Box::new(stream), AnswerLimit::new(u64::MAX))).await
-            && let Ok(mut effective) = Effective::read(&mut connection, b"CONFIG").await
-        {
-            effective.users.iter_mut().for_each(|users| drop(users.remove(USER)));
-            return Ok(effective);
-        }
-        ensure!(Instant::now() < until, "{} did not start within {START_TIME_MAX:?}", build.name());
-        reporter.pause().await?;
+        Err(refusal.into())
     }
-    let log = account.run(|| Ok(log_tail(&dir.path().join("log")).unwrap_or_default()))?;
-    Err(refusal(build, files, &log, &origins, dir.path()).into())
+
+    /// Returns the last lines of the server's log.
+    #[must_use]
+    pub fn log(&self) -> String {
+        log_tail(&self.dir.path().join("log")).unwrap_or_default()
+    }
+}
+
+/// Returns the login for a trial server: that of its own user, or else the `requirepass` of a release without users.
+fn connect_options(files: &ServerFiles, extra: &[Vec<Word>], password: Option<String>) -> ConnectOptions {
+    let given = extra.iter().rfind(|line| line[0] == b"requirepass").map(|line| line[1..].concat());
+    let own = given.or_else(|| files.config.value("requirepass")).filter(|own| !own.is_empty());
+    let credentials = match password {
+        Some(password) => Some(access::login(Some(USER.to_owned()), Secret::new(password))),
+        None => own.map(|own| access::login(None, Secret::new(String::from_utf8_lossy(&own).into_owned()))),
+    };
+    let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into();
+    ConnectOptions { address, credentials, keys: None, mark: None, limit: START_TIME_MAX, bytes_max: None }
+}
+
+/// Reports how far a server has loaded its data, until it is dropped.
+pub struct LoadingBar<'a> {
+    progress: &'a Progress,
+    shown_bytes: Option<u64>,
+}
+
+impl<'a> LoadingBar<'a> {
+    #[must_use]
+    pub const fn new(progress: &'a Progress) -> Self {
+        Self { progress, shown_bytes: None }
+    }
+
+    pub fn show(&mut self, info: &Info) {
+        let loaded_bytes = info.number("loading_loaded_bytes");
+        if !self.has_begun() {
+            (self.progress)(Event::ReadStarted(Some(info.number("loading_total_bytes"))));
+        }
+        let shown_bytes = self.shown_bytes.replace(loaded_bytes).unwrap_or(0);
+        (self.progress)(Event::Read(loaded_bytes.saturating_sub(shown_bytes)));
+    }
+
+    const fn has_begun(&self) -> bool {
+        self.shown_bytes.is_some()
+    }
+}
+
+impl Drop for LoadingBar<'_> {
+    fn drop(&mut self) {
+        if self.has_begun() {
+            (self.progress)(Event::ReadFinished);
+        }
+    }
 }
 
 /// Starts `build` as [`trial`] does, but under the restrictions of the server's unit.
@@ -130,7 +215,7 @@ pub async fn trial_in_sandbox(
 ) -> Result<()> {
     let sandbox = Sandboxed::like(unit, account)?;
     let dir = sandbox.directory();
-    account.run(|| write_config(&dir, files, extra, None))?;
+    account.run(|| write_config((&dir, &dir), files, extra, None))?;
     let executable = build.packages.as_ref().map(Packages::root).filter(|root| root.exists());
     sandbox.start(build.command().arg(dir.join("conf")), executable.as_ref().unwrap_or(&build.program))?;
     let until = Instant::now() + START_TIME_MAX;
@@ -154,7 +239,7 @@ fn answers(socket: &Path) -> Result<()> {
 
 /// Merges all config files into a single trial config, and returns the source file and line number of each line.
 fn write_config(
-    dir: &Path,
+    (dir, data_dir): (&Path, &Path),
     files: &ServerFiles,
     extra: &[Vec<Word>],
     password: Option<&String>,
@@ -184,7 +269,7 @@ fn write_config(
         origins.extend(origin);
     }
     let mut add = |words: &[&[u8]]| text.extend(join(words).into_iter().chain(*b"\n"));
-    add(&[b"dir", dir.as_os_str().as_bytes()]);
+    add(&[b"dir", data_dir.as_os_str().as_bytes()]);
     add(&[b"unixsocket", dir.join("socket").as_os_str().as_bytes()]);
     add(&[b"unixsocketperm", b"700"]);
     add(&[b"bind", b"127.0.0.1"]);
@@ -237,5 +322,6 @@ fn refusal(
     }
     let is_unknown = log.contains("Bad directive") || log.contains("Module Configuration detected");
     let unknown = after(">>> '", &[' ', '\'']).filter(|_| is_unknown).map(portable_name);
-    Refusal { message: format!("{} does not start with {}: {said}", build.name(), file.display()), unknown }
+    let message = format!("{} does not start with {}: {said}", build.name(), file.display());
+    Refusal { message, unknown, log: log.to_owned(), was_killed: false }
 }

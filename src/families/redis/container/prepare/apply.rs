@@ -9,7 +9,7 @@ use std::{
 use indicatif::BinaryBytes;
 use segue_core::LossPolicy;
 use segue_family_redis::{
-    convert::{self, Cause, Report},
+    convert::{self, Cause, Report, Salvage},
     files::{
         ConfigFiles,
         decide::{Conversion, describe_age},
@@ -140,8 +140,13 @@ impl Stager<'_> {
         (self.progress)(Event::Step(format!("converting {name} ({size}){renamed} for {release}")));
 
         let staged = swap.stage(&conversion.target).map_err(|error| self.options.waivable(error))?;
-        let report =
-            self.convert(conversion, &input, &staged).await.map_err(|error| self.options.waivable(error))?;
+        let report = match self.convert(conversion, &input, &staged).await {
+            Ok(report) => report,
+            Err(error) => self
+                .convert_damaged(conversion, &staged, error)
+                .await
+                .map_err(|error| self.options.waivable(error))?,
+        };
         let mut warnings = Vec::from_iter(self.accept_losses(conversion, &report)?);
         if let Some(age) = conversion.substitute_age {
             warnings.push(format!(
@@ -197,6 +202,33 @@ impl Stager<'_> {
             };
             Error::Aborted { cause, state: UNCHANGED }
         })
+    }
+
+    /// Deals with a conversion that has failed with `error`. If the server's options tolerate the file's damage, what it would load is
+    /// converted.
+    async fn convert_damaged(
+        &self,
+        conversion: &Conversion,
+        output: &Path,
+        error: Error,
+    ) -> Result<Report, Error> {
+        let Target { dir, command, level, .. } = self.target;
+        let judge = self.target.judge();
+        let Ok(file) = Salvage::open(&judge, &conversion.source) else { return Err(error) };
+        let Ok(Some(damage)) = file.find_damage(self.progress) else { return Err(error) };
+        if !damage.is_tolerated(&command.settings, *level) {
+            return Err(Error::failed(format_args!(
+                "{damage}, so {UNCHANGED}. To truncate it and keep what is readable, run `segue rescue {}` in this image, as \
+                 docs/rescue.md shows",
+                dir.display()
+            )));
+        }
+        let cut = Swap::staging(dir).join("cut");
+        fs::create_dir_all(&cut).map_err(Error::cannot("write", &cut))?;
+        file.write(&damage.cut, &cut, self.progress)?;
+        let report = self.convert(conversion, &cut.join(&conversion.source), output).await?;
+        (self.progress)(Event::Warning(format!("{damage}, which the server's options tolerate")));
+        Ok(report.of_damaged_file())
     }
 
     /// Applies the loss policy to a conversion's data losses. Returns a warning that lists them under `degrade`, and an error

@@ -53,11 +53,13 @@ use crate::{
 use judgement::HOW_TO_SKIP;
 pub use lock::Lock;
 use lock::Waiting;
+pub(crate) use lock::is_written;
 pub(crate) use master::{Master, examine_at};
 use observe::Target;
+pub(crate) use observe::identify;
 pub use predecessor::Predecessor;
 pub use siblings::Siblings;
-use swap::Swap;
+pub(crate) use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
 /// copy would mislead 0.3.0.
@@ -95,7 +97,11 @@ pub struct Options {
 impl Options {
     /// Adds the way to start regardless to an error that has no waiver of its own.
     fn waivable(&self, error: Error) -> Error {
-        if self.start == Start::None { error } else { Error::failed(format_args!("{error}. {HOW_TO_SKIP}")) }
+        if matches!(self.start, Start::None | Start::Trial) {
+            error
+        } else {
+            Error::failed(format_args!("{error}. {HOW_TO_SKIP}"))
+        }
     }
 }
 
@@ -120,6 +126,8 @@ pub enum Start {
     Indirect,
     /// No server is started. The conversion was requested manually.
     None,
+    /// A rescue starts the server on a copy of its files. The command has all of its options, or none.
+    Trial,
 }
 
 /// Converts any files that the server couldn't load, and returns the lock that the server should hold. Cancelling the future
@@ -151,6 +159,48 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
     }
     lock.share(progress).await;
     Ok(lock)
+}
+
+/// What [`convert_copy`] has done.
+pub(crate) struct Prepared {
+    /// The name of each converted file, and the name that it has now.
+    pub changed: Vec<(PathBuf, PathBuf)>,
+    pub warnings: Vec<String>,
+    /// The modules that the server is taken to load.
+    pub module_files: Vec<PathBuf>,
+}
+
+/// Converts the files in a directory that nothing else uses, without waiting for anything.
+pub(crate) async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prepared, Error> {
+    let target = Target::observe(options, progress)?;
+    let target = Arc::new(target.ok_or_else(|| Error::invalid("that command doesn't start a data server"))?);
+    let lock = Lock::open(&options.dir);
+    let plan = Preparation { options, target: target.clone(), lock: &lock, progress }.plan().await?;
+    if options.master_check != MasterCheck::Off
+        && plan.conversions.iter().any(|conversion| conversion.is_too_new)
+        && let Some(danger) = master::examine(&target, None).await.danger(options.master_check)
+    {
+        return Err(Error::failed(format_args!("{danger}. To go ahead anyway, set SEGUE_MASTER_CHECK=off")));
+    }
+    let mut swap = Swap::new(&target.dir);
+    let staged =
+        apply::stage(options, &target, &plan.conversions, apply::text_edits(&target), &mut swap, progress)
+            .await?;
+    let source_of = |name: &Path| {
+        let conversion = plan.conversions.iter().find(|conversion| conversion.target == name);
+        (conversion.map_or(name, |conversion| &conversion.source).to_owned(), name.to_owned())
+    };
+    let mut changed: Vec<_> = swap.scheduled().map(source_of).collect();
+    changed.dedup();
+    // They are only copies.
+    if let Some(originals) = swap.commit(&target.release, |_| Ok(()))? {
+        fs::remove_dir_all(&originals).map_err(Error::cannot("delete", &originals))?;
+    }
+    Ok(Prepared {
+        changed,
+        warnings: [plan.warnings, staged].concat(),
+        module_files: target.module_files().to_vec(),
+    })
 }
 
 /// Inspects the server and its directory. Returns `None` if preparation should be skipped, so that the server starts as it would
@@ -282,7 +332,7 @@ impl Preparation<'_> {
         is_unguarded
             && self.options.start != Start::None
             && conversions.iter().any(|conversion| conversion.is_too_new)
-            && !self.target.was_alone()
+            && self.target.may_replicate()
     }
 
     /// Leaves a note for later starts and for the sidecar, unless the operator has requested the conversion by hand.

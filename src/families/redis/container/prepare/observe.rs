@@ -13,7 +13,7 @@ use segue_family_redis::{
         ConfigFiles, DataFiles, ModuleFiles,
         decide::{Knowledge, Server},
         header,
-        judge::{Judge, Modules, written_at},
+        judge::{Judge, Modules},
         modules, path_of,
     },
     node::Build,
@@ -27,6 +27,10 @@ use crate::{ServerCommand, command::PROGRAMS, originals::Room};
 
 /// Command-line options that make the server run without loading any data.
 const WITHOUT_DATA: [&str; 7] = ["sentinel", "version", "v", "help", "h", "test-memory", "check-system"];
+
+/// Options that only a server with a master or with replicas has.
+const OF_REPLICATION: [&str; 5] =
+    ["masterauth", "masteruser", "min-replicas-to-write", "replica-announce-ip", "replica-announce-port"];
 
 /// The server that is about to start.
 pub(super) struct Target {
@@ -62,6 +66,7 @@ impl Target {
         }
         let knowledge = match options.start {
             Start::Direct if !command.is_incomplete => Knowledge::Exact,
+            Start::Trial if command.program.is_some() => Knowledge::Exact,
             _ if command.program.is_some() => Knowledge::Partial,
             _ => Knowledge::Hidden,
         };
@@ -93,7 +98,7 @@ impl Target {
                 loaded.into_iter().chain(modules::of_image()).collect(),
             )),
         };
-        let renamed = renamed_commands(&command);
+        let renamed = command.renamed_commands();
         let drops_module_keys =
             options.loss == LossPolicy::Degrade && !matches!(modules, Modules::Guessed(_));
         Ok(Some(Self {
@@ -145,14 +150,14 @@ impl Target {
         names.into_iter().map(|name| self.dir.join(name)).collect()
     }
 
-    /// Returns whether the previous server is known not to have replicated. Only a snapshot from its stop shows that.
-    pub fn was_alone(&self) -> bool {
+    /// Returns whether the server's files or options show that it takes part in replication.
+    pub fn may_replicate(&self) -> bool {
         let files = self.files();
-        let snapshot = self.dir.join(&files.snapshot);
-        let saved_at = written_at(&snapshot);
-        let is_last_written =
-            files.append_only(&self.dir).iter().all(|log| written_at(&self.dir.join(log)) <= saved_at);
-        is_last_written && header::is_of_lone_server(&snapshot) && !self.dir.join(&files.nodes).exists()
+        let has_option =
+            OF_REPLICATION.iter().any(|option| self.command.text(option).is_some_and(|value| value != "0"));
+        has_option
+            || self.dir.join(&files.nodes).exists()
+            || header::is_of_replication(&self.dir.join(&files.snapshot))
     }
 
     pub fn room(&self) -> Result<Room, Error> {
@@ -195,7 +200,7 @@ fn data_dir(
 }
 
 /// Runs the server binary to get its version. Without a `specified` binary, the first one found in `PATH` is used.
-fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
+pub(crate) fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
     let identify = |program: &Path| Build::identify(program, None, &Account::own());
     match specified {
         Some(program) => identify(program).map_err(|error| Error::invalid(format_args!("{error:#}"))),
@@ -206,13 +211,4 @@ fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
             ))
         }),
     }
-}
-
-fn renamed_commands(command: &ServerCommand) -> Vec<(String, String)> {
-    let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    let pairs = command.all("rename-command").filter_map(|arguments| match arguments {
-        [original, new] if !new.is_empty() => Some((text(original), text(new))),
-        _ => None,
-    });
-    pairs.collect()
 }

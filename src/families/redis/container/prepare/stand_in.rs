@@ -87,6 +87,12 @@ pub fn lacks_arguments(command: &[OsString], search_path: &OsStr) -> bool {
     !is_server(only) && script(only.as_ref(), search_path).is_some_and(|text| text.contains("exec \"$@\""))
 }
 
+/// Returns the name of the image's server binary.
+#[must_use]
+pub fn server_name(search_path: &OsStr) -> &'static str {
+    PROGRAMS.into_iter().find(|name| find(name.as_ref(), search_path).is_some()).unwrap_or("redis-server")
+}
+
 /// Returns whether `command` and the scripts that it runs appear to look up the server through `PATH`. Only then can a symlink to
 /// `segue` (a stand-in) intercept the call.
 #[must_use]

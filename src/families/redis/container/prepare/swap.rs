@@ -21,10 +21,11 @@ use serde::{Deserialize, Serialize};
 use crate::originals::{mark_expendable, next_name};
 
 const STAGING: &str = ".segue-staging";
+const STAGED: &str = "new";
 const PLAN: &str = "plan.json";
 
 /// A set of file replacements that is being staged. All names are relative to the data directory.
-pub(super) struct Swap<'a> {
+pub(crate) struct Swap<'a> {
     dir: &'a Path,
     renames: Vec<Rename>,
     expendable: Vec<PathBuf>,
@@ -49,6 +50,16 @@ struct Rename {
 }
 
 impl<'a> Swap<'a> {
+    /// Returns the directory that is deleted when the swap ends.
+    pub fn staging(dir: &Path) -> PathBuf {
+        dir.join(STAGING)
+    }
+
+    /// Returns the directory that holds the staged files under their names.
+    pub fn staged_dir(&self) -> PathBuf {
+        self.dir.join(STAGING).join(STAGED)
+    }
+
     pub fn is_staged(dir: &Path) -> bool {
         dir.join(STAGING).exists()
     }
@@ -108,6 +119,11 @@ impl<'a> Swap<'a> {
         self.renames.push(Rename { old: Some(name.to_owned()), new: successor.to_owned() });
     }
 
+    /// Returns the names that will get new content.
+    pub fn scheduled(&self) -> impl Iterator<Item = &Path> {
+        self.renames.iter().map(|rename| &*rename.new)
+    }
+
     /// Allows the original of `name` to be deleted later, because nothing of it is omitted.
     pub fn allow_deletion(&mut self, name: &Path) {
         self.expendable.push(name.to_owned());
@@ -120,12 +136,23 @@ impl<'a> Swap<'a> {
         release: &Release,
         annotate: impl FnOnce(&Path) -> Result<(), Error>,
     ) -> Result<Option<PathBuf>, Error> {
+        self.commit_to(next_name(self.dir), release, annotate)
+    }
+
+    /// Like [`Self::commit`], with the name of the directory for the originals, which may already hold other files.
+    pub fn commit_to(
+        &mut self,
+        originals: PathBuf,
+        release: &Release,
+        annotate: impl FnOnce(&Path) -> Result<(), Error>,
+    ) -> Result<Option<PathBuf>, Error> {
         if self.renames.is_empty() {
             return Ok(None);
         }
         let dir = self.dir;
         let staging = self.dir.join(STAGING);
-        let plan = self.write_plan(release).map_err(Error::cannot("write", &staging))?;
+        let is_own = !dir.join(&originals).exists();
+        let plan = self.write_plan(originals, release).map_err(Error::cannot("write", &staging))?;
         let originals = dir.join(&plan.originals);
         let mut moves = Moves::default();
         for rename in &plan.renames {
@@ -134,7 +161,7 @@ impl<'a> Swap<'a> {
             if moves.undo().is_err() {
                 return Err(Error::Aborted { cause, state: "the next start completes the conversion" });
             }
-            let _harmless = remove(&originals).and_then(|()| finish(dir));
+            let _harmless = if is_own { remove(&originals) } else { Ok(()) }.and_then(|()| finish(dir));
             return Err(Error::Aborted { cause, state: "nothing was changed" });
         }
         plan.annotate(&originals, annotate)?;
@@ -142,10 +169,10 @@ impl<'a> Swap<'a> {
         Ok(originals.exists().then_some(originals))
     }
 
-    fn write_plan(&mut self, release: &Release) -> io::Result<Plan> {
+    fn write_plan(&mut self, originals: PathBuf, release: &Release) -> io::Result<Plan> {
         let plan = Plan {
             release: release.to_string(),
-            originals: next_name(self.dir),
+            originals,
             renames: std::mem::take(&mut self.renames),
             expendable: std::mem::take(&mut self.expendable),
         };
@@ -268,7 +295,7 @@ fn explain(path: &Path, error: &io::Error) -> String {
 }
 
 fn staged(dir: &Path, name: &Path) -> PathBuf {
-    dir.join(STAGING).join("new").join(name)
+    dir.join(STAGING).join(STAGED).join(name)
 }
 
 /// Deletes the staging directory, starting with the file that lists the planned renames.
@@ -322,7 +349,7 @@ mod tests {
     fn interrupted(count: usize) -> tempfile::TempDir {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
-        staged_pair(dir).write_plan(&release()).unwrap();
+        staged_pair(dir).write_plan(KEPT.into(), &release()).unwrap();
         let renames = ["a", "b"]
             .map(Path::new)
             .map(|name| [(dir.join(name), dir.join(KEPT).join(name)), (staged(dir, name), dir.join(name))]);
@@ -370,7 +397,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut swap = staged_pair(dir.path());
         swap.allow_deletion("a".as_ref());
-        swap.write_plan(&release()).unwrap();
+        swap.write_plan(KEPT.into(), &release()).unwrap();
         Moves::default().rename(&dir.path().join("a"), &dir.path().join(KEPT).join("a")).unwrap();
         Swap::recover(dir.path(), |_| Ok(())).unwrap();
         assert_eq!(crate::originals::Room::found_in(dir.path()).unwrap().expendable_bytes, 3);

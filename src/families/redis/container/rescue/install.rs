@@ -1,0 +1,209 @@
+//! Puts the repaired files in place, and undoes that.
+//!
+//! The config is written first. If the rescue is killed in between, the server must not have the data of another product without
+//! the password that guards it.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
+    path::{Component, Path, PathBuf},
+};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use segue_base::atomic_file;
+use segue_family_redis::{files::DataFiles, node::migrate};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    config::Adapted,
+    report::{Kind, Repair},
+    subject::Subject,
+    workspace::{Room, Workspace},
+};
+use crate::originals::{next_name, number_of, originals_in};
+
+/// The record of a completed rescue, beside its originals.
+const RECORD: &str = "segue-rescue.json";
+/// The subdirectory there for the files that an undo replaces.
+const UNDONE: &str = "undone";
+
+/// A rescue whose files are in place.
+pub(super) struct Installed {
+    pub originals: PathBuf,
+    record: Record,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Record {
+    /// The names in the data directory that the rescue or the server may have written. Those that existed are among the originals.
+    data: Vec<PathBuf>,
+    /// The config files that were written. Those that existed are among the originals, under [`backup_name`].
+    config: Vec<PathBuf>,
+}
+
+impl Installed {
+    pub fn make(
+        subject: &Subject,
+        config: &Adapted,
+        files: &DataFiles,
+        mut workspace: Workspace<'_>,
+    ) -> Result<Self> {
+        let name = next_name(&subject.dir);
+        let mut installed = Self { originals: subject.dir.join(&name), record: Record::default() };
+        let mut put_in_place = || {
+            subject.account.run(|| Ok(fs::create_dir(&installed.originals)?))?;
+            for (path, content) in &config.contents {
+                installed.write_config(subject, path, content)?;
+            }
+            let data = schedule(subject, files, &mut workspace);
+            let release = subject.build.release()?;
+            subject.account.run(|| Ok(workspace.swap.commit_to(name.clone(), &release, |_| Ok(()))?))?;
+            installed.record.data = data;
+            let record = installed.originals.join(RECORD);
+            subject
+                .account
+                .run(|| Ok(atomic_file::write_json(&installed.originals, &record, &installed.record)?))
+        };
+        if let Err(error) = put_in_place() {
+            let restored = installed.retract(subject);
+            return Err(restored
+                .err()
+                .map_or_else(|| anyhow!("{error:#}"), |also| anyhow!("{error:#}; {also:#}")));
+        }
+        Ok(installed)
+    }
+
+    fn write_config(&mut self, subject: &Subject, path: &Path, content: &[u8]) -> Result<()> {
+        let account = &subject.account;
+        if path.exists() {
+            let backup = self.originals.join(backup_name(self.record.config.len(), path));
+            account.run(|| copy_privately(path, &backup))?;
+        } else if let Some(dir) = path.parent() {
+            migrate::create_dir(dir, &subject.build.product, account)?;
+        }
+        account.replace(path, content, subject.is_config(path))?;
+        self.record.config.push(path.to_owned());
+        Ok(())
+    }
+
+    /// Finds the last rescue that hasn't been undone.
+    pub fn find(subject: &Subject) -> Result<Self> {
+        let rescues =
+            originals_in(&subject.dir).into_iter().filter(|originals| originals.join(RECORD).exists());
+        let originals = rescues.max_by_key(|originals| number_of(originals));
+        let originals =
+            originals.with_context(|| format!("{} has no rescue to undo", subject.dir.display()))?;
+        let file = originals.join(RECORD);
+        let record = subject.account.run(|| Ok(atomic_file::read_json::<Record>(&file)?));
+        let record = record.with_context(|| format!("cannot read {}", file.display()))?.unwrap_or_default();
+        let is_inside = |name: &PathBuf| name.components().all(|part| matches!(part, Component::Normal(_)));
+        ensure!(
+            record.data.iter().all(is_inside),
+            "{} lists a file outside the data directory",
+            file.display()
+        );
+        Ok(Self { originals, record })
+    }
+
+    pub fn undoing(&self, subject: &Subject) -> Repair {
+        let stop = subject.unit.as_ref().map(|unit| format!("stop {}, and ", unit.0)).unwrap_or_default();
+        Repair {
+            kind: Kind::Undo { originals: self.originals.clone() },
+            cause: "a rescue has replaced its files".to_owned(),
+            change: format!(
+                "{stop}restore the files in {}. The present ones, with any writes since the rescue, are set aside",
+                self.originals.display()
+            ),
+        }
+    }
+
+    /// Restores the originals, and returns the directory to which the present files were moved. It can be repeated after an
+    /// interruption.
+    pub fn undo(&self, subject: &Subject) -> Result<PathBuf> {
+        let undone = self.originals.join(UNDONE);
+        let account = &subject.account;
+        account.run(|| Ok(fs::create_dir_all(&undone)?))?;
+        let mut remaining = Record { data: self.record.data.clone(), config: self.record.config.clone() };
+        while let Some(name) = remaining.data.pop() {
+            account.run(|| {
+                restore_data(&subject.dir.join(&name), &self.originals.join(&name), &undone.join(&name))?;
+                // A restored file must not be taken for one that the server has added.
+                let record = self.originals.join(RECORD);
+                Ok(atomic_file::write_json(&self.originals, &record, &remaining)?)
+            })?;
+        }
+        for (number, path) in self.record.config.iter().enumerate() {
+            let name = backup_name(number, path);
+            let backup = self.originals.join(&name);
+            if path.exists() && !undone.join(&name).exists() {
+                account.run(|| copy_privately(path, &undone.join(&name)))?;
+            }
+            if backup.exists() {
+                let content = account.run(|| Ok(fs::read(&backup)?))?;
+                account.replace(path, &content, subject.is_config(path))?;
+            } else {
+                account.run(|| Ok(atomic_file::remove(path)?))?;
+            }
+        }
+        account.run(|| Ok(atomic_file::remove(&self.originals.join(RECORD))?))?;
+        Ok(undone)
+    }
+
+    /// Undoes a rescue after which the server has accepted no writes, and leaves nothing of it behind.
+    pub fn retract(&self, subject: &Subject) -> Result<()> {
+        let failed = || format!("cannot restore the originals from {}", self.originals.display());
+        let undone = self.undo(subject).with_context(failed)?;
+        let backups = self.record.config.iter().enumerate().map(|(number, path)| backup_name(number, path));
+        let backups: Vec<_> = backups.map(|name| self.originals.join(name)).collect();
+        subject.account.run(|| {
+            fs::remove_dir_all(undone)?;
+            backups.iter().try_for_each(|backup| atomic_file::remove(backup))?;
+            let _has_originals = fs::remove_dir(&self.originals);
+            Ok(())
+        })
+    }
+}
+
+/// Schedules all data files to be replaced, even unchanged ones, because the server will write to them. Returns their names.
+fn schedule(subject: &Subject, files: &DataFiles, workspace: &mut Workspace<'_>) -> Vec<PathBuf> {
+    let repaired = workspace.path(Room::Repaired);
+    let names: Vec<_> = files.entries().map(Path::to_owned).collect();
+    let (staged, absent): (Vec<_>, Vec<_>) = names.iter().partition(|name| repaired.join(name).exists());
+    for name in &staged {
+        if subject.dir.join(name).exists() {
+            workspace.swap.replace(name);
+        } else {
+            workspace.swap.add(name);
+        }
+    }
+    for name in absent.into_iter().filter(|name| subject.dir.join(name).exists()) {
+        workspace.swap.set_aside(name, staged.last().map_or(Path::new(""), |successor| successor));
+    }
+    names
+}
+
+fn restore_data(live: &Path, original: &Path, undone: &Path) -> Result<()> {
+    let rename = |from: &Path, to: &Path| {
+        to.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::rename(from, to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))
+    };
+    if live.exists() && !undone.exists() {
+        rename(live, undone)?;
+    }
+    if original.exists() { rename(original, live) } else { Ok(()) }
+}
+
+fn backup_name(number: usize, config: &Path) -> PathBuf {
+    format!("config-{}-{}", number + 1, config.file_name().unwrap_or_default().display()).into()
+}
+
+/// Copies a file that may have passwords.
+fn copy_privately(from: &Path, to: &Path) -> Result<()> {
+    let copy = || {
+        let mut copy = File::options().write(true).create_new(true).mode(0o600).open(to)?;
+        copy.write_all(&fs::read(from)?)?;
+        copy.sync_all()
+    };
+    copy().with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
+}

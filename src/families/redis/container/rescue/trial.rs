@@ -1,0 +1,74 @@
+//! Starts the installed server on a private socket, to see whether it accepts a config and loads a copy of the data.
+
+use std::{path::Path, time::Duration};
+
+use anyhow::{Context, Result};
+use segue_family_redis::{
+    files::Word,
+    info::Info,
+    node::{Effective, ServerFiles, Trial, trial},
+};
+use segue_hosts::helper::Reporter;
+use segue_ops::Progress;
+
+use super::{block_on, subject::Subject};
+
+/// A save has no timeout of its own, because its duration grows with the data.
+const SAVE_TIME_MAX: Duration = Duration::from_secs(86_400);
+
+/// What a server holds after its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Loaded {
+    pub keys: u64,
+    /// The keys without a TTL, whose number doesn't change by itself.
+    pub lasting_keys: u64,
+    pub memory_bytes: u64,
+}
+
+impl Loaded {
+    pub fn of(info: &Info) -> Self {
+        let keys = info.keys();
+        Self {
+            keys,
+            lasting_keys: keys.saturating_sub(info.expiring_keys()),
+            memory_bytes: info.number("used_memory"),
+        }
+    }
+}
+
+pub(super) fn without_data(subject: &Subject, files: &ServerFiles) -> Result<Effective> {
+    block_on(trial(&subject.build, files, &given(subject), &subject.account, &Reporter::plain()))
+}
+
+/// Has the server load the files in `dir`, with the `extra` options. Without a unit, no other start follows, so it saves them too.
+pub(super) fn with_data(
+    subject: &Subject,
+    files: &ServerFiles,
+    extra: Vec<Vec<Word>>,
+    dir: &Path,
+    progress: &Progress,
+) -> Result<Loaded> {
+    let mut options = given(subject);
+    // Eviction would hide keys, and a cluster node would need its ports.
+    let overrides = [["maxmemory", "0"], ["cluster-enabled", "no"], ["save", ""]];
+    options.extend(overrides.map(|line| line.map(Word::from).to_vec()).into_iter().chain(extra));
+    block_on(async {
+        let Subject { build, account, .. } = subject;
+        let mut trial =
+            Trial::start(build, files, &options, Some((dir, progress)), account, &Reporter::plain()).await?;
+        let loaded = Loaded::of(&trial.connection.info().await?);
+        if subject.unit.is_none() {
+            let saved = trial.connection.ask_all_within::<()>(redis::pipe().cmd("SAVE"), SAVE_TIME_MAX).await;
+            saved.with_context(|| {
+                format!("{} loads the data, but can't save it: {}", build.name(), trial.log())
+            })?;
+        }
+        Ok(loaded)
+    })
+}
+
+/// Returns the options on the server's command line, as config lines.
+fn given(subject: &Subject) -> Vec<Vec<Word>> {
+    let line = |(name, arguments): &(String, Vec<Word>)| [&[name.clone().into()], &**arguments].concat();
+    subject.command.beyond_config().iter().map(line).collect()
+}
