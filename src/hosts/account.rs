@@ -95,6 +95,22 @@ impl Account {
         self.replace_revision(file, None, content, is_trusted)
     }
 
+    /// Like [`Self::replace`], and then gives the file back to its owner if that was somebody else.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn replace_for_owner(&self, file: &Path, content: &[u8], is_trusted: bool) -> Result<()> {
+        let old = fs::metadata(file).ok();
+        self.replace(file, content, is_trusted)?;
+        let (Some(old), true) = (old, geteuid().is_root()) else { return Ok(()) };
+        // Root gives away only a file that this user could open, and that is its own.
+        let new = self.run(|| Ok(fs::File::open(file)?))?;
+        if new.metadata()?.uid() == self.uid {
+            fchown(&new, Some(old.uid()), Some(old.gid()))?;
+        }
+        Ok(())
+    }
+
     /// Like [`Self::replace`], but only if the file still has the `expected` revision, if that is given.
     ///
     /// # Errors

@@ -3,12 +3,14 @@
 //! | module | contents |
 //! |---|---|
 //! | this file | properties, commands and drop-ins |
+//! | `command_line` | its exact arguments |
 //! | `dependents` | the units that stop with it |
 //! | `keep_down` | keeps other units from starting it during a restart |
 //! | `staging` | changes its binary without a reload |
 //! | `crossing`, `old_socket` | move a server to another unit, and keep its old name and socket working |
 //! | `sandbox` | runs a trial under its restrictions |
 
+mod command_line;
 mod crossing;
 mod dependents;
 mod keep_down;

@@ -226,11 +226,40 @@ fn nothing_changes_while_a_server_runs_or_if_content_would_be_lost() -> Result<(
     while_running?.expect(0, &["is running", "nothing was changed"])?;
     let before = volume.files();
     rescue(&volume, "redis-7.0", &["--yes"])?
-        .expect(1, &["\"session\"", "--loss degrade", "Nothing was changed"])?;
+        .expect(1, &["\"session\"", "--loss degrade", "nothing was changed"])?;
     ensure!(volume.files() == before && before.len() == 1);
     rescue(&volume, "redis-7.0", &["--loss", "degrade"])?
         .expect(0, &["warning: omitted", "301 keys"])
         .map(drop)
+}
+
+#[test]
+fn data_that_the_server_would_ignore_is_pointed_out() -> Result<()> {
+    let volume = filled("redis-7.0", &APPENDS)?;
+    rescue(&volume, "redis-7.0", &["--", "redis-server"])?
+        .expect(0, &["starts with 0 keys", "appendonlydir has data"])?;
+    let logs = volume.0.path().join("appendonlydir");
+    fs::remove_file(logs.join("appendonly.aof.2.incr.aof"))?;
+    rescue(&volume, "redis-7.0", &["--yes"])?.expect(1, &["2.incr.aof", "Restore the missing file"])?;
+    fs::remove_file(logs.join("appendonly.aof.manifest"))?;
+    rescue(&volume, "redis-7.0", &["--yes"])?.expect(1, &["has no manifest"]).map(drop)
+}
+
+#[test]
+fn servers_that_share_a_directory_each_undo_their_own_rescue() -> Result<()> {
+    let volume = Volume::new()?;
+    let command = |name| ["--", "redis-server", "--dbfilename", name];
+    for name in ["a.rdb", "b.rdb"] {
+        volume.add("redis-8.0", false, &["--dbfilename", name])?;
+        rescue(&volume, "redis-7.0", &command(name))?.expect(0, &["The files are repaired"])?;
+    }
+    volume.add("redis-7.0", false, &[&APPENDS[..], &["--dbfilename", "c.rdb"]].concat())?;
+    rescue(&volume, "redis-7.0", &[&["--undo"][..], &command("a.rdb")].concat())?
+        .expect(0, &["segue-originals-1"])?;
+    let is_original =
+        |name| fs::read(volume.0.path().join(name)).is_ok_and(|file| file.starts_with(b"REDIS0012"));
+    ensure!(is_original("a.rdb") && !is_original("b.rdb") && volume.0.path().join("appendonlydir").exists());
+    Ok(())
 }
 
 /// Damages one file at a random place, and returns the numbers of the keys that lie wholly before it, and whether it is in a
@@ -295,7 +324,8 @@ fn damage_and_rescue(seed: u64, writer: &str, reader: &str, options: &[&str]) ->
         ensure!(volume.files() == before, "a refusal has changed a file: {}", rescue.said);
         rescue = run(&["--loss", "degrade"])?;
     }
-    let said = rescue.expect(0, if is_in_snapshot { &["unverified"] } else { &[] })?;
+    let said = rescue.expect(0, &[])?;
+    ensure!(!is_in_snapshot || said.contains("unverified") || said.contains("no key can be read"), "{said}");
     ensure!(!said.replace("unverified", "").contains("verified") && !said.contains("complete."), "{said}");
     assert_originals_exist(&volume, &before)?;
     let loaded = volume.run(reader, false, options, |server| read(server, &intact)).context(said.clone())?;

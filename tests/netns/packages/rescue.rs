@@ -122,3 +122,38 @@ fn a_server_with_only_a_socket_survives_zeros_at_the_end_of_its_log() -> Result<
     patient.expect("segue rescue", 1, &["needs your consent"])?;
     patient.rescue_and_undo(&format!("redis-cli {SOCKET}"), &["ends in 4.00 KiB of zeros"])
 }
+
+#[test]
+#[ignore = "too long for every change: boots a Debian host"]
+fn a_unit_of_ones_own_is_read_as_systemd_reads_it() -> Result<()> {
+    let patient = Patient::start("", "")?;
+    let host = &patient.host;
+    host.run(&format!(
+        "systemctl disable --now redis-server && cp /var/lib/redis/dump.rdb /root && rm /var/lib/redis/* && {APT} install $(cat /root/old); \
+         systemctl stop redis-server; systemctl reset-failed"
+    ))?;
+    fs::write(host.path("/etc/default/cache"), "OPTIONS=\"--port 7000 --dir /var/lib/redis/own\"\n")?;
+    let starts = [
+        "/usr/bin/redis-server ${CONFIG} $OPTIONS --requirepass \"a b\"",
+        "/bin/sh -c 'exec /usr/bin/redis-server /etc/redis/own.conf --port 7000 --dir /var/lib/redis/own'",
+    ];
+    for start in starts {
+        let variables = "Environment=CONFIG=/etc/redis/own.conf\nEnvironmentFile=/etc/default/cache";
+        fs::write(
+            host.path("/etc/systemd/system/cache.service"),
+            format!("[Service]\nUser=redis\n{variables}\nExecStart={start}\n"),
+        )?;
+        host.run(
+            "install -D -o redis /root/dump.rdb /var/lib/redis/own/dump.rdb && chown redis /var/lib/redis/own && \
+             echo 'locale-collate C' >/etc/redis/own.conf && systemctl daemon-reload && systemctl restart cache; \
+             until systemctl is-failed cache; do sleep 0.1; done",
+        )?;
+        let before = patient.files()?;
+        patient.expect("segue rescue", 0, &["cache.service is running with 2,000 keys"])?;
+        patient.expect("stat -c %U /etc/redis/own.conf", 0, &["root"])?;
+        patient.expect("segue rescue --undo cache", 0, &["also restore /etc/redis/own.conf"])?;
+        ensure!(patient.files()? == before);
+    }
+    host.run("chown root /var/lib/redis/own/dump.rdb && chmod 600 /var/lib/redis/own/dump.rdb")?;
+    patient.expect("segue rescue cache", 1, &["run chown -R redis: /var/lib/redis/own"]).map(drop)
+}

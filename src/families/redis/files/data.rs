@@ -110,20 +110,6 @@ impl DataFiles {
         all
     }
 
-    /// Returns the files and the directory that a server writes in its data directory, whether or not they exist.
-    pub fn entries(&self) -> impl Iterator<Item = &Path> {
-        let all = [&self.snapshot, &self.append_file, &self.append_dir, &self.nodes];
-        all.into_iter().map(PathBuf::as_path).filter(|name| name.is_relative())
-    }
-
-    /// Lists the existing files in `dir` that a server may load.
-    #[must_use]
-    pub fn loaded(&self, dir: &Path) -> Vec<PathBuf> {
-        let mut all = self.all(dir);
-        all.retain(|name| name.is_relative() && !name.starts_with(ASIDE));
-        all
-    }
-
     /// Returns the append-only files that exist, in either layout.
     #[must_use]
     pub fn append_only(&self, dir: &Path) -> Vec<PathBuf> {

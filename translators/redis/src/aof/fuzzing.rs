@@ -51,6 +51,7 @@ fn in_pieces(files: &[&[u8]], cut: usize, to: &Release, policy: LossPolicy) -> R
             rewriter.feed(&mut input, &mut out, &mut losses)?;
             assert!(input.len() <= LIMITS.held_bytes_max, "{} bytes left", input.len());
         }
+        assert!(rewriter.whole().bytes <= rewriter.position());
         if let Ending::CutOff(kept) = rewriter.end_file(&input)? {
             assert!(kept.read_bytes <= file.len() as u64, "{kept:?}");
             let kept = usize::try_from(kept.written_bytes).unwrap_or(usize::MAX);

@@ -198,7 +198,12 @@ impl Stager<'_> {
         convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|failure| {
             let cause = match failure.cause {
                 Cause::Input(message) => message,
-                other => format!("{}: {other}", input.display()),
+                // `segue convert` calls its output OUT.
+                other => format!(
+                    "{}: {}",
+                    input.display(),
+                    other.to_string().replace("write OUT", "write its conversion")
+                ),
             };
             Error::Aborted { cause, state: UNCHANGED }
         })
@@ -250,7 +255,7 @@ impl Stager<'_> {
             }
             LossPolicy::Refuse => Err(Error::failed(format_args!(
                 "{release} can't hold some of the data in {}, so {UNCHANGED}:{losses}\nTo keep it, return to the previous \
-                 image. If you change those keys or drop search indexes there, run SAVE afterwards on every server, or BGREWRITEAOF if it \
+                 image or package. If you change those keys or drop search indexes there, run SAVE afterwards on every server, or BGREWRITEAOF if it \
                  has an append-only file. {}",
                 dir.display(),
                 self.options.how_to_accept

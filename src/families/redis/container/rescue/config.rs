@@ -56,6 +56,7 @@ impl Wanted {
 pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> Result<Adapted> {
     let Wanted { mut files, destinations, companions } = wanted;
     files.each().for_each(|file| drop(file.take_edits()));
+    let wanted_texts = texts(&files);
     let mut disabled = Vec::new();
     let mut trials = 0;
     let effective = loop {
@@ -71,12 +72,16 @@ pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> R
         trials += 1;
         let edits: usize = files.each().map(|file| file.take_edits().len()).sum();
         if edits == 0 || trials == TRIALS_MAX {
-            return Err(error);
+            bail!("{error}\nSegue can't repair that. Correct it, and run the rescue again");
         }
     };
     if trials > 0 {
-        let main = files.config.main();
-        report.repairs.push(repair(subject, destinations.get(main).map_or(main, |path| path), disabled));
+        let is_edited = |(path, content): &(PathBuf, Vec<u8>)| wanted_texts.get(path) != Some(content);
+        let edited = texts(&files)
+            .into_iter()
+            .filter(is_edited)
+            .map(|(path, _)| destinations.get(&path).cloned().unwrap_or(path));
+        report.repairs.push(repair(subject, edited.collect(), disabled));
     }
 
     let mut contents = BTreeMap::from_iter(companions);
@@ -100,6 +105,11 @@ pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> R
     let has_save_points = !effective.text("save").is_empty();
     let memory_bytes_max = effective.text("maxmemory").parse().unwrap_or(0);
     Ok(Adapted { files, contents, has_save_points, memory_bytes_max })
+}
+
+fn texts(files: &ServerFiles) -> BTreeMap<PathBuf, Vec<u8>> {
+    let all = files.config.contents().chain(files.acl.iter().flat_map(|acl| acl.contents()));
+    all.map(|(path, content, _)| (path.to_owned(), content)).collect()
 }
 
 /// Disables what the release tables and the server's refusal object to, and returns its names.
@@ -176,13 +186,13 @@ fn suggests_guard(name: &str) -> bool {
             .any(|guard| name.contains(guard) || strsim::damerau_levenshtein(name, guard) <= TYPOS_MAX)
 }
 
-fn repair(subject: &Subject, main: &Path, mut disabled: Vec<String>) -> Repair {
+fn repair(subject: &Subject, files: Vec<PathBuf>, mut disabled: Vec<String>) -> Repair {
     disabled.sort();
     disabled.dedup();
-    let main = main.display();
+    let files = files.iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(" and ");
     let change = match &*disabled {
-        [] => format!("use that release's names for the options in {main}"),
-        names => format!("comment out {} in {main}", names.join(", ")),
+        [] => format!("use that release's names for the options in {files}"),
+        names => format!("comment out {} in {files}", names.join(", ")),
     };
     let cause = format!("{} doesn't accept its config", subject.build.name());
     Repair { kind: Kind::EditConfig { disabled }, cause, change }

@@ -4,11 +4,11 @@ use std::{
     ffi::OsString,
     fs,
     os::unix::ffi::{OsStrExt, OsStringExt},
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
 };
 
-use anyhow::{Error, Result, anyhow, bail, ensure};
+use anyhow::{Error, Result, anyhow, bail};
 use indicatif::BinaryBytes;
 use segue_core::LossPolicy;
 use segue_family_redis::{
@@ -32,8 +32,9 @@ use segue_store::upkeep::Settings;
 use super::{
     Options, block_on,
     config::Adapted,
+    data_set::{DataSet, HOW_TO_COMPLETE},
     report::{Kind, Repair, Report, counted},
-    subject::{Subject, is_manifest},
+    subject::Subject,
     trial::{self, Loaded},
     workspace::{self, Room, Workspace},
 };
@@ -45,7 +46,7 @@ const DATABASES_ASSUMED: &str = "1024";
 
 /// Repaired files in the workspace, which the server has loaded.
 pub(super) struct Staged {
-    pub files: DataFiles,
+    pub set: DataSet,
     pub loaded: Loaded,
 }
 
@@ -58,7 +59,7 @@ pub(super) struct Stager<'a> {
     options: &'a Options,
     progress: &'a Progress,
     settings: Settings,
-    files: DataFiles,
+    set: DataSet,
 }
 
 /// A file that the server may load.
@@ -83,14 +84,15 @@ impl<'a> Stager<'a> {
         progress: &'a Progress,
     ) -> Self {
         let settings = subject.settings_with(&config.files.config);
-        let files = if subject.has_options() { DataFiles::of(&settings) } else { subject.data_files() };
-        Self { subject, config, source, workspace, options, progress, settings, files }
+        let set = if subject.has_options() { DataSet::of(&settings) } else { subject.data_set() };
+        Self { subject, config, source, workspace, options, progress, settings, set }
     }
 
     /// Leaves the repaired files in the workspace, and adds the repairs to `report`.
     pub fn stage(self, report: &mut Report) -> Result<Staged> {
-        self.check_movable()?;
-        let judge = self.subject.judge(self.source, self.files.clone())?;
+        self.set.check_movable(&self.subject.dir)?;
+        self.set.check_usable(self.source)?;
+        let judge = self.subject.judge(self.source, self.set.files.clone())?;
         let volume = judge.own_files();
         let mut candidates = self.candidates(&judge, &volume)?;
         let mut attempts = Vec::new();
@@ -112,27 +114,8 @@ impl<'a> Stager<'a> {
         report.warnings.extend(self.memory_warning(loaded));
         report.keys = Some(loaded.keys);
         report.can_save = self.subject.unit.is_none().then_some(true);
-        sync_all(&self.workspace.path(Room::Repaired), &self.files)?;
-        Ok(Staged { files: self.files, loaded })
-    }
-
-    /// Fails unless the data files can be replaced as a whole, by renaming.
-    fn check_movable(&self) -> Result<()> {
-        for name in self.files.entries() {
-            let path = self.subject.dir.join(name);
-            ensure!(
-                !path.is_symlink(),
-                "{} is a symbolic link: specify the directory of its target",
-                path.display()
-            );
-        }
-        let logs = self.subject.dir.join(&self.files.append_dir);
-        let own = logs.join(format!("{}.manifest", self.files.append_file.display()));
-        let mut entries = fs::read_dir(&logs).into_iter().flatten().flatten().map(|entry| entry.path());
-        if let Some(other) = entries.find(|path| is_manifest(path) && *path != own) {
-            bail!("{} belongs to another server: give each server its own appenddirname", other.display());
-        }
-        Ok(())
+        sync_all(&self.workspace.path(Room::Repaired), &self.set)?;
+        Ok(Staged { set: self.set, loaded })
     }
 
     /// Examines the files that the server would load. If its options are unknown, that may be the AOF or the snapshot.
@@ -141,11 +124,11 @@ impl<'a> Stager<'a> {
             Some(Layout::File) => [&volume.log_file, &volume.log_directory],
             _ => [&volume.log_directory, &volume.log_file],
         };
-        let may_append = self.files.appends || !self.subject.has_options();
+        let may_append = self.set.files.appends || !self.subject.has_options();
         let log = logs.into_iter().flatten().find(|log| log.has_data && may_append);
-        let snapshot = volume.snapshot.as_ref().filter(|_| log.is_none() || !self.files.appends);
+        let snapshot = volume.snapshot.as_ref().filter(|_| log.is_none() || !self.set.files.appends);
         let examine = |name: &Path| {
-            let file = Salvage::open(judge, name)?;
+            let file = Salvage::open(judge, name).map_err(|error| anyhow!("{error}. {HOW_TO_COMPLETE}"))?;
             Ok(Candidate { damage: file.find_damage(self.progress)?, file })
         };
         log.into_iter().chain(snapshot).map(|file| examine(&file.name)).collect()
@@ -226,7 +209,7 @@ impl<'a> Stager<'a> {
         let prepared = self.prepare(candidates)?;
         let repaired = self.workspace.path(Room::Repaired);
         let dir = self.workspace.empty(Room::Trial)?;
-        workspace::copy_all(&repaired, &self.files.loaded(&repaired), &dir, self.progress)?;
+        workspace::copy_all(&repaired, &self.set.existing(&repaired), &dir, self.progress)?;
         let extra = self.trial_options(&candidates[index], &prepared)?;
         let loaded = trial::with_data(self.subject, &self.config.files, extra, &dir, self.progress);
         self.workspace.empty(Room::Trial)?;
@@ -241,7 +224,7 @@ impl<'a> Stager<'a> {
     /// Fills the workspace with the cut candidates and with copies of the other data files, and converts them.
     fn prepare(&self, candidates: &[Candidate<'_>]) -> Result<Prepared> {
         let dir = self.workspace.empty(Room::Repaired)?;
-        let mut names = self.files.loaded(self.source);
+        let mut names = self.set.existing(self.source);
         for Candidate { file, damage } in candidates {
             if let Some(damage) = damage {
                 file.write(&damage.cut, &dir, self.progress)?;
@@ -301,7 +284,7 @@ impl<'a> Stager<'a> {
         let level = self.subject.build.level()?;
         let mut options: Vec<(&str, Word)> = Vec::new();
         if !self.subject.has_options() {
-            let DataFiles { snapshot, append_file, append_dir, .. } = &self.files;
+            let DataFiles { snapshot, append_file, append_dir, .. } = &self.set.files;
             let names =
                 [("dbfilename", snapshot), ("appendfilename", append_file), ("appenddirname", append_dir)];
             options.extend(names.map(|(option, path)| (option, path.as_os_str().as_bytes().to_vec())));
@@ -379,6 +362,14 @@ impl<'a> Stager<'a> {
             return Repair { kind: Kind::CutLog { file, lost_bytes, lost_commands }, cause, change };
         }
         let kept_keys = damage.cut.keys;
+        let kind = Kind::SalvageSnapshot { file, kept_keys, lost_bytes, lost_commands };
+        if kept_keys == 0 {
+            return Repair {
+                kind,
+                cause,
+                change: "start without that snapshot, of which no key can be read".to_owned(),
+            };
+        }
         let rest = match (damage.at, lost_commands) {
             (None, _) => "at least one of them may be wrong".to_owned(),
             (Some(_), 0) => "the rest is lost".to_owned(),
@@ -388,7 +379,7 @@ impl<'a> Stager<'a> {
             "keep the {} that can still be read. They are unverified, because a snapshot has only one checksum, and {rest}",
             counted(kept_keys, "key")
         );
-        Repair { kind: Kind::SalvageSnapshot { file, kept_keys, lost_bytes, lost_commands }, cause, change }
+        Repair { kind, cause, change }
     }
 
     /// Points to places that may have what a repair loses.
@@ -406,10 +397,10 @@ impl<'a> Stager<'a> {
         let is_replica =
             self.settings.get("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case(b"no one"));
         // Only a snapshot shows that there were none.
-        let was_alone = !self.files.appends
-            && damage.part == self.files.snapshot
+        let was_alone = !self.set.files.appends
+            && damage.part == self.set.files.snapshot
             && damage.cut.keys > 0
-            && !header::is_of_replication(&self.source.join(&self.files.snapshot));
+            && !header::is_of_replication(&self.source.join(&self.set.files.snapshot));
         if !is_replica && !was_alone {
             warnings.push(
                 "if this server has replicas, they may have what is lost, but will sync from it once it starts: promote one instead".to_owned(),
@@ -440,9 +431,9 @@ fn is_loss(damage: &Damage) -> bool {
     damage.is_in_snapshot || damage.lost_commands > 1
 }
 
-fn sync_all(dir: &Path, files: &DataFiles) -> Result<()> {
-    let paths = files.loaded(dir).into_iter().chain([files.append_dir.clone()]).map(|name| dir.join(name));
-    paths.filter(|path: &PathBuf| path.exists()).try_for_each(|path| Ok(fs::File::open(path)?.sync_all()?))
+fn sync_all(dir: &Path, set: &DataSet) -> Result<()> {
+    let paths = set.existing(dir).into_iter().chain(set.entries()).map(|name| dir.join(name));
+    paths.filter(|path| path.exists()).try_for_each(|path| Ok(fs::File::open(path)?.sync_all()?))
 }
 
 /// The reason why an attempt has failed.

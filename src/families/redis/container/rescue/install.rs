@@ -10,13 +10,14 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
-use segue_family_redis::{files::DataFiles, node::migrate};
+use segue_family_redis::node::migrate;
 use serde::{Deserialize, Serialize};
 
 use super::{
     config::Adapted,
+    data_set::DataSet,
     report::{Kind, Repair},
     subject::Subject,
     workspace::{Room, Workspace},
@@ -34,8 +35,10 @@ pub(super) struct Installed {
     record: Record,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Record {
+    /// The name of the server's snapshot, which tells it apart from others in its directory.
+    snapshot: PathBuf,
     /// The names in the data directory that the rescue or the server may have written. Those that existed are among the originals.
     data: Vec<PathBuf>,
     /// The config files that were written. Those that existed are among the originals, under [`backup_name`].
@@ -46,17 +49,18 @@ impl Installed {
     pub fn make(
         subject: &Subject,
         config: &Adapted,
-        files: &DataFiles,
+        set: &DataSet,
         mut workspace: Workspace<'_>,
     ) -> Result<Self> {
         let name = next_name(&subject.dir);
-        let mut installed = Self { originals: subject.dir.join(&name), record: Record::default() };
+        let record = Record { snapshot: set.files.snapshot.clone(), data: Vec::new(), config: Vec::new() };
+        let mut installed = Self { originals: subject.dir.join(&name), record };
         let mut put_in_place = || {
             subject.account.run(|| Ok(fs::create_dir(&installed.originals)?))?;
             for (path, content) in &config.contents {
                 installed.write_config(subject, path, content)?;
             }
-            let data = schedule(subject, files, &mut workspace);
+            let data = schedule(subject, set, &mut workspace);
             let release = subject.build.release()?;
             subject.account.run(|| Ok(workspace.swap.commit_to(name.clone(), &release, |_| Ok(()))?))?;
             installed.record.data = data;
@@ -82,40 +86,45 @@ impl Installed {
         } else if let Some(dir) = path.parent() {
             migrate::create_dir(dir, &subject.build.product, account)?;
         }
-        account.replace(path, content, subject.is_config(path))?;
+        account.replace_for_owner(path, content, subject.is_config(path))?;
         self.record.config.push(path.to_owned());
         Ok(())
     }
 
-    /// Finds the last rescue that hasn't been undone.
+    /// Finds this server's last rescue that hasn't been undone. Other servers may have had theirs in the same directory.
     pub fn find(subject: &Subject) -> Result<Self> {
-        let rescues =
-            originals_in(&subject.dir).into_iter().filter(|originals| originals.join(RECORD).exists());
-        let originals = rescues.max_by_key(|originals| number_of(originals));
-        let originals =
-            originals.with_context(|| format!("{} has no rescue to undo", subject.dir.display()))?;
-        let file = originals.join(RECORD);
-        let record = subject.account.run(|| Ok(atomic_file::read_json::<Record>(&file)?));
-        let record = record.with_context(|| format!("cannot read {}", file.display()))?.unwrap_or_default();
+        let mut all = originals_in(&subject.dir);
+        all.sort_by_key(|originals| number_of(originals));
+        let snapshot = subject.data_set().files.snapshot;
         let is_inside = |name: &PathBuf| name.components().all(|part| matches!(part, Component::Normal(_)));
-        ensure!(
-            record.data.iter().all(is_inside),
-            "{} lists a file outside the data directory",
-            file.display()
-        );
-        Ok(Self { originals, record })
+        for originals in all.into_iter().rev() {
+            let file = originals.join(RECORD);
+            let record = subject.account.run(|| Ok(atomic_file::read_json::<Record>(&file)?));
+            let Some(record) = record.with_context(|| format!("cannot read {}", file.display()))? else {
+                continue;
+            };
+            ensure!(
+                record.data.iter().all(is_inside),
+                "{} lists a file outside the data directory",
+                file.display()
+            );
+            if record.snapshot == snapshot || !subject.has_options() {
+                return Ok(Self { originals, record });
+            }
+        }
+        bail!("{} has no rescue to undo in {}", subject.name(), subject.dir.display())
     }
 
     pub fn undoing(&self, subject: &Subject) -> Repair {
         let stop = subject.unit.as_ref().map(|unit| format!("stop {}, and ", unit.0)).unwrap_or_default();
-        Repair {
-            kind: Kind::Undo { originals: self.originals.clone() },
-            cause: "a rescue has replaced its files".to_owned(),
-            change: format!(
-                "{stop}restore the files in {}. The present ones, with any writes since the rescue, are set aside",
-                self.originals.display()
-            ),
+        let mut change =
+            format!("{stop}restore the data in {}, setting aside any writes since", self.originals.display());
+        if !self.record.config.is_empty() {
+            let files: Vec<_> = self.record.config.iter().map(|path| path.display().to_string()).collect();
+            change += &format!("; also restore {}, which undoes any later edit there", files.join(", "));
         }
+        let cause = "a rescue has replaced its files".to_owned();
+        Repair { kind: Kind::Undo { originals: self.originals.clone() }, cause, change }
     }
 
     /// Restores the originals, and returns the directory to which the present files were moved. It can be repeated after an
@@ -124,7 +133,7 @@ impl Installed {
         let undone = self.originals.join(UNDONE);
         let account = &subject.account;
         account.run(|| Ok(fs::create_dir_all(&undone)?))?;
-        let mut remaining = Record { data: self.record.data.clone(), config: self.record.config.clone() };
+        let mut remaining = self.record.clone();
         while let Some(name) = remaining.data.pop() {
             account.run(|| {
                 restore_data(&subject.dir.join(&name), &self.originals.join(&name), &undone.join(&name))?;
@@ -141,7 +150,7 @@ impl Installed {
             }
             if backup.exists() {
                 let content = account.run(|| Ok(fs::read(&backup)?))?;
-                account.replace(path, &content, subject.is_config(path))?;
+                account.replace_for_owner(path, &content, subject.is_config(path))?;
             } else {
                 account.run(|| Ok(atomic_file::remove(path)?))?;
             }
@@ -166,9 +175,9 @@ impl Installed {
 }
 
 /// Schedules all data files to be replaced, even unchanged ones, because the server will write to them. Returns their names.
-fn schedule(subject: &Subject, files: &DataFiles, workspace: &mut Workspace<'_>) -> Vec<PathBuf> {
+fn schedule(subject: &Subject, set: &DataSet, workspace: &mut Workspace<'_>) -> Vec<PathBuf> {
     let repaired = workspace.path(Room::Repaired);
-    let names: Vec<_> = files.entries().map(Path::to_owned).collect();
+    let names = set.entries();
     let (staged, absent): (Vec<_>, Vec<_>) = names.iter().partition(|name| repaired.join(name).exists());
     for name in &staged {
         if subject.dir.join(name).exists() {

@@ -7,9 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use segue_family_redis::{
-    files::{ConfigFiles, DataFiles, decide::describe_age, judge::written_at, path_of},
+    files::{ConfigFiles, decide::describe_age, judge::written_at, path_of},
     node::{Build, PRODUCTS, ServerFiles, migrate, renamed},
 };
 use segue_hosts::account::Account;
@@ -17,6 +17,7 @@ use segue_ops::Progress;
 
 use super::{
     config::Wanted,
+    data_set::DataSet,
     owner_of,
     report::{Kind, Repair, Report},
     subject::{Subject, servers_in},
@@ -30,7 +31,7 @@ pub(super) struct LeftBehind {
     product: &'static str,
     dir: PathBuf,
     owner: Account,
-    data: DataFiles,
+    data: DataSet,
     /// The config, and an account that can read it.
     config: Option<(ServerFiles, Account)>,
 }
@@ -62,17 +63,17 @@ impl LeftBehind {
         let dir = config.as_ref().map_or(usual_dir, |(files, _)| files.config.dir.clone());
         let Some(owner) = owner_of(&dir) else { return Ok(None) };
         let data = match &config {
-            Some((files, _)) => DataFiles::of(&subject.settings_with(&files.config)),
-            None => subject.data_files(),
+            Some((files, _)) => DataSet::of(&subject.settings_with(&files.config)),
+            None => subject.data_set(),
         };
-        let has_data = owner.run(|| Ok(subject.judge(&dir, data.clone())?.own_files().has_data()))?;
+        let has_data = owner.run(|| Ok(subject.judge(&dir, data.files.clone())?.own_files().has_data()))?;
         let is_abandoned = dir.canonicalize()? != subject.dir && servers_in(&dir).next().is_none();
         Ok((has_data && is_abandoned).then_some(Self { product, dir, owner, data, config }))
     }
 
     pub fn not_brought_over(&self) -> String {
         let written_at =
-            self.data.loaded(&self.dir).iter().filter_map(|name| written_at(&self.dir.join(name))).max();
+            self.data.existing(&self.dir).iter().filter_map(|name| written_at(&self.dir.join(name))).max();
         let age = written_at.and_then(|time| time.elapsed().ok()).unwrap_or_default();
         format!(
             "{} still has data of {}, last written {} ago. Segue brings it over only while this server is empty",
@@ -90,13 +91,8 @@ impl LeftBehind {
         progress: &Progress,
     ) -> Result<PathBuf> {
         let copies = subject.account.run(|| workspace.empty(workspace::Room::LeftBehind))?;
-        for name in self.data.loaded(&self.dir) {
+        for name in self.data.existing(&self.dir) {
             let path = self.dir.join(&name);
-            ensure!(
-                name.is_relative(),
-                "{} is outside the data directory: move the data by hand",
-                path.display()
-            );
             let original = self.owner.run(|| Ok(fs::File::open(&path)?));
             let original = original.with_context(|| format!("cannot read {}", path.display()))?;
             subject.account.run(|| workspace::copy_file(original, &copies.join(&name), None, progress))?;

@@ -9,6 +9,7 @@
 //! | `subject` | finds the server, and reads its command line and config |
 //! | `left_behind` | the data and config of a product that the distribution has replaced |
 //! | `config` | adapts the config, by trial starts |
+//! | `data_set` | the files that belong to the server |
 //! | `data` | cuts damaged files, and has [`prepare`](crate::prepare) convert them |
 //! | `workspace` | the directory in which that happens |
 //! | `trial` | has the server load the result |
@@ -18,6 +19,7 @@
 
 mod config;
 mod data;
+mod data_set;
 mod install;
 mod left_behind;
 mod report;
@@ -84,18 +86,21 @@ pub fn run(options: &Options, context: &Context<'_>) -> Result<Report> {
         report.keys = running.keys();
         if left.is_none() || report.keys != Some(0) {
             report.warnings.extend(left.map(|left| left.not_brought_over()));
+            report.warnings.extend(subject.ignored_data(report.keys));
             return Ok(Report { outcome: Outcome::Running, ..report });
         }
     }
 
     let workspace = Workspace::claim(&subject, context.interruption)?;
     let plan = Plan::make(&subject, left, &workspace, (options, context.progress), &mut report)
-        .map_err(|error| anyhow!("{error:#}\n{UNCHANGED}"))?;
+        .map_err(unchanged)?;
     if report.repairs.is_empty() {
+        report.warnings.extend(subject.ignored_data(report.keys));
         if let Some(error) = service.last_failure() {
             bail!(
-                "{} has failed for a reason that Segue can't repair:{error}\nIts config and data are in order. {UNCHANGED}",
-                subject.name()
+                "{} has failed for a reason that Segue can't repair:{error}\nA trial start has loaded its config and the data in {}. {UNCHANGED}",
+                subject.name(),
+                subject.dir.display()
             );
         }
         return Ok(Report { outcome: Outcome::Startable, ..report });
@@ -180,7 +185,7 @@ impl Plan {
             restart()?;
             bail!("{error:#}\n{UNCHANGED}");
         }
-        let installed = Installed::make(subject, &self.config, &self.data.files, workspace)?;
+        let installed = Installed::make(subject, &self.config, &self.data.set, workspace)?;
         report.outcome = Outcome::Repaired;
         report.originals = Some(installed.originals.clone());
         if subject.unit.is_none() {
@@ -214,6 +219,12 @@ impl Plan {
         ensure!(is_undisturbed, "the data in {} has changed since Segue examined it", subject.dir.display());
         Ok(())
     }
+}
+
+/// Adds to an error that nothing was changed, unless it says so.
+fn unchanged(error: anyhow::Error) -> anyhow::Error {
+    let text = format!("{error:#}");
+    if text.contains(&UNCHANGED.to_lowercase()) { error } else { anyhow!("{text}\n{UNCHANGED}") }
 }
 
 /// Runs a future on this thread, and so with the privileges to which [`Account::run`] has dropped.

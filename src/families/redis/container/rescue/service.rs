@@ -1,6 +1,7 @@
 //! Controls the server's unit, and checks the running server.
 
 use std::{
+    collections::BTreeSet,
     thread,
     time::{Duration, Instant},
 };
@@ -40,8 +41,8 @@ pub(super) struct Service<'a> {
 pub(super) struct Running<'a> {
     service: &'a Service<'a>,
     process: Process,
-    /// Its first answer, unless Segue can't log in.
-    info: Option<Info>,
+    /// Its first answer, or why it can't be queried.
+    info: Result<Info, StoreError>,
 }
 
 pub(super) fn has_failed(unit: &Unit) -> bool {
@@ -105,14 +106,14 @@ impl<'a> Service<'a> {
         while process.runs() {
             match block_on(async { Ok(self.connect(process).await) })? {
                 Ok((_, info)) if !info.is_set("loading") => {
-                    return Ok(Some(Running { service: self, process, info: Some(info) }));
+                    return Ok(Some(Running { service: self, process, info: Ok(info) }));
                 }
                 Ok((_, info)) => {
                     bar.show(&info);
                     answered_at = Instant::now();
                 }
-                Err(_) if answered_at.elapsed() > SETTLE_TIME => {
-                    return Ok(Some(Running { service: self, process, info: None }));
+                Err(error) if answered_at.elapsed() > SETTLE_TIME => {
+                    return Ok(Some(Running { service: self, process, info: Err(error) }));
                 }
                 Err(_) => {}
             }
@@ -172,7 +173,9 @@ impl<'a> Service<'a> {
         let result =
             unit.property("Result").ok().filter(|result| !["success", "exit-code"].contains(&&**result));
         let result = result.map(|result| format!("systemd's result is {result}"));
-        let lines = log.split(" | ").chain(result.as_deref()).filter(|line| !line.is_empty());
+        // A unit that restarts repeats its error.
+        let mut shown = BTreeSet::from([""]);
+        let lines = log.split(" | ").chain(result.as_deref()).filter(|line| shown.insert(line));
         lines.map(|line| format!("\n  {line}")).collect()
     }
 }
@@ -183,31 +186,40 @@ fn main_process(unit: &Unit) -> Option<Process> {
 
 impl Running<'_> {
     pub fn keys(&self) -> Option<u64> {
-        self.info.as_ref().map(Info::keys)
+        self.info.as_ref().ok().map(Info::keys)
     }
 
     /// Compares the server with the trial, and has it save if it has save points.
     pub fn verify(&self, expected: Loaded, has_save_points: bool, report: &mut Report) {
         report.outcome = Outcome::Started;
         report.keys = self.keys();
-        let Some(info) = &self.info else {
-            return report.warnings.push(format!(
-                "Segue can't log in, so check the server yourself: the trial start had {}. SEGUE_USER and SEGUE_PASSWORD supply a login",
-                counted(expected.keys, "key")
-            ));
+        let in_trial = format!("the trial start had {}", counted(expected.keys, "key"));
+        let info = match &self.info {
+            Ok(info) => info,
+            Err(error) => {
+                let hint = if error.is_refused_login() {
+                    ". SEGUE_USER and SEGUE_PASSWORD supply a login"
+                } else {
+                    ""
+                };
+                return report.warnings.push(format!(
+                    "Segue can't query the server ({error}), so check it yourself: {in_trial}{hint}"
+                ));
+            }
         };
         let loaded = Loaded::of(info);
         if loaded.lasting_keys < expected.lasting_keys && info.is_master() {
-            let fact = format!(
-                "the server has {}, but the trial start had {}",
-                counted(loaded.keys, "key"),
-                expected.keys
-            );
-            if loaded.keys == 0 {
+            let fact = format!("the server has {}, but {in_trial}", counted(loaded.keys, "key"));
+            if info.number("evicted_keys") > 0 {
+                report
+                    .warnings
+                    .push(format!("{fact}, because it has evicted keys to stay within its maxmemory"));
+            } else if loaded.keys > 0 {
+                report.warnings.push(format!("{fact}; clients may have deleted the others already"));
+            } else {
                 report.problem = Some(format!("{fact}: check whether its unit gives it other options"));
                 return;
             }
-            report.warnings.push(format!("{fact}; clients may have deleted the others already"));
         }
         if !has_save_points {
             report.can_save =

@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsString,
-    fs,
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::SystemTime,
@@ -23,11 +23,19 @@ use segue_hosts::{
 };
 use segue_store::upkeep::Settings;
 
-use super::{Options, left_behind::LeftBehind, owner_of, service::has_failed};
+use super::{
+    Options,
+    data_set::{DataSet, is_manifest},
+    left_behind::LeftBehind,
+    owner_of,
+    service::has_failed,
+};
 use crate::{
     ServerCommand,
     prepare::{self, stand_in::is_server},
 };
+
+const HOW_TO_SPECIFY: &str = "Specify the data directory and the server's command instead, as in segue rescue DIR -- redis-server OPTIONS";
 
 pub(super) struct Subject {
     pub unit: Option<Unit>,
@@ -64,16 +72,21 @@ impl Subject {
         let names_unit = |loaded: &Loaded| [&*name, &format!("{name}.service")].contains(&&*loaded.unit.0);
         let units = server_units(&name);
         if let Some(loaded) = units.iter().find(|loaded| names_unit(loaded)) {
-            return Self::of_unit(loaded);
+            return Self::of_unit(&loaded.unit);
         }
-        let path = target.canonicalize().map_err(|error| {
-            anyhow!("{name} is not a unit that starts Redis or Valkey, and can't be opened: {error}")
+        let path = target.canonicalize().map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => {
+                anyhow!("cannot open {name}: {error}; run the rescue with sudo")
+            }
+            _ => anyhow!(
+                "{name} is neither a file nor a unit that starts Redis or Valkey directly. {HOW_TO_SPECIFY}"
+            ),
         })?;
         let is_target = |subject: &Self| {
             subject.dir == path || subject.files.config.main().canonicalize().is_ok_and(|main| main == path)
         };
         let of_units: Vec<_> =
-            units.iter().filter_map(|unit| Self::of_unit(unit).ok()).filter(is_target).collect();
+            units.iter().filter_map(|loaded| Self::of_unit(&loaded.unit).ok()).filter(is_target).collect();
         if of_units.is_empty() || options.program.is_some() || !options.command.is_empty() {
             return Self::at(&path, options);
         }
@@ -90,7 +103,7 @@ impl Subject {
         let mut subjects = Vec::new();
         let mut unreadable = None;
         for loaded in &units {
-            match Self::of_unit(loaded) {
+            match Self::of_unit(&loaded.unit) {
                 Ok(subject) => subjects.push(subject),
                 // The unit of a removed package is of no concern.
                 Err(error) if has_failed(&loaded.unit) && Path::new(&loaded.words[0]).exists() => {
@@ -131,12 +144,15 @@ impl Subject {
         }
     }
 
-    fn of_unit(Loaded { unit, words, .. }: &Loaded) -> Result<Self> {
+    fn of_unit(unit: &Unit) -> Result<Self> {
         let account = unit.account()?;
         let own = Account::own().uid;
         ensure!(own == 0 || own == account.uid, "{} runs as another user: run the rescue with sudo", unit.0);
-        // systemd doesn't show the values of variables.
-        let words = words.iter().filter(|word| !word.starts_with('$')).map(OsString::from).collect();
+        let words = unit.command_line()?;
+        let is_computed = !words.iter().any(|word| is_server(word.as_ref()) && !word.contains(' '))
+            && words.iter().any(|word| word.contains(['$', '`']));
+        ensure!(!is_computed, "a script in {} computes the server's options. {HOW_TO_SPECIFY}", unit.0);
+        let words = words.into_iter().map(OsString::from).collect();
         let working_dir = unit.property("WorkingDirectory")?;
         let working_dir = Path::new("/").join(working_dir.trim_start_matches(['-', '!']));
         let subject = Self::read(words, working_dir, None, account).with_context(|| unit.0.clone())?;
@@ -160,7 +176,7 @@ impl Subject {
             (vec![program.into(), path.into()], std::env::current_dir()?)
         };
         let subject = Self::read(words, working_dir, options.program.as_ref(), Account::own())?;
-        let name = subject.data_files().append_dir;
+        let name = subject.data_set().files.append_dir;
         let is_log = path.is_dir() && fs::read_dir(path)?.flatten().any(|entry| is_manifest(&entry.path()));
         ensure!(
             !is_log,
@@ -230,12 +246,8 @@ impl Subject {
         self.options_with(config).into_iter().map(|(name, arguments)| (name, arguments.join(&b' '))).collect()
     }
 
-    pub fn data_files(&self) -> DataFiles {
-        if self.has_options() {
-            DataFiles::of(&self.command.settings)
-        } else {
-            DataFiles::found_in(&self.dir, &Settings::new())
-        }
+    pub fn data_set(&self) -> DataSet {
+        if self.has_options() { DataSet::of(&self.command.settings) } else { DataSet::found_in(&self.dir) }
     }
 
     /// Returns the judge of the data files in `dir` for this server.
@@ -252,13 +264,28 @@ impl Subject {
     }
 
     pub fn has_data(&self) -> Result<bool> {
-        self.account.run(|| Ok(self.judge(&self.dir, self.data_files())?.own_files().has_data()))
+        self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files().has_data()))
+    }
+
+    /// Returns a warning if the server has no `keys`, although a file with one of its names has data.
+    pub fn ignored_data(&self, keys: Option<u64>) -> Option<String> {
+        if keys != Some(0) {
+            return None;
+        }
+        let volume =
+            self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files())).ok()?;
+        let ignored = [volume.snapshot, volume.log_directory, volume.log_file]
+            .into_iter()
+            .flatten()
+            .find(|file| file.has_data)?;
+        Some(format!(
+            "the server is empty, but {} has data, which it may overwrite. If you need that, copy it now, and see docs/rescue.md",
+            self.dir.join(ignored.name).display()
+        ))
     }
 
     fn paths(&self) -> Vec<PathBuf> {
-        let mut names = self.data_files().loaded(&self.dir);
-        names.sort();
-        names.into_iter().map(|name| self.dir.join(name)).collect()
+        self.data_set().existing(&self.dir).into_iter().map(|name| self.dir.join(name)).collect()
     }
 
     pub fn fingerprint(&self) -> Fingerprint {
@@ -283,15 +310,10 @@ impl Subject {
 
     /// Returns the servers that work in the data directory, except those of other units that have files of their own there.
     pub fn users(&self) -> Vec<Process> {
+        let entries = self.data_set().entries();
         let has_own_files = |process: &Process| {
-            let Some(unit) = Unit::of(*process) else { return false };
-            let loaded = Loaded { words: unit.words().unwrap_or_default(), unit, is_in_use: true };
-            let names = |subject: &Self| [subject.data_files().snapshot, subject.data_files().append_file];
-            let is_apart = |other: Self| {
-                let [[snapshot, log], [own_snapshot, own_log]] = [names(&other), names(self)];
-                snapshot != own_snapshot && (log != own_log || !other.data_files().appends)
-            };
-            self.has_options() && Self::of_unit(&loaded).is_ok_and(is_apart)
+            let other = Unit::of(*process).and_then(|unit| Self::of_unit(&unit).ok());
+            other.is_some_and(|other| other.data_set().entries().iter().all(|name| !entries.contains(name)))
         };
         // The rescue stops its own unit, which may be restarting again and again.
         let is_own = |process: &Process| {
@@ -320,11 +342,6 @@ pub(super) fn is_data_server(process: Process) -> bool {
     (is_named || is_server(program.trim_end_matches(" (deleted)").as_ref())) && !title.contains("[sentinel]")
 }
 
-pub(super) fn is_manifest(path: &Path) -> bool {
-    let is_temporary = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"temp-"));
-    path.extension().is_some_and(|extension| extension == "manifest") && !is_temporary
-}
-
 /// Lists the units that start a data server. The packages' units and the one called `also` are included even if systemd has
 /// unloaded them.
 fn server_units(also: &str) -> Vec<Loaded> {
@@ -338,8 +355,11 @@ fn server_units(also: &str) -> Vec<Loaded> {
     let known: Vec<_> = names.iter().map(|name| Unit(format!("{name}.service"))).collect();
     let mut units = services(&known).or_else(|_| services(&[])).unwrap_or_default();
     units.retain(|Loaded { words, .. }| {
-        words.first().is_some_and(|program| is_server(program.as_ref()) && !program.starts_with("/etc/"))
-            && words.iter().all(|word| word != "--sentinel")
+        // The binary may follow a wrapper, such as `numactl` or `sh -c`.
+        let is_binary = |(at, word): (usize, &String)| {
+            is_server(word.as_ref()) && (at == 0 || word.starts_with('/')) && !word.starts_with("/etc/")
+        };
+        words.iter().enumerate().any(is_binary) && words.iter().all(|word| word != "--sentinel")
     });
     units.sort_by(|one, other| one.unit.0.cmp(&other.unit.0));
     units.dedup_by(|one, other| one.unit == other.unit);
