@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use segue_api::{
     cause_code::CauseCode,
     code::Code,
-    upgrade::{NodeProblem, NodeRole, StepState, UpgradeNode, UpgradeStatus},
+    upgrade::{NodeProblem, NodeRole, PendingStatus, StepState, UpgradeNode, UpgradeStatus},
 };
 use segue_ops::escape_control;
 use segue_upgrade::steps::Step;
@@ -89,13 +89,21 @@ fn is_running(node: &UpgradeNode) -> bool {
     node.reachable || rejects_login(node)
 }
 
+/// The time after which the status shows that a restarted server answers again.
+const REPORT_DELAY_MS_MAX: u64 = 3000;
+
 /// Returns whether a node's sidecar has taken its server down, and is bringing it back.
 fn is_being_restarted(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
     let steps = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp, Step::Notify]
         .map(Step::label);
     let mut pending = status.transaction.iter().flat_map(|upgrade| &upgrade.pending);
     let has_sidecar = status.mesh.members.iter().any(|member| member.id == node.id && member.reachable);
-    has_sidecar && pending.any(|action| action.node == node.id && steps.contains(&&*action.step))
+    let is_restarting = |action: &PendingStatus| {
+        let has_just_started = action.step == Step::GateAfter.label()
+            && status.at_ms.saturating_sub(action.asked_at_ms) <= REPORT_DELAY_MS_MAX;
+        steps.contains(&&*action.step) || has_just_started
+    };
+    has_sidecar && pending.any(|action| action.node == node.id && is_restarting(action))
 }
 
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
