@@ -12,6 +12,8 @@ const HIDDEN: &str = "[hidden by hide_keys]";
 /// Marks where key names begin in the message about keys that differ from the master's. It is the only message that lists key
 /// names without quotes.
 const BEFORE_UNQUOTED_KEYS: &str = "the upgrade of the node: ";
+/// The field that describes the Sentinel groups. It quotes their names, and never has a key.
+const MANAGERS: &str = "managers";
 
 /// Redacts the key names in a complete JSON response.
 pub(super) async fn filter(answer: Answer) -> Answer {
@@ -37,7 +39,7 @@ fn hide_in(value: &mut Value) {
             if let Some(key) = fields.get_mut("key").filter(|key| is_loss && key.is_string()) {
                 *key = HIDDEN.into();
             }
-            fields.values_mut().for_each(hide_in);
+            fields.iter_mut().filter(|(name, _)| *name != MANAGERS).for_each(|(_, field)| hide_in(field));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
@@ -90,6 +92,8 @@ mod tests {
     #[test]
     fn settings_and_other_fields_stay() {
         let status = json!({ "warnings": ["[admin] listen = \"0.0.0.0:1\": open"], "key": "ca_file", "lost": { "key": null, "db": 0 } });
+        assert_eq!(hidden(status.clone()), status);
+        let status = json!({ "managers": ["3 Sentinels of \"cache\""] });
         assert_eq!(hidden(status.clone()), status);
     }
 }
