@@ -200,7 +200,7 @@ fn what_would_fail_later_is_refused_before_a_server_is_stopped() -> Result<()> {
 #[test]
 fn disabled_commands_that_an_upgrade_needs_are_refused_first() -> Result<()> {
     for (command, need) in
-        [("REPLICAOF", "change the server's role"), ("BGSAVE", "save_snapshot = [\"true\"]")]
+        [("REPLICAOF", "change the role of the server"), ("BGSAVE", "save_snapshot = [\"true\"]")]
     {
         let mut site = trio(&["redis-6.2", "redis-8.0"], "")?;
         site.init(&[], "")?;

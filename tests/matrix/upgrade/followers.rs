@@ -130,7 +130,7 @@ fn a_chained_replica_counts_for_no_quorum_and_is_not_said_to_replace_the_master(
 
     command!("REPLICAOF", "127.0.0.1", second).exec(&mut client::connect(third)?)?;
     assert!(row(1, "min-replicas")?.contains("FAILED"));
-    let roles = row(2, "roles")?;
+    let roles = row(2, "role-unfit")?;
     ensure!(roles.ends_with("can replicate from n1, n2"), "{roles}");
     Ok(())
 }

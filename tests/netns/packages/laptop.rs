@@ -345,6 +345,9 @@ fn each_obstacle_to_a_deployment_is_explained_and_a_rerun_completes_it() -> Resu
 #[ignore = "too long for every change: boots four Debian hosts"]
 fn the_readmes_commands_print_no_warning_for_a_healthy_group() -> Result<()> {
     let site = Site::start()?;
+    for machine in &site.machines {
+        machine.run("redis-cli acl deluser unsaved && redis-cli config set maxmemory-policy noeviction")?;
+    }
     let assert_quiet = |command: &str| {
         let output = site.expect(command, 0, &[])?;
         let is_remark = |line: &str| line.contains("warning") || line.trim_start().starts_with("note");
@@ -354,7 +357,7 @@ fn the_readmes_commands_print_no_warning_for_a_healthy_group() -> Result<()> {
     for command in crate::readme::block("On hosts")?.into_iter().map(crate::readme::command) {
         assert_quiet(command)?;
         if command.contains("finalize") {
-            assert_quiet("segue hand-over --to db2")?;
+            assert_quiet("segue hand-over --to db1")?;
         }
     }
     site.assert_all_run("valkey-8.1")

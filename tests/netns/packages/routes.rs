@@ -20,6 +20,8 @@ const IN_CONTAINER: &str = "[Service]\nNetworkNamespacePath=/run/netns/container
 /// How far a figure of the report may be from an observer's, unless it is within a fifth. An observer restarts its client after
 /// each error, and shares two processors with four hosts.
 const ERROR_S_MAX: f64 = 0.6;
+/// The same for an address that moves. Each client notices that only at its own next retransmission or timeout.
+const FLOATING_ERROR_S_MAX: f64 = 2.0;
 
 /// A service that increments a counter with `redis-cli`, and logs each reply.
 struct Application {
@@ -142,13 +144,14 @@ fn take_absence(machine: &Machine) -> Result<f64> {
 
 /// Compares a figure in the report's line that contains `row` with what an observer has measured.
 fn assert_reported(report: &str, row: &str, read: fn(&[&str]) -> Option<f64>, observed_s: f64) -> Result<()> {
-    let line = report.lines().find(|line| line.replace('\\', "").contains(row));
-    let cells: Vec<_> = line.with_context(|| format!("no {row} in {report}"))?.split(" | ").collect();
-    let reported_s = read(&cells).with_context(|| format!("no measurement in {cells:?}"))?;
+    let mut lines = report.lines().filter(|line| line.replace('\\', "").contains(row));
+    let reported_s = lines.find_map(|line| read(&line.split(" | ").collect::<Vec<_>>()));
+    let reported_s = reported_s.with_context(|| format!("no measurement for {row} in {report}"))?;
+    let error_s_max = if row.contains("floating") { FLOATING_ERROR_S_MAX } else { ERROR_S_MAX };
     println!("{row} reported {reported_s:.2} s, observed {observed_s:.2} s");
     ensure!(
-        (reported_s - observed_s).abs() <= ERROR_S_MAX.max(observed_s / 5.0),
-        "{cells:?}, but {observed_s} s"
+        (reported_s - observed_s).abs() <= error_s_max.max(observed_s / 5.0),
+        "{row} has {reported_s} s, but {observed_s} s were observed"
     );
     Ok(())
 }
@@ -205,6 +208,8 @@ fn start_site() -> Result<Site> {
          ip -n container address add 172.17.0.2/16 dev eth0 && ip -n container link set eth0 up && \
          ip -n container route add default via {BRIDGE}"
     ))?;
+    // A probe needs the group that may use the socket.
+    master.run("useradd --system --user-group --groups redis segue")?;
     APPLICATIONS.iter().try_for_each(|application| application.start(&site))?;
     site.expect(&format!("{DEPLOY} --witness {}", witness.host.ipv4()), 0, &["ready:"])?;
     Ok(site)
