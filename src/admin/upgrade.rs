@@ -89,7 +89,9 @@ impl CommandBody {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct ForgetBody {
+    /// The author to record.
     who: Option<String>,
+    /// The ID of the node to drop.
     node: String,
 }
 
@@ -103,7 +105,9 @@ struct HandOverBody {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 struct WaiveBody {
+    /// The author to record.
     who: Option<String>,
+    /// The codes of the checks to waive.
     waive: Vec<String>,
 }
 

@@ -75,12 +75,14 @@ impl Facts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Evidence {
+    /// What the server's counters show.
     pub signs: Signs,
     /// Whether clients may have stored newer content since the last inquiry, or else since the node's upgrade.
     pub may_have_newer_content: bool,
     /// What this node found when it last read its data, or why it couldn't.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<Result<Content, String>>,
+    /// The memory that the old release would need for this node's data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub need: Option<Need>,
     /// Why the last reading yielded no need.
@@ -97,6 +99,7 @@ pub struct Evidence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Inquiry {
+    /// Counts the assessments of this upgrade.
     pub number: u64,
     /// The nodes that have not answered yet.
     pub awaited: BTreeSet<PeerName>,
@@ -109,6 +112,7 @@ pub struct Inquiry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Consent {
+    /// Whether the operator has accepted the loss of content that the old release can't hold.
     pub accepts_losses: bool,
     /// The harm, doubts and warnings that were known then.
     pub concerns: Vec<Finding>,
@@ -117,6 +121,7 @@ pub struct Consent {
 /// The type of a journal line, which the released line has no field for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineType {
+    /// What the line reports.
     pub kind: LineKind,
     /// The label of the step that the line is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -131,24 +136,43 @@ pub struct LineType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LineKind {
+    /// A step has begun.
     Begins,
+    /// A step is waiting, for the stated reason.
     Waits,
+    /// A step has succeeded.
     Done,
+    /// An attempt at a step has failed.
     Failed,
+    /// The output of a step or a hook.
     Output,
+    /// The upgrade has entered a phase.
     Phase,
+    /// The upgrade has paused.
     Paused,
+    /// The upgrade has resumed.
     Resumed,
+    /// The sidecars have agreed on a new master.
     Appointed,
+    /// The master was replaced without a switchover.
     FailedOver,
+    /// An operator has started the upgrade.
     Started,
+    /// An operator has given another command.
     Command,
+    /// An operator has dropped a node.
     Dropped,
+    /// An operator has waived a check.
     Waived,
+    /// The format level has risen.
     FormatLevel,
+    /// The time that it took to stop a server.
     Stopped,
+    /// The time for which a master refused writes.
     RefusedWrites,
+    /// The time for which a server didn't answer during its restart.
     Absent,
+    /// An operator has moved the master role with `segue hand-over`.
     HandedOver,
     /// Also stands for the kinds of later releases.
     #[serde(other)]
@@ -160,12 +184,14 @@ pub enum LineKind {
 pub struct FullStatus {
     #[serde(flatten)]
     pub main: UpgradeStatus,
+    /// Further agreed facts about the latest upgrade.
     pub facts: Option<Facts>,
     /// The types of the newest lines of the journal, newest first.
     #[serde(default)]
     pub journal_types: Vec<LineType>,
     /// Whether the upgraded nodes can go back. Absent if there are none, or if the sidecars or their driver don't assess that.
     pub rollback: Option<Assessment>,
+    /// Whether the nodes are still gathering evidence for `rollback`.
     #[serde(default)]
     pub is_assessing: bool,
     /// The settings of each node, except those with a sidecar before 0.5.

@@ -30,13 +30,18 @@ use serde::{Deserialize, Serialize};
 /// Response of `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
+    /// This node and its server.
     pub node: NodeStatus,
+    /// The loaded config.
     pub config: ConfigStatus,
+    /// The translation settings in effect.
     pub translation: TranslationStatus,
     /// How the second connection of a dual-channel sync is handled: `strip` or `translate`.
     #[serde(default)]
     pub second_connection: String,
+    /// The open links.
     pub links: Vec<LinkStatus>,
+    /// The sidecar's limits, and how close it is to each.
     #[serde(default)]
     pub limits: Vec<LimitStatus>,
     /// The most recently refused links, newest first. Limited to [`REFUSALS_KEPT_MAX`] entries.
@@ -61,10 +66,13 @@ pub const REFUSALS_KEPT_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
+    /// This node's ID.
     pub id: String,
+    /// The protocol in its config, such as `redis`.
     pub protocol: String,
     /// Address of the server; `None` for a witness.
     pub store: Option<String>,
+    /// The release of its server, if it is known.
     pub release: Option<KnownRelease>,
     /// Version of this sidecar.
     pub version: String,
@@ -87,7 +95,9 @@ pub struct ConfigStatus {
 /// A server's release, and how the sidecar determined it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownRelease {
+    /// The release, such as `redis-8.0.6`.
     pub release: String,
+    /// Where the sidecar learned it.
     pub learned: ReleaseSource,
     /// The known release that the server is treated as, if this version of Segue doesn't recognize its actual release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -122,10 +132,13 @@ impl ReleaseSource {
 /// An open link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkStatus {
+    /// The link's number, which is unique until the sidecar restarts.
     pub id: u64,
     /// The local address that accepted the link, as configured by `listen`.
     pub listen: String,
+    /// The end that opened the connection.
     pub dialer: EndStatus,
+    /// The end that accepted it.
     pub listener: EndStatus,
     /// True if the link connects the cluster buses of the two servers.
     pub bus: bool,
@@ -138,9 +151,13 @@ pub struct LinkStatus {
     /// format in common with that release.
     #[serde(default)]
     pub unspoken: Option<String>,
+    /// Number of bytes received from the dialer.
     pub bytes_from_dialer: u64,
+    /// Number of bytes received from the listener.
     pub bytes_from_listener: u64,
+    /// Number of messages that the translation has changed.
     pub messages_rewritten: u64,
+    /// Number of losses on this link.
     pub losses: u64,
     /// Number of bytes by which the receiver's replication offset is ahead of the sender's.
     pub offset_shift_bytes: i64,
@@ -157,7 +174,9 @@ pub struct LinkStatus {
 pub struct EndStatus {
     /// The ID of the node at this end, if known.
     pub peer: Option<String>,
+    /// The address of this end of the link.
     pub address: String,
+    /// The release of the server at this end, if it is known.
     pub release: Option<KnownRelease>,
     /// The TLS version, such as `TLSv1.3`, if this end uses TLS.
     pub tls: Option<String>,
@@ -178,6 +197,7 @@ pub struct EndStatus {
 pub struct LimitStatus {
     /// The key in `[limits]`, or `open_files` for the operating system's file descriptor limit.
     pub limit: String,
+    /// The limit's value, in the unit of its key.
     pub max: u64,
     /// Current usage, or `None` for timeouts.
     pub used: Option<u64>,
@@ -189,7 +209,9 @@ pub struct LimitStatus {
 pub struct RefusalStatus {
     /// When the link was refused, in seconds since the Unix epoch.
     pub at_unix_s: u64,
+    /// The local address that accepted the link.
     pub listen: String,
+    /// The peer whose link was refused, if it is known.
     pub peer: Option<String>,
     /// A stable identifier, matching the `reason` label of `segue_refusals_total`.
     pub reason: String,
@@ -204,6 +226,7 @@ pub struct RefusalStatus {
 /// Response of `GET /v1/losses`, which lists the content dropped in translation since the sidecar started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LossesStatus {
+    /// Number of losses of all kinds.
     pub total: u64,
     /// Loss counts, grouped by kind and peer.
     pub counts: Vec<LossCount>,
@@ -218,10 +241,13 @@ pub const LOSSES_KEPT_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LossCount {
+    /// The kind of loss, such as `hash-field-ttl`.
     pub kind: String,
     /// The severity of the loss: `data` if it is visible to clients, otherwise `bookkeeping`.
     pub grade: String,
+    /// The peer that didn't get the content, if it is known.
     pub peer: Option<String>,
+    /// Number of such losses.
     pub count: u64,
 }
 
@@ -229,11 +255,17 @@ pub struct LossCount {
 pub struct LossStatus {
     /// When the loss occurred, in seconds since the Unix epoch.
     pub at_unix_s: u64,
+    /// The kind of loss, such as `hash-field-ttl`.
     pub kind: String,
+    /// `data` if the loss is visible to clients, otherwise `bookkeeping`.
     pub grade: String,
+    /// The peer that didn't get the content, if it is known.
     pub peer: Option<String>,
+    /// A description of the content.
     pub what: String,
+    /// The escaped name of its key, if it has one.
     pub key: Option<String>,
+    /// The number of its database.
     pub db: u64,
 }
 
@@ -269,13 +301,20 @@ pub struct TranslationStatus {
 /// The translation settings in effect for one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerTranslation {
+    /// The peer's name.
     pub peer: String,
+    /// Its translation mode.
     pub mode: String,
+    /// Its loss policy.
     pub loss: String,
+    /// Expiry of `mode`, if it is temporary.
     pub mode_ends: Option<SettingEnd>,
+    /// Expiry of `loss`, if it is temporary.
     pub loss_ends: Option<SettingEnd>,
+    /// Translation rules that are disabled for it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_rules: Vec<String>,
+    /// Expiry of `without_rules`, if that is temporary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_end: Option<SettingEnd>,
 }
@@ -293,6 +332,7 @@ pub struct SettingEnd {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinStatus {
+    /// The release whose formats the links carry.
     pub release: String,
     /// The upgrade that pinned the links, such as `upgrade transaction 3`.
     pub who: String,
@@ -314,10 +354,15 @@ pub const CHANGES_KEPT_MAX: usize = 256;
 pub struct TranslationAuditEntry {
     /// When the change was made, in seconds since the Unix epoch.
     pub at_unix_s: u64,
+    /// The author of the change.
     pub who: String,
+    /// The reason that the author gave.
     pub reason: Option<String>,
+    /// Whether the author overrode a refusal.
     pub forced: bool,
+    /// The translation mode as of this change.
     pub mode: String,
+    /// The loss policy as of this change.
     pub loss: String,
     /// The peer that the change applies to, or `None` if it applies to the whole node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -348,9 +393,13 @@ pub const AUDIT_SHOWN_MAX: usize = 1000;
 pub struct AuditEntry {
     /// When the change was made, in seconds since the Unix epoch.
     pub at_unix_s: u64,
+    /// The author of the change.
     pub who: String,
+    /// A description of the change.
     pub what: String,
+    /// The reason that the author gave.
     pub why: Option<String>,
+    /// Whether the author overrode a refusal.
     pub forced: bool,
 }
 
@@ -361,10 +410,15 @@ pub const INHERIT: &str = "inherit";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 pub struct TranslationChange {
+    /// The new translation mode.
     pub mode: Option<String>,
+    /// The new loss policy.
     pub loss: Option<String>,
+    /// The author to record.
     pub who: Option<String>,
+    /// The reason to record.
     pub reason: Option<String>,
+    /// Makes the change even if it would break a link.
     #[serde(default)]
     pub force: bool,
     /// Makes the change temporary, reverting it after this many seconds.

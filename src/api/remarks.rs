@@ -42,23 +42,32 @@ pub struct Remarks {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlannedCheck {
+    /// The node on which the check doesn't pass.
     pub node: String,
+    /// The check's name, which is also its waiver.
     pub code: Option<CauseCode>,
+    /// What the check has found.
     pub problem: String,
     /// Whether the check couldn't be made.
     pub unchecked: bool,
+    /// Whether the request waives it.
     pub waived: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EarlierUpgrade {
+    /// The upgrade's number.
     pub id: u64,
+    /// The release before the upgrade.
     pub from: String,
+    /// Its target release.
     pub to: String,
+    /// The phase in which it ended.
     pub phase: String,
     /// Why the upgrade failed or was rolled back.
     pub reason: Option<String>,
     /// When the upgrade started. Like `ended_at_ms`, it is absent once the corresponding journal line has been dropped.
     pub started_at_ms: Option<u64>,
+    /// When it ended.
     pub ended_at_ms: Option<u64>,
 }

@@ -8,17 +8,27 @@ use super::upgrade::JournalLine;
 /// The report on the latest upgrade.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
+    /// The upgrade's number.
     pub id: u64,
+    /// The release before the upgrade.
     pub from: String,
+    /// Its target release.
     pub to: String,
+    /// Its current or final phase.
     pub phase: String,
     /// Reason why the upgrade failed or was rolled back.
     pub reason: Option<String>,
+    /// When it started.
     pub started_at_ms: u64,
+    /// When it ended, if it is over.
     pub ended_at_ms: Option<u64>,
+    /// The operators' commands, oldest first.
     pub commands: Vec<OperatorCommand>,
+    /// What has happened on each node.
     pub nodes: Vec<NodeRecord>,
+    /// The longest period during which clients could not write.
     pub longest_pause_ms: Option<u64>,
+    /// Number of losses since the upgrade started.
     pub losses: u64,
     /// How many of the `losses` take effect only in a rollback, because the upgraded nodes still have the content.
     pub rollback_only: u64,
@@ -30,17 +40,23 @@ pub struct Report {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorCommand {
+    /// When the command was given.
     pub at_ms: u64,
+    /// Its author.
     pub who: String,
+    /// The command, such as `finalize`.
     pub command: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
+    /// The node's ID.
     pub id: String,
+    /// Address of its server; absent for a witness.
     pub store: Option<String>,
     /// The release that the server currently reports.
     pub release: Option<String>,
+    /// Version of its sidecar.
     pub sidecar: String,
     /// The steps that have succeeded, in order.
     pub steps: Vec<StepRecord>,
@@ -50,13 +66,16 @@ pub struct NodeRecord {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepRecord {
+    /// The step's label.
     pub step: String,
+    /// How long it took.
     pub took_ms: u64,
 }
 
 /// Per-node statistics for one upgrade, collected by the node's own sidecar.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
+    /// The upgrade's number.
     pub transaction: u64,
     /// The exact version of the server when the upgrade began, such as `redis-7.0.15`.
     pub version_before: Option<String>,

@@ -10,13 +10,17 @@ pub const PROBE_PERIOD_MS: u64 = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
+    /// The node whose server the route leads to.
     pub node: PeerName,
+    /// How clients reach it.
     pub way: Way,
     /// The number of applications' connections that were seen, or `None` if they can't be counted.
     pub clients: Option<usize>,
     /// Whether an application is known to depend on this route.
     pub is_in_use: bool,
+    /// What the upgrade is expected to mean for them.
     pub outlook: Outlook,
+    /// What the probe has measured.
     #[serde(default)]
     pub probed: Probed,
 }
@@ -32,6 +36,7 @@ pub enum Way {
     Floating(Port),
     /// An address of the server, for clients on its own host or on another that is never forwarded.
     Nearby(Port),
+    /// The server's Unix socket.
     Socket(String),
     /// A sidecar's link to the master.
     Link(Port),
@@ -41,7 +46,9 @@ pub enum Way {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Port {
+    /// The IP address and port.
     pub address: SocketAddr,
+    /// Whether clients use TLS there.
     pub tls: bool,
 }
 
@@ -49,21 +56,30 @@ pub struct Port {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outlook {
+    /// Sidecars forward the clients to each new master.
     Carried,
+    /// The clients must find the new master, as through Sentinel.
     Led,
     /// Nothing is known to lead the clients to a new master, so no probe can act as they do.
     Unled,
+    /// The route is down while the server restarts.
     Downtime,
+    /// The clients can't write while this server is a replica.
     Stranded,
+    /// The address has to move with the master role.
     Floats,
+    /// The unit is restarted with the server.
     Restarted,
+    /// The unit stops with the server, and a hook has to start it again.
     LeftToHooks,
+    /// The route can't be tried, so its fate is unknown.
     Untried,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Probed {
+    /// Whether a write through this route has ever succeeded.
     pub has_worked: bool,
     /// The longest time between two acknowledged writes.
     pub longest_gap_ms: u64,

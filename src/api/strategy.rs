@@ -50,7 +50,9 @@ pub struct MasterRestart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Order {
+    /// Replicas are upgraded first, and then the master.
     SecondariesFirst,
+    /// The master is upgraded first.
     MasterFirst,
 }
 
@@ -67,7 +69,9 @@ pub enum Finalize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnFailure {
+    /// It waits for the operator.
     Pause,
+    /// It rolls back the other nodes too.
     Rollback,
 }
 

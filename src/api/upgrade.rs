@@ -11,11 +11,13 @@ pub struct UpgradeStatus {
     pub node: String,
     /// When the response was generated.
     pub at_ms: u64,
+    /// The state of the consensus among the sidecars.
     pub mesh: MeshStatus,
     /// The format level of the agreed state. It is raised when an upgrade starts, provided that all sidecars support the higher
     /// level.
     #[serde(default)]
     pub format_level: u32,
+    /// All nodes of the cluster.
     pub nodes: Vec<UpgradeNode>,
     /// The latest upgrade, whether running or finished.
     pub transaction: Option<TransactionStatus>,
@@ -36,6 +38,7 @@ pub struct UpgradeStatus {
 /// The result of `segue rehearse`, which tests how much of this node's data an older release would preserve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RehearsalStatus {
+    /// When the rehearsal ran.
     pub at_ms: u64,
     /// The release that was rehearsed, as specified with `--to`.
     pub release: String,
@@ -53,7 +56,9 @@ pub const JOURNAL_SHOWN_MAX: usize = 200;
 pub struct MeshStatus {
     /// The consensus backend: `raft` or `etcd`.
     pub backend: String,
+    /// The ID of the leader among the sidecars, if there is one.
     pub leader: Option<String>,
+    /// All sidecars of the mesh.
     pub members: Vec<MeshMemberStatus>,
     /// The reason why this node has dropped out of the mesh. If set, the other fields hold their last known values.
     pub failed: Option<String>,
@@ -61,20 +66,27 @@ pub struct MeshStatus {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshMemberStatus {
+    /// The node's ID.
     pub id: String,
+    /// Whether it counts towards the majority.
     pub votes: bool,
+    /// Whether its sidecar is responding.
     pub reachable: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeNode {
+    /// The node's ID.
     pub id: String,
     /// Address of the server; `None` for a witness.
     pub store: Option<String>,
     /// Release that the server reports.
     pub release: Option<String>,
+    /// The role of its server.
     pub role: NodeRole,
+    /// Whether the server is a master, or a replica that is in sync.
     pub in_sync: bool,
+    /// Whether its sidecar is responding.
     pub reachable: bool,
     /// The server's replication lag in bytes, if known.
     pub behind_bytes: Option<u64>,
@@ -105,6 +117,7 @@ pub struct Replication {
     pub at_ms: u64,
     /// The server's replication offset. On a master, it grows with each write.
     pub offset: u64,
+    /// How far a replica is behind its master, if that is known.
     pub lag_bytes: Option<u64>,
     /// The node that this server replicates from.
     pub source: Option<String>,
@@ -115,11 +128,15 @@ pub struct Replication {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LinkState {
+    /// A sidecar rewrites the stream.
     Translated,
+    /// A sidecar forwards the stream unchanged.
     PassedThrough,
     /// The link doesn't go through any sidecar.
     Bypassing,
+    /// The replica is not connected to its master.
     Down,
+    /// The sidecar can't determine the link's state.
     #[serde(other)]
     Unknown,
 }
@@ -131,6 +148,7 @@ pub const PROBLEMS_MAX: usize = 8;
 pub struct NodeProblem {
     /// For a refused link, the `reason` label of `segue_refusals_total`. Otherwise, one of this type's associated constants.
     pub reason: String,
+    /// The peer that the problem concerns, if any.
     pub peer: Option<String>,
     /// A full, human-readable explanation.
     pub detail: String,
@@ -168,9 +186,13 @@ impl NodeProblem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeRole {
+    /// The server is a master.
     Master,
+    /// The server is a replica.
     Secondary,
+    /// The node has no server.
     Witness,
+    /// The server's role has not been reported.
     Unknown,
 }
 
@@ -184,38 +206,50 @@ pub struct NodeProgressStatus {
     pub steps: Vec<StepStatus>,
     /// The reason why the node's upgrade or rollback is blocked, if it is.
     pub blocked: Option<String>,
+    /// Whether the node has completed its part of finalizing.
     pub finalized: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepStatus {
+    /// The step's label, such as `stop`.
     pub step: String,
+    /// How far it has got.
     pub state: StepState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepState {
+    /// The step has succeeded.
     Done,
     /// The step has been requested but has not finished.
     Pending,
+    /// The step has not been requested yet.
     Ahead,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TransactionStatus {
+    /// The upgrade's number.
     pub id: u64,
+    /// The release before the upgrade.
     pub from: String,
+    /// Its target release.
     pub to: String,
     /// A stable identifier, matching the `phase` label of `segue_upgrade_transaction`.
     pub phase: String,
     /// Why the upgrade failed or is being rolled back.
     pub reason: Option<String>,
+    /// Whether it has ended, so that another can start.
     pub over: bool,
+    /// When it started.
     pub started_at_ms: u64,
     /// The nodes in upgrade order, grouped into batches. Nodes in the same batch are upgraded concurrently.
     pub batches: Vec<Vec<String>>,
+    /// Why it is paused, if it is.
     pub paused: Option<PauseStatus>,
+    /// The steps that are in progress.
     pub pending: Vec<PendingStatus>,
     /// Number of losses since the upgrade started. This includes content dropped for older nodes, which a rollback does not
     /// restore, and content that a rollback would lose.
@@ -237,6 +271,7 @@ pub struct TransactionStatus {
     /// When the current waiting period expires: the soak after the canaries, the soak after the last node, or the delay before an
     /// automatic `finalize`.
     pub until_ms: Option<u64>,
+    /// Number of steps that have succeeded.
     pub steps_done: u64,
     /// Number of steps until the upgrade is over, or waits to be finalized.
     pub steps_ahead: u64,
@@ -253,9 +288,11 @@ pub struct TransactionStatus {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseStatus {
+    /// The node that caused the pause, if any.
     pub node: Option<String>,
     /// A stable identifier for the cause of the pause: `operator`, `barrier`, `gate`, `failed` or `taken-back`.
     pub cause: String,
+    /// A description of the cause.
     pub why: String,
     /// What the operator should do about the pause.
     pub advice: String,
@@ -266,32 +303,49 @@ pub struct PauseStatus {
 pub struct PendingStatus {
     /// The action ID, made up of the transaction, step and attempt numbers.
     pub id: String,
+    /// The node that runs the step.
     pub node: String,
+    /// The step's label.
     pub step: String,
+    /// The number of this attempt, starting at 1.
     pub attempt: u32,
     /// True if the node has started the step.
     pub claimed: bool,
+    /// What the step is doing or waiting for.
     pub waits_for: Option<String>,
+    /// When this attempt was requested.
     pub asked_at_ms: u64,
+    /// When it times out, unless it makes progress.
     pub deadline_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastTransactionStatus {
+    /// The upgrade's number.
     pub id: u64,
+    /// The release before the upgrade.
     pub from: String,
+    /// Its target release.
     pub to: String,
+    /// The phase in which it ended.
     pub phase: String,
+    /// Why it failed or was rolled back.
     pub reason: Option<String>,
+    /// When it last changed.
     pub at_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalLine {
+    /// When the line was recorded.
     pub at_ms: u64,
+    /// The number of the upgrade that it belongs to.
     pub transaction: u64,
+    /// The node that it is about, if any.
     pub node: Option<String>,
+    /// The ID of the step's attempt that it is about, if any.
     pub action: Option<String>,
+    /// The line itself. Its wording may change, so use its type to interpret it.
     pub text: String,
 }
 
@@ -304,8 +358,11 @@ impl JournalLine {
 /// Response of `POST /v1/upgrade/plan`: all steps of an upgrade, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlanStatus {
+    /// The present release.
     pub from: String,
+    /// The target release.
     pub to: String,
+    /// The nodes in upgrade order. Nodes in the same batch are upgraded concurrently.
     pub batches: Vec<Vec<String>>,
     /// The master node. In a sharded cluster, this is a comma-separated list of all masters.
     pub master: String,
@@ -328,13 +385,17 @@ pub struct PlanStatus {
     /// The expected downtime of each node, estimated from its data size.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub absences_ms: std::collections::BTreeMap<String, u64>,
+    /// The steps, in order.
     pub steps: Vec<PlannedStep>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedShard {
+    /// The shard's number.
     pub shard: u32,
+    /// The ID of its master's node.
     pub master: String,
+    /// The IDs of its replicas' nodes.
     pub replicas: Vec<String>,
     /// Whether the shard has only one replica, leaving it without a failover candidate while either node is upgraded.
     pub lacks_spare: bool,

@@ -62,7 +62,9 @@ pub struct Cause {
     pub code: String,
     /// The node that has the problem, unless it concerns the whole cluster.
     pub node: Option<String>,
+    /// A description of the problem.
     pub problem: String,
+    /// What the operator should do about it.
     pub remedy: String,
 }
 

@@ -22,6 +22,7 @@ use crate::wording::capitalized;
 pub struct Diagnosed {
     #[serde(flatten)]
     status: FullStatus,
+    /// What blocks the upgrade or threatens the cluster, with remedies.
     causes: Vec<causes::Cause>,
     /// What the upgrade has achieved, once it is over or awaits the operator's decision.
     outcome: Option<String>,

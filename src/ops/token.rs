@@ -20,6 +20,7 @@ pub const CHALLENGE_PATH: &str = "/v1/challenge";
 /// A random nonce for challenge-response authentication. It is valid for the lifetime of the listener that issued it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Challenge {
+    /// The nonce.
     challenge: String,
 }
 

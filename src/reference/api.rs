@@ -68,7 +68,7 @@ fn the_page_is_current() {
         "# HTTP API\n\nA sidecar serves this on `admin.listen`, and `/metrics`, `/livez` and `/readyz` on `metrics.listen`. Changes need \
          [proof of identity](security.md#proof-of-identity).\n\nBodies are JSON of at most {BODY_BYTES_MAX} bytes. Where two types are listed, \
          one object has the fields of both. A command for the cluster returns `{{\"done\": true}}` once the sidecars have agreed on it, \
-         and a failure returns `{{\"error\": TEXT}}`. Later releases may add fields.\n\n{routes}{}",
+         and a failure returns `{{\"error\": TEXT}}`. Later releases may add fields. A point in time whose name ends in `_ms` counts milliseconds since the Unix epoch.\n\n{routes}{}",
         types.linked_sections()
     );
     super::check("api", &page);

@@ -8,6 +8,36 @@ use syn::{
 
 use super::{code, path, table};
 
+/// Headings for the types whose names would mean nothing to a client.
+const HEADINGS: [(&str, &str); 26] = [
+    ("Answer", "Assessment answer"),
+    ("AuditStatus", "Audit log"),
+    ("Codes", "Cause codes"),
+    ("Consent", "Rollback consent"),
+    ("Content", "Unsupported content"),
+    ("Diagnosed", "Cluster status"),
+    ("EndStatus", "Link end"),
+    ("Evidence", "Rollback evidence"),
+    ("Facts", "Upgrade facts"),
+    ("HandOverBody", "Hand-over body"),
+    ("Inquiry", "Assessment request"),
+    ("Method", "Estimation method"),
+    ("Need", "Memory estimate"),
+    ("NodeStatus", "Own node"),
+    ("OnFailure", "Failure policy"),
+    ("Outlook", "Route effect"),
+    ("PastTransactionStatus", "Past upgrade"),
+    ("PendingStatus", "Pending step"),
+    ("Probed", "Probe result"),
+    ("Signs", "Server counters"),
+    ("Status", "Sidecar status"),
+    ("Tally", "Node statistics"),
+    ("Toggles", "Mode and loss policy"),
+    ("TransactionStatus", "Upgrade"),
+    ("Usage", "Memory usage"),
+    ("Way", "Route kind"),
+];
+
 pub struct JsonTypes {
     declared: BTreeMap<String, Item>,
     /// The values of the integer constants, which doc comments refer to by name.
@@ -49,7 +79,8 @@ impl JsonTypes {
         if linked.iter().all(|known| known != name) {
             linked.push(name.to_owned());
         }
-        format!("[{name}](#{})", name.to_lowercase())
+        let heading = heading(name).to_lowercase();
+        format!("[{heading}](#{})", heading.replace(' ', "-"))
     }
 
     /// Describes every linked type, and those that they link to in turn.
@@ -63,10 +94,13 @@ impl JsonTypes {
                 Item::Enum(item) => paragraph(&item.attrs) + &self.variants(item),
                 _ => unreachable!("only structs and enums are read"),
             };
-            sections.insert(name, section);
+            assert!(sections.insert(heading(&name), section).is_none(), "{name} needs another heading");
         }
         let text: String = sections.iter().map(|(name, section)| format!("## {name}\n\n{section}")).collect();
-        self.numbers.iter().fold(text, |text, (name, value)| text.replace(name, value))
+        assert!(!text.contains("|  |"), "a field or a value of the API has no doc comment");
+        self.numbers
+            .iter()
+            .fold(text.replace("`None`", "null"), |text, (name, value)| text.replace(name, value))
     }
 
     fn linked_at(&self, index: usize) -> Option<String> {
@@ -135,6 +169,18 @@ impl JsonTypes {
             _ => self.link(&name),
         }
     }
+}
+
+/// Returns the heading of a type's section, which by default is its name in words, such as `Mesh member` for `MeshMemberStatus`.
+fn heading(name: &str) -> String {
+    if let Some((_, heading)) = HEADINGS.iter().find(|(own, _)| *own == name) {
+        return (*heading).to_owned();
+    }
+    let (initial, rest) = name.trim_end_matches("Status").split_at(1);
+    let word_start = |letter: char| {
+        if letter.is_uppercase() { format!(" {}", letter.to_lowercase()) } else { letter.into() }
+    };
+    initial.to_owned() + &rest.chars().map(word_start).collect::<String>()
 }
 
 /// An array counts as a `Vec`.

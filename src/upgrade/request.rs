@@ -21,14 +21,18 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a JSON object")]
 pub struct UpgradeRequest {
+    /// The target release.
     pub to: String,
+    /// The present release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
+    /// The author to record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub who: Option<String>,
     /// Allows a target release that this version of Segue doesn't recognize.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
+    /// Settings that override `[upgrade]` for this upgrade.
     #[serde(default, skip_serializing_if = "StrategyOverride::is_empty")]
     pub rules: StrategyOverride,
 }
@@ -37,30 +41,43 @@ pub struct UpgradeRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
 pub struct StrategyOverride {
+    /// Whether replicas or the master go first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<Order>,
+    /// Nodes to upgrade before all others.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first: Option<Vec<PeerName>>,
+    /// Number of nodes to upgrade at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch: Option<usize>,
+    /// Number of nodes to upgrade before the first soak.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<usize>,
+    /// The wait after those nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary_soak_ms: Option<u64>,
+    /// Whether to pause before the master is touched.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_before_master: Option<bool>,
+    /// The wait after the last node, before the upgrade can be finalized.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak_ms: Option<u64>,
+    /// When the upgrade is finalized.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finalize: Option<FinalizeOverride>,
+    /// What happens after a node has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<OnFailure>,
+    /// Number of attempts at each step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts_max: Option<u32>,
+    /// The timeout of a step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step_time_max_ms: Option<u64>,
+    /// The timeout of a gate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate_time_max_ms: Option<u64>,
+    /// Whether the master role returns to its original node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub return_master: Option<bool>,
 }
@@ -68,7 +85,9 @@ pub struct StrategyOverride {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FinalizeOverride {
+    /// The upgrade waits until the operator finalizes it.
     Manual,
+    /// It is finalized automatically after this delay.
     AfterMs(u64),
 }
 

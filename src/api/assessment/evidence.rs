@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Signs {
+    /// The server's use of memory.
     pub usage: Usage,
     /// The commands that clients have called, and that the target release lacks.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -25,6 +26,7 @@ pub struct Signs {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Usage {
+    /// Number of keys.
     pub keys: u64,
     /// The part that depends on the release: the data, and the empty server.
     pub data_bytes: u64,
@@ -65,9 +67,11 @@ impl Reading {
 /// The content that the target release can't hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
+    /// When the data was read.
     pub at_ms: u64,
     /// Number of affected keys, each counted once.
     pub keys: u64,
+    /// That content, grouped by its kind of loss.
     pub kinds: Vec<LostKind>,
     /// The file that lists them.
     pub list: Option<String>,
@@ -75,10 +79,13 @@ pub struct Content {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostKind {
+    /// The kind of loss, such as `hash-field-ttl`.
     pub kind: String,
+    /// Number of such losses.
     pub count: u64,
     /// The command that removes such content.
     pub fix: String,
+    /// The first few affected items.
     pub examples: Vec<LostItem>,
 }
 
@@ -93,8 +100,11 @@ pub struct LostItem {
 /// The [`Usage::data_bytes`] that the target release would have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Need {
+    /// When it was determined.
     pub at_ms: u64,
+    /// How it was determined.
     pub method: Method,
+    /// The memory that the target release would use.
     pub bytes: u64,
     /// What the running release used for the same data.
     pub present_bytes: u64,

@@ -20,15 +20,20 @@ pub use memory::MARGIN_PERCENT;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
+    /// Nothing stands in the way.
     Yes,
+    /// Segue lacks the evidence to decide.
     Unknown,
+    /// It would fail, or lose data.
     No,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topic {
+    /// Whether the release can hold the data.
     Content,
+    /// Whether the data would fit into its memory.
     Memory,
     /// Only ever a warning, because Segue can't tell whether an application would do without a command.
     Commands,
@@ -38,22 +43,29 @@ pub enum Topic {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assessment {
+    /// The release that was assessed.
     pub release: String,
     /// The worst answer of the findings.
     pub answer: Answer,
+    /// What speaks against that release, or could not be checked.
     pub findings: Vec<Finding>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
+    /// What the finding is about.
     pub topic: Topic,
+    /// What it means for the release.
     pub answer: Answer,
+    /// The node that it concerns, unless it concerns all of them.
     pub node: Option<String>,
     /// What was found. It contains no key.
     pub text: String,
+    /// What the operator can do about it.
     pub remedy: Option<String>,
     /// When the evidence was gathered, unless it is kept up to date.
     pub at_ms: Option<u64>,
+    /// The content that would be lost, by kind.
     pub lost: Vec<LostKind>,
 }
 
