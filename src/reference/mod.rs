@@ -5,6 +5,7 @@ mod causes;
 mod checks;
 mod commands;
 mod config;
+mod environment;
 mod json_types;
 mod metrics;
 mod rights;
