@@ -51,7 +51,7 @@ struct Allowance {
 impl Allowance {
     fn observe(&mut self, changes: u64) {
         // A save resets the number.
-        let new = changes.checked_sub(self.known_changes).unwrap_or_default();
+        let new = changes.saturating_sub(self.known_changes);
         self.credit = self.credit.min(CHANGES_PER_INCREMENT).saturating_add(new);
         self.known_changes = changes;
     }
