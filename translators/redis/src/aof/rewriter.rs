@@ -88,6 +88,7 @@ pub struct Kept {
 /// The start of a file that consists of whole keys, commands and transactions.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Whole {
     pub bytes: u64,
     /// The number of keys in the snapshots so far.
