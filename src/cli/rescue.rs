@@ -16,8 +16,8 @@ use super::{
 Examples:
   sudo segue rescue                              the failed unit of this host
   sudo segue rescue redis-server@cache           a particular unit
-  segue rescue /data                             a volume, inside the server's image
-  segue rescue /data -- redis-server redis.conf  the same, with the server's options
+  segue rescue /data                             a volume, in the server's image
+  segue rescue /data -- redis-server redis.conf  the same, with server options
 
 It converts files that are too new, disables options and modules that the installed release lacks, cuts damaged files, and brings \
 over what Redis has left behind for Valkey. The server must load a repaired copy before anything is changed, and the originals are kept.")]
