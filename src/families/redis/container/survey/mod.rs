@@ -160,7 +160,6 @@ pub fn run(
         labels,
         target,
         uses_front,
-        uses_helm: false,
         survey,
         images: BTreeSet::new(),
         commands: BTreeSet::new(),
@@ -213,8 +212,6 @@ struct Surveyor<'a> {
     target: Option<&'a Target>,
     /// Whether pods have or will get their sidecar in front mode.
     uses_front: bool,
-    /// Whether Helm has installed a workload.
-    uses_helm: bool,
     survey: Survey,
     /// The images from which the next pods get Segue.
     images: BTreeSet<String>,
@@ -236,7 +233,6 @@ impl Surveyor<'_> {
         for (workload, pod) in workloads {
             let object = admission::label(workload);
             let is_of_helm = workload["metadata"]["annotations"]["meta.helm.sh/release-name"].is_string();
-            self.uses_helm |= is_of_helm;
             self.survey.problems.extend(admission::check_strategy(workload, pod));
             self.survey.problems.extend(means::check_template(workload, pod, pods));
             self.survey.notes.extend(pod.mistakes.iter().map(|mistake| format!("{object}: {mistake}")));
@@ -282,7 +278,7 @@ impl Surveyor<'_> {
             if self.target.is_some() && !has_segue {
                 let text = format!(
                     "its next pod would not get Segue: {}",
-                    pod.exemption.unwrap_or(self.no_policy())
+                    pod.exemption.unwrap_or(self.no_policy(is_of_helm))
                 );
                 let lacks_filter = is_of_helm && pod.exemption.is_none();
                 let remedy = if lacks_filter {
@@ -312,8 +308,8 @@ impl Surveyor<'_> {
         }
     }
 
-    fn no_policy(&self) -> &'static str {
-        match (&self.labels, self.uses_helm) {
+    fn no_policy(&self, is_of_helm: bool) -> &'static str {
+        match (&self.labels, is_of_helm) {
             (None, _) => UNKNOWN_POLICY,
             (Some(_), true) => NO_FILTER,
             (Some(_), false) => NO_POLICY,
@@ -358,7 +354,9 @@ impl Surveyor<'_> {
             );
             self.report_unknown(true, object.clone(), text, "give each server a pod");
         }
-        let general = if injects { "it was created before Segue was enabled" } else { self.no_policy() };
+        let is_of_helm = pod["metadata"]["labels"]["app.kubernetes.io/managed-by"] == "Helm";
+        let general =
+            if injects { "it was created before Segue was enabled" } else { self.no_policy(is_of_helm) };
         self.survey.servers.push(Server {
             pod: name.to_owned(),
             state,
