@@ -85,9 +85,7 @@ pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> R
     }
 
     let mut contents = BTreeMap::from_iter(companions);
-    for (path, content, is_changed) in
-        files.config.contents().chain(files.acl.iter().flat_map(|acl| acl.contents()))
-    {
+    for (path, content, is_changed) in contents_of(&files) {
         let destination = destinations.get(path).map_or(path, |path| path);
         if is_changed || destination != path {
             contents.insert(destination.to_owned(), content);
@@ -107,9 +105,13 @@ pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> R
     Ok(Adapted { files, contents, has_save_points, memory_bytes_max })
 }
 
+/// Lists the config files and the ACL file, each with its content and whether that was edited.
+fn contents_of(files: &ServerFiles) -> impl Iterator<Item = (&Path, Vec<u8>, bool)> {
+    files.config.contents().chain(files.acl.iter().flat_map(|acl| acl.contents()))
+}
+
 fn texts(files: &ServerFiles) -> BTreeMap<PathBuf, Vec<u8>> {
-    let all = files.config.contents().chain(files.acl.iter().flat_map(|acl| acl.contents()));
-    all.map(|(path, content, _)| (path.to_owned(), content)).collect()
+    contents_of(files).map(|(path, content, _)| (path.to_owned(), content)).collect()
 }
 
 /// Disables what the release tables and the server's refusal object to, and returns its names.

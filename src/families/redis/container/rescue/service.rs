@@ -45,10 +45,14 @@ pub(super) struct Running<'a> {
     info: Result<Info, StoreError>,
 }
 
+pub(super) fn has_property(unit: &Unit, name: &str, value: &str) -> bool {
+    unit.property(name).is_ok_and(|own| own == value)
+}
+
 pub(super) fn has_failed(unit: &Unit) -> bool {
-    let is = |name, value| unit.property(name).is_ok_and(|own| own == value);
-    let is_restarting = !is("NRestarts", "0") && is("ActiveState", "activating");
-    is_restarting || !is("Result", "success")
+    let is_restarting =
+        !has_property(unit, "NRestarts", "0") && has_property(unit, "ActiveState", "activating");
+    is_restarting || !has_property(unit, "Result", "success")
 }
 
 impl<'a> Service<'a> {

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_family_redis::{
     files::{
         ConfigFiles, DataFiles, Word,
+        decide::Volume,
         judge::{Judge, Modules},
     },
     node::{Build, PRODUCTS, ServerFiles},
@@ -28,7 +29,7 @@ use super::{
     data_set::{DataSet, is_manifest},
     left_behind::LeftBehind,
     owner_of,
-    service::has_failed,
+    service::{has_failed, has_property},
 };
 use crate::{
     ServerCommand,
@@ -130,7 +131,7 @@ impl Subject {
     }
 
     fn need(&self) -> Need {
-        let is = |name, value| self.unit.iter().any(|unit| unit.property(name).is_ok_and(|own| own == value));
+        let is = |name, value| self.unit.iter().any(|unit| has_property(unit, name, value));
         if self.unit.as_ref().is_some_and(has_failed) {
             Need::Failed
         } else if LeftBehind::find(self).is_ok_and(|left| left.is_some()) {
@@ -263,8 +264,12 @@ impl Subject {
         })
     }
 
+    fn volume(&self) -> Result<Volume> {
+        self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files()))
+    }
+
     pub fn has_data(&self) -> Result<bool> {
-        self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files().has_data()))
+        Ok(self.volume()?.has_data())
     }
 
     /// Returns a warning if the server has no `keys`, although a file with one of its names has data.
@@ -272,8 +277,7 @@ impl Subject {
         if keys != Some(0) {
             return None;
         }
-        let volume =
-            self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files())).ok()?;
+        let volume = self.volume().ok()?;
         let ignored = [volume.snapshot, volume.log_directory, volume.log_file]
             .into_iter()
             .flatten()
