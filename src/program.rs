@@ -14,10 +14,9 @@ use std::{
 use crate::{
     cli::{
         self, CheckArgs, Exit, Failure, RunArgs, Terminal, VerdictsArgs,
+        deployed::{successor::Successor, target::Placed},
         line::{self, Command},
         operator::Operator,
-        successor::Successor,
-        target::Placed,
     },
     registry::{self, DescriptionError},
     sidecar::{self, Notifier, Program, SetLogLevel, SidecarOptions},
@@ -82,20 +81,20 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     let protocols = registry::protocols();
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     match command {
-        Command::Rescue(args) => wait(cli::rescue::run(args, operator().asks, variable)),
+        Command::Rescue(args) => wait(cli::node::rescue::run(args, operator().asks, variable)),
         Command::Deploy(args) => wait(cli::deploy::install(args, operator(), own_program()?)),
         Command::Remove(args) => wait(cli::deploy::uninstall(args, operator())),
         Command::Ui(args) => wait(cli::deploy::ui(&args, &operator())),
-        Command::ScrapeConfig(args) => cli::scrape_config::run(&args, &operator()),
+        Command::ScrapeConfig(args) => cli::deployed::scrape_config::run(&args, &operator()),
         Command::Remote => wait(cli::deploy::answer()),
         Command::Init(args) => wait(cli::init::execute(&args, &known, operator().asks)),
         Command::Run(args) => run(args, &known),
         Command::Check(Placed { args, place }) => match place.resolve(place.has_config, &operator())? {
-            Some(target) => cli::on_hosts::check(&args, &target, &operator()),
+            Some(target) => cli::deployed::on_hosts::check(&args, &target, &operator()),
             None => wait(check(&args, &known)),
         },
         Command::Rehearse(Placed { args, place }) => match place.resolve(place.has_config, &operator())? {
-            Some(target) => cli::on_hosts::rehearse(&args, &target, &operator()),
+            Some(target) => cli::deployed::on_hosts::rehearse(&args, &target, &operator()),
             None => wait(cli::rehearse::execute(args, &known, &own_program()?)),
         },
         Command::Sidecar(command) => wait(command.run(&operator())),
@@ -115,7 +114,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
                 None
             };
             match target {
-                Some(target) => cli::on_hosts::hand_over(&args, &target, &operator(), &variable),
+                Some(target) => cli::deployed::on_hosts::hand_over(&args, &target, &operator(), &variable),
                 None => wait(cli::container::move_role(&args, &known, &variable)),
             }
         }

@@ -5,11 +5,10 @@ use std::time::Duration;
 use hyper::StatusCode;
 use segue_agent::control::UpgradeControl;
 use segue_upgrade::{
-    added::AddedEntry,
-    consent::{Terms, Verdict},
     format,
     plan::Command,
-    state::Entry,
+    rollback::consent::{Terms, Verdict},
+    state::{Entry, added::AddedEntry},
     transaction::Transaction,
 };
 use tokio::time::{sleep, timeout};

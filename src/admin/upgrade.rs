@@ -176,7 +176,7 @@ pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let control = control(sidecar)?;
     control.fetch_reports().await;
     let state = control.state();
-    let report = segue_upgrade::report::report(&state, &control.tallies());
+    let report = segue_upgrade::status::report::report(&state, &control.tallies());
     let missing = || ApiError(StatusCode::NOT_FOUND, "no upgrade has been started yet".to_owned());
     let report = report.ok_or_else(missing)?;
     let is_going_up = report.reason.is_none();
@@ -184,7 +184,7 @@ pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
     let mut remarked = super::remarks::on_report(report, to.as_ref(), &control.manager_processes().await);
     remarked.remarks.routes =
         state.transaction.iter().filter_map(Transaction::facts).flat_map(Facts::routes).cloned().collect();
-    remarked.remarks.earlier = segue_upgrade::report::earlier(&state);
+    remarked.remarks.earlier = segue_upgrade::status::report::earlier(&state);
     remarked.remarks.journal_types = journal::newest_types(&state, remarked.main.journal.len());
     Ok(json(StatusCode::OK, &remarked))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use segue_api::report::Event;
 use segue_base::process;
-use segue_upgrade::report::events;
+use segue_upgrade::status::report::events;
 use tokio::sync::mpsc;
 
 use super::Agent;

@@ -19,10 +19,9 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{
-    Agent, PERIOD,
-    legacy::outages::Outages,
-    node_report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
+use super::{Agent, PERIOD, legacy::outages::Outages};
+use crate::mesh::{
+    report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     shards,
 };
 
@@ -82,7 +81,7 @@ pub async fn run(agent: Arc<Agent>) {
 }
 
 impl Agent {
-    pub(super) fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.consensus.status().borrow().leads
     }
 
@@ -109,7 +108,7 @@ impl Agent {
     }
 
     /// Transfers mesh leadership to another node before this node is upgraded.
-    pub(super) async fn yield_leadership(&self) {
+    pub(crate) async fn yield_leadership(&self) {
         if !self.leads() {
             return;
         }
@@ -127,7 +126,7 @@ impl Agent {
     }
 
     /// Returns each node's latest report, using the longer freshness limit that applies while no transaction is running.
-    pub(super) fn idle_reports(&self) -> Vec<ReceivedReport> {
+    pub(crate) fn idle_reports(&self) -> Vec<ReceivedReport> {
         self.lenient_reports(|_| true)
     }
 

@@ -16,8 +16,10 @@ use segue_store::{
 use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use crate::{
-    Agent, AgentParts, Metrics, clock::SystemClock, environment::Sidecar, gates, loss_counter::LossCounters,
-    preflight,
+    Agent, AgentParts, Metrics,
+    environment::{Sidecar, clock::SystemClock},
+    reports::loss_counter::LossCounters,
+    steps::{gates, preflight},
 };
 
 /// The predecessor of [`AgentParts`], kept because it is part of the released API.
@@ -81,7 +83,7 @@ pub async fn check_announced(config: &Config, driver: &dyn Driver, is_watched: b
 }
 
 #[doc(hidden)]
-impl crate::loss_counter::LossCounter {
+impl crate::reports::loss_counter::LossCounter {
     #[deprecated = "use `save_for_successor`"]
     pub fn leave(&self, total: u64) -> io::Result<()> {
         self.save_for_successor(total)

@@ -47,52 +47,20 @@
 //!
 //! Internal crate. It may depend on every core crate except `ops`, but not on any server family.
 
-mod absence;
-mod apply;
 pub mod checks;
-pub mod clock;
 pub mod control;
-mod converge;
 pub mod environment;
 mod events;
-mod evidence;
-mod executor;
-mod finalize;
-pub mod fixed_address;
-pub mod gates;
-pub mod guard;
-mod hand_over;
+pub mod evidence;
 mod leader;
 mod legacy;
-pub mod loss_counter;
-mod master_moved;
-mod members;
+mod mesh;
 pub mod metrics;
-mod node_report;
-mod old_store;
-mod only_copy;
-mod outside_replicas;
-pub mod placeholders;
-pub mod preflight;
-mod problems;
-mod progress;
-mod refused_writes;
-pub mod rehearsal;
-mod report;
-mod role_file;
+pub mod reports;
 mod roles;
-mod room;
-mod routes;
-mod shards;
-mod start_check;
-mod steps;
-mod stop;
-mod supplement;
-mod switchover;
-mod switchover_record;
-mod traffic;
+pub mod routes;
+pub mod steps;
 mod translation;
-pub mod upkeep;
 
 use std::{
     collections::BTreeSet,
@@ -124,21 +92,25 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use clock::{Clock, UpgradeClock};
-use environment::Environment;
-use finalize::Reconnecting;
+use environment::{
+    Environment,
+    clock::{Clock, UpgradeClock},
+};
 pub use legacy::AgentOptions;
-use loss_counter::LossCounters;
-use master_moved::NewMasterRecord;
+pub use mesh::shards::place as place_in_shards;
+use mesh::{report::NodeReport, shards::KnownShards};
 pub use metrics::Metrics;
-use node_report::NodeReport;
-pub use old_store::FILE as OPEN_UPGRADE_FILE;
-use problems::RecentChanges;
-pub use problems::node_at;
-use roles::RoleReport;
-use shards::KnownShards;
-pub use shards::place as place_in_shards;
-use switchover_record::SwitchoverRecord;
+pub use reports::problems::node_at;
+use reports::{loss_counter::LossCounters, problems::RecentChanges, refused_writes, traffic};
+use roles::{
+    RoleReport,
+    master_moved::{self, NewMasterRecord},
+    role_file,
+    switchover_record::SwitchoverRecord,
+};
+use routes::{fixed_address, outside_replicas};
+pub use steps::old_store::FILE as OPEN_UPGRADE_FILE;
+use steps::{absence, executor, finalize::Reconnecting, upkeep};
 
 /// Interval at which the agent polls this node's server and checks the agreed state.
 const PERIOD: Duration = TIMERS.poll;
@@ -285,9 +257,9 @@ impl Agent {
         let applying = self.clone();
         let watching = self.clone();
         vec![
-            Box::pin(report::report_loop(self.clone())),
-            Box::pin(report::watch_store(self.clone())),
-            Box::pin(report::register_loop(self.clone())),
+            Box::pin(reports::report_loop(self.clone())),
+            Box::pin(reports::watch_store(self.clone())),
+            Box::pin(reports::register_loop(self.clone())),
             Box::pin(roles::run(self.clone())),
             Box::pin(refused_writes::run(self.clone())),
             Box::pin(role_file::run(self.clone())),

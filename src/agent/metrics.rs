@@ -10,7 +10,7 @@ use segue_core::PeerName;
 use segue_store::driver::Manager;
 use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
 
-use super::node_report::StoreReport;
+use crate::mesh::report::StoreReport;
 
 /// Returns all values of the `state` label of `segue_store_state`.
 pub fn store_states() -> impl Iterator<Item = &'static str> {

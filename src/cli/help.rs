@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-use super::table::WIDTH_MAX;
+use super::output::table::WIDTH_MAX;
 
 /// The visible commands, grouped by use.
 const GROUPS: [(&str, &[&str]); 6] = [

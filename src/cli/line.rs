@@ -9,9 +9,11 @@ use clap::{
 };
 
 use super::{
-    CheckArgs, ConfigArgs, ConvertArgs, RunArgs, SendLaterArgs, VerdictsArgs, container, deploy, help, host,
-    init, intercept, leave, manual, protocol, rehearse, rescue, routing::SidecarCommand, sample,
-    scrape_config, target::Placed,
+    CheckArgs, ConfigArgs, ConvertArgs, RunArgs, SendLaterArgs, VerdictsArgs, container,
+    deployed::{deploy, routing::SidecarCommand, scrape_config, target::Placed},
+    help, init, manual,
+    node::{host, intercept, leave, rehearse, rescue},
+    protocol, sample,
 };
 
 /// Upgrades Redis and Valkey node by node, and rolls them back, by translating the links between old and new servers.

@@ -5,37 +5,14 @@
 //! | this file | arguments that several commands share |
 //! | `line`, `help` | the definition of the command line |
 //! | `released` | [`Cli`], [`Command`] and the other frozen types that the binary no longer uses |
-//! | [`deploy`] | `segue deploy` and `remove`: install and uninstall sidecars over SSH |
-//! | `ui` | `segue ui`: the status page of a deployed cluster |
-//! | `scrape_config` | `segue scrape-config`: the Prometheus config for the deployed clusters |
-//! | `connection` | the SSH tunnel from the operator's machine to a deployed sidecar |
-//! | `target`, `routing`, `on_hosts` | run the other commands locally or on a deployed cluster |
-//! | [`init`] | `segue init`: generates sidecar files for a running cluster |
-//! | [`host`] | `segue host` and `segue hook`: run upgrade steps for the sidecar and the sample hooks |
-//! | [`sample`] | `segue sample`: prints example files |
-//! | [`check`], [`live_check`] | `segue check` and `segue check --live` |
-//! | [`leave`] | `segue leave`: restores direct replication between the servers |
-//! | [`status`], [`losses`], [`audit`], [`translate`] | commands that call a running sidecar's admin API |
-//! | [`tap`] | `segue tap`: shows translated messages on live links |
-//! | [`upgrade`] | `segue upgrade`: upgrades a whole cluster |
-//! | [`intercept`] | `segue intercept`: manages the rules that redirect connections to the sidecar |
-//! | [`rehearse`] | `segue rehearse`: tests a rollback against a scratch server |
-//! | [`convert`] | `segue convert`: translates an RDB file or an AOF |
-//! | [`container`] | `segue prepare`, `inject`, `ready` and `hand-over`, for servers in containers |
-//! | `rescue` | `segue rescue`: makes a server start again |
-//! | [`protocol`] | `segue protocol`: checks and inspects protocol descriptions |
+//! | `deployed` | commands on the operator's machine, such as `deploy` and `ui`, and the SSH tunnel to a sidecar |
+//! | `node` | commands on a node's host that need no sidecar, such as `check`, `rehearse` and `rescue` |
+//! | `sidecar` | commands that call a sidecar's admin API, such as `status`, `translate` and `tap` |
+//! | [`upgrade`] | `segue upgrade` |
+//! | [`container`] | `segue prepare`, `inject`, `pods` and `ready` |
+//! | [`init`], [`convert`], [`protocol`], [`sample`], [`verdicts`] | the commands of those names |
 //! | [`manual`] | `segue completions` and `segue man` |
-//! | [`verdicts`] | `segue verdicts`: compares releases |
-//! | `host_names` | the cluster and host names of a deployed cluster |
-//! | `overview` | the cluster summary that `segue status` prints |
-//! | `progress` | progress output on stderr |
-//! | `render` | text rendering of status and losses |
-//! | `saved_report` | the upgrade report that `segue remove` saves |
-//! | `successor` | the node or address of `segue hand-over --to` |
-//! | `table` | table layout |
-//! | `store_access` | direct access to the servers, without a running sidecar |
-//! | [`send_later`] | the guard process that restores a server's settings |
-//! | `terminal` | terminal capabilities |
+//! | `output` | tables, progress and other formatting for a terminal |
 //!
 //! The logic behind `init`, `check`, `leave`, `rehearse` and `convert` lives in `segue-ops` and the Redis family. The modules
 //! here only forward the arguments and render the reports.
@@ -43,50 +20,22 @@
 //! Apart from the `container` commands, these modules don't read environment variables: `main.rs` reads them and passes the
 //! values in.
 
-mod brief;
-mod connection;
-mod findings;
-mod forget;
+pub(crate) mod deployed;
 mod help;
-mod host_names;
 pub(crate) mod line;
-pub(crate) mod on_hosts;
+pub(crate) mod node;
 pub(crate) mod operator;
-mod overview;
-mod progress;
+mod output;
 mod released;
-mod render;
-pub(crate) mod rescue;
-mod routing;
-mod saved_report;
-pub(crate) mod scrape_config;
+pub(crate) mod sidecar;
 mod signals;
-mod store_access;
-pub(crate) mod successor;
-mod table;
-pub(crate) mod target;
-mod terminal;
-mod ui;
 
-pub mod audit;
-pub mod check;
 pub mod container;
 pub mod convert;
-pub mod deploy;
-pub mod host;
 pub mod init;
-pub mod intercept;
-pub mod leave;
-pub mod live_check;
-pub mod losses;
 pub mod manual;
 pub mod protocol;
-pub mod rehearse;
 pub mod sample;
-pub mod send_later;
-pub mod status;
-pub mod tap;
-pub mod translate;
 pub mod upgrade;
 pub mod verdicts;
 
@@ -107,8 +56,11 @@ use segue_ops::{client::Sidecar, init::Instance};
 
 use crate::admin::advice;
 pub use crate::failure::{Exit, Failure};
+pub use deployed::deploy;
+pub use node::{check, host, intercept, leave, live_check, rehearse, send_later};
+pub use output::terminal::Terminal;
 pub use released::{Cli, Command, laptop, translate::TranslateArgs};
-pub use terminal::Terminal;
+pub use sidecar::{audit, losses, status, tap, translate};
 
 /// Config file of the sidecar that `segue.service` runs.
 pub(crate) const SYSTEM_CONFIG: &str = "/etc/segue/segue.toml";

@@ -6,8 +6,9 @@ use segue_core::{Change, Grade, LossPolicy, Protocol, Refusal, Release, Verdict}
 use serde_json::{Value, json};
 
 use super::{
-    Exit, Failure, VerdictsArgs, advice, print,
-    table::{Align, table},
+    Exit, Failure, VerdictsArgs, advice,
+    output::table::{Align, table},
+    print,
 };
 
 /// The label and column header of each verdict, which classifies how one release's stream is handled for another. No pair of

@@ -10,7 +10,7 @@ use segue_api::{
 };
 use segue_ops::{escape_control, leave};
 use segue_upgrade::{
-    phase_kind::PhaseKind,
+    status::phase_kind::PhaseKind,
     steps::{Generation, Step},
     transaction::PauseCause,
 };

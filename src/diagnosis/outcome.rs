@@ -10,7 +10,7 @@ use segue_api::{
 };
 use segue_core::Release;
 use segue_ops::escape_control;
-use segue_upgrade::{journal::Line, phase_kind::PhaseKind};
+use segue_upgrade::{journal::Line, status::phase_kind::PhaseKind};
 
 use super::{assessment, line::latest_lines, service};
 use crate::wording::{names, since};

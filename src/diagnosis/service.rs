@@ -6,7 +6,7 @@ use segue_api::{
     routes::{Outlook, PROBE_PERIOD_MS, Route},
 };
 use segue_ops::escape_control;
-use segue_upgrade::routes::describe_failures;
+use segue_upgrade::plan::routes::describe_failures;
 
 use super::causes::Cause;
 

@@ -5,7 +5,7 @@ pub use segue_agent::AgentParts;
 pub use segue_agent::{Agent, AgentOptions, Metrics};
 
 pub mod clock {
-    pub use segue_agent::clock::{Clock, SystemClock, UpgradeClock};
+    pub use segue_agent::environment::clock::{Clock, SystemClock, UpgradeClock};
 }
 
 pub mod control {
@@ -19,14 +19,14 @@ pub mod environment {
 }
 
 pub mod gates {
-    pub use segue_agent::gates::space_obstacle;
+    pub use segue_agent::steps::gates::space_obstacle;
     #[doc(hidden)]
     #[allow(deprecated, reason = "released names")]
-    pub use segue_agent::gates::{check_cluster, check_disk, check_keys, check_store, full_disk};
+    pub use segue_agent::steps::gates::{check_cluster, check_disk, check_keys, check_store, full_disk};
 }
 
 pub mod loss_counter {
-    pub use segue_agent::loss_counter::{Count, LossCounter, LossCounters};
+    pub use segue_agent::reports::loss_counter::{Count, LossCounter, LossCounters};
 }
 
 pub mod metrics {
@@ -34,16 +34,16 @@ pub mod metrics {
 }
 
 pub mod preflight {
-    pub use segue_agent::preflight::{check_address, roles};
+    pub use segue_agent::steps::preflight::{check_address, roles};
     #[doc(hidden)]
     #[allow(deprecated, reason = "released names")]
-    pub use segue_agent::preflight::{check_announced, check_hook, check_program};
+    pub use segue_agent::steps::preflight::{check_announced, check_hook, check_program};
 }
 
 pub mod rehearsal {
-    pub use segue_agent::rehearsal::{last, read, save};
+    pub use segue_agent::evidence::rehearsal::{last, read, save};
 }
 
 pub mod upkeep {
-    pub use segue_agent::upkeep::{finish, run};
+    pub use segue_agent::steps::upkeep::{finish, run};
 }

@@ -9,7 +9,7 @@ pub use segue_relay::{
 };
 
 pub mod stream_state {
-    pub use segue_relay::stream_state::{
+    pub use segue_relay::transfer::stream_state::{
         FILE_BYTES_MAX, FILES_MAX, Journal, StreamStates, UNWRITTEN_BYTES_MAX, fuzz_file,
     };
 }

@@ -14,7 +14,7 @@ pub mod ahead {
 }
 
 pub mod authority {
-    pub use segue_upgrade::authority::{Authority, RoleChange};
+    pub use segue_upgrade::state::authority::{Authority, RoleChange};
 }
 
 #[doc(hidden)]
@@ -24,7 +24,7 @@ pub mod fleet {
 }
 
 pub mod forecast {
-    pub use segue_upgrade::forecast::{ForecastEvent, ForecastItem, ITEMS_MAX, forecast};
+    pub use segue_upgrade::status::forecast::{ForecastEvent, ForecastItem, ITEMS_MAX, forecast};
 }
 
 pub mod format {
@@ -36,15 +36,15 @@ pub mod format {
 }
 
 pub mod options {
-    pub use segue_upgrade::options::{Options, Returning};
+    pub use segue_upgrade::plan::options::{Options, Returning};
 }
 
 pub mod order {
-    pub use segue_upgrade::order::batches;
+    pub use segue_upgrade::plan::order::batches;
 }
 
 pub mod outage {
-    pub use segue_upgrade::outage::Outage;
+    pub use segue_upgrade::roles::outage::Outage;
 }
 
 pub mod plan {
@@ -55,7 +55,7 @@ pub mod plan {
 }
 
 pub mod report {
-    pub use segue_upgrade::report::{events, report};
+    pub use segue_upgrade::status::report::{events, report};
 }
 
 pub mod request {

@@ -3,7 +3,7 @@
 //! Even a statically linked glibc loads the modules that `/etc/nsswitch.conf` lists, and with them the host's own C library. If that
 //! is another version, the process crashes. The services `files` and `dns` are built into glibc 2.34 and later, and need no module.
 //!
-//! Internal crate. Only this one and `segue-lease` have unsafe code.
+//! Internal crate. Only this one and `segue-file-lease` have unsafe code.
 
 /// Restricts a statically linked process to `/etc/hosts`, the name servers of `/etc/resolv.conf`, and the local files of users and
 /// groups. A dynamically linked process keeps the host's configuration. Call this before the first lookup.

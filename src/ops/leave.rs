@@ -15,7 +15,7 @@ use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
 use segue_store::{control::Store, driver::StoreStatus};
-use segue_upgrade::{phase_kind::PhaseKind, steps::Step};
+use segue_upgrade::{status::phase_kind::PhaseKind, steps::Step};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -64,7 +64,7 @@ pub async fn run(
         }
         if let Some(upkeep) =
             driver.setup().upkeep().filter(|_| config.upgrade.is_some() || report.left.is_some())
-            && let Err(why) = segue_agent::upkeep::finish(config, upkeep, 0).await
+            && let Err(why) = segue_agent::steps::upkeep::finish(config, upkeep, 0).await
         {
             progress(Event::Step(format!(
                 "the server may come back in another role when it restarts: {why}"

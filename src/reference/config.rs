@@ -7,8 +7,8 @@ use segue_core::Protocol;
 use segue_lab::test_ca::TestCa;
 use segue_redis::Redis;
 
-use self::Preset::{Is, Like, Required, Unset};
 use super::{code, table};
+use Preset::{Is, Like, Required, Unset};
 
 #[derive(Clone, Copy)]
 enum Preset {

@@ -1,6 +1,6 @@
 //! Generates `docs/rights.md`. The tests against real servers create their ACL user from that page.
 
-use segue_family_redis::rights::RIGHTS;
+use segue_family_redis::server::rights::RIGHTS;
 
 use super::{code, table};
 

@@ -14,29 +14,29 @@ use segue_base::{
     net::Listeners,
     tls::{self, TlsError},
 };
-use segue_config as config;
-use segue_config::Config;
+use segue_config::{self as config, Config};
 use segue_core::{PeerName, Protocol, Side, Verdict};
 use segue_store::{directory::NodeDirectory, driver::Probe, master_finder::MasterFinder};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    admission::{Admission, Limit},
     fixed_address::FixedAddress,
     link::{Link, LinkTable},
-    listeners::ListenerSet,
-    loss_report::LossReport,
     master_link::Carried,
-    metrics::Metrics,
-    pairing::Pairing,
-    refusals::Refusals,
-    role_order::RoleOrders,
-    settings::Settings,
-    step_aside::StepAside,
-    stream_state::StreamStates,
-    tap::Taps,
     translation::Translation,
-    unfit_master::UnfitMasters,
+};
+use crate::{
+    link::{
+        admission::{Admission, Limit},
+        listeners::ListenerSet,
+    },
+    replication::{
+        pairing::Pairing, refusals::Refusals, role_order::RoleOrders, step_aside::StepAside,
+        unfit_master::UnfitMasters,
+    },
+    status::{loss_report::LossReport, metrics::Metrics, tap::Taps},
+    transfer::stream_state::StreamStates,
+    translation::settings::Settings,
 };
 
 #[derive(Debug, thiserror::Error)]

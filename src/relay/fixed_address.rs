@@ -19,7 +19,8 @@ use segue_config::{self as config, Direction, LinkTarget};
 use segue_core::carry::PROBE_CLIENT;
 use tokio::{net::TcpStream, time::timeout};
 
-use super::{context::RelayContext, route::ListenerKind};
+use super::context::RelayContext;
+use crate::link::route::ListenerKind;
 
 /// How long a connection from another node's host may take to send its first bytes, and how many of them are searched for the name
 /// of a probe. Replicas and sidecars speak at once.

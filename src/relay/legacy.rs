@@ -8,9 +8,10 @@ use bytes::Bytes;
 use segue_core::{PeerName, Release, StreamKey};
 use segue_store::directory::NodeDirectory;
 
-pub use crate::loss_report::{COUNTS_MAX, LossReport, OTHER, WHAT_BYTES_MAX};
+pub use crate::status::loss_report::{COUNTS_MAX, LossReport, OTHER, WHAT_BYTES_MAX};
 use crate::{
-    Relay, RelayContext, ReloadError, ReplicationLink, ReplicationStatus, stream_state::StreamStates,
+    Relay, RelayContext, ReloadError, ReplicationLink, ReplicationStatus,
+    transfer::stream_state::StreamStates,
 };
 
 #[deprecated = "use `ReplicationStatus`"]

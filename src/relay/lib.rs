@@ -4,77 +4,28 @@
 //! | module | content |
 //! |---|---|
 //! | here | [`Relay`], and the methods of [`RelayContext`] for the rest of the sidecar |
-//! | `accept` | accepts connections and runs each one as a link |
-//! | `route` | determines a connection's destination |
-//! | `connect` | connects both ends of a link, with TLS |
-//! | `link` | a live link, and the link table |
-//! | `session_host` | handles a session's queries and records its notes |
-//! | `notices` | log lines about a link's servers |
-//! | `tap` | lets operators watch live translation |
-//! | `pump` | moves bytes through a session |
-//! | `copy`, `copy_tls` | copy bytes that need no session |
 //! | `context` | state shared by all links |
-//! | `admission` | limits on links, buffers, pipes and file descriptors |
-//! | `listeners`, `workers` | listening sockets; the threads that links run on |
-//! | `handover` | how a replica is connected to its master, for a cluster's switchover messages |
-//! | `role_order` | keeps a server's role announcements in order across its links |
+//! | `link` | the life of a link: accepting, routing, connecting and draining it, within the limits that all links share |
+//! | `transfer` | moves its bytes, through a session or by copying |
+//! | `replication` | rules for the links between a replica and its master, such as which full syncs to refuse |
 //! | `master_link` | carries the clients of links with `to = "master"` to a new master |
 //! | `fixed_address` | does the same for the server's own address while another node is master |
-//! | `pairing` | pairs the two links of a dual-channel sync |
-//! | `without_login` | other evidence of the releases, if a server rejects the sidecar's login |
-//! | `unfit_master` | refuses a full sync that would wipe a replica during an upgrade |
-//! | `refusals` | recent refusals, and their backoff |
-//! | `translation` | mode, loss policy and pin, and who changed them |
-//! | `settings`, `setting` | the operator's settings, permanent or temporary |
-//! | `audit_file` | the audit log of changes to those settings |
-//! | `pin_file`, `temporary_file` | persist the pin and the temporary settings across restarts |
-//! | `upgrade_pin` | pins links to the release that an upgrade starts from |
-//! | `reload`, `toggle` | apply a new config or operator settings while links are up |
-//! | `step_aside` | passes links through that a guessed config would otherwise refuse forever |
-//! | `drain` | closes links, letting snapshots in progress finish |
-//! | `status`, `metrics`, `loss_report` | reporting for operators |
-//! | `stream_state` | state saved for a replica's next link |
+//! | `translation` | the mode, the loss policy and the pin, who changed them, and their files |
+//! | `reload` | applies a new config while links are up |
+//! | `status` | what operators see: status, metrics, losses and taps |
 //!
 //! Internal crate. It may depend on `store` and the crates below it, but not on any translator or server family.
 
-mod accept;
-mod admission;
-mod audit_file;
-mod connect;
 mod context;
-mod copy;
-mod copy_tls;
-mod drain;
 mod fixed_address;
-mod handover;
 mod legacy;
 mod link;
-mod listeners;
-mod loss_report;
 mod master_link;
-mod metrics;
-mod notices;
-mod pairing;
-mod pin_file;
-mod pump;
-mod refusals;
 mod reload;
-mod role_order;
-mod route;
-mod session_host;
-mod setting;
-mod settings;
+mod replication;
 mod status;
-mod step_aside;
-pub mod stream_state;
-mod tap;
-mod temporary_file;
-mod toggle;
+pub mod transfer;
 mod translation;
-mod unfit_master;
-mod upgrade_pin;
-mod without_login;
-mod workers;
 
 use std::{
     collections::BTreeSet,
@@ -103,20 +54,25 @@ use segue_store::{
 use tokio::{io::AsyncReadExt, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use admission::Limit;
 pub use context::{RelayContext, StartError};
-use handover::Followed;
-pub use loss_report::DataLosses;
-pub use loss_report::OTHER as LOSSES_UNLISTED;
-pub use metrics::Metrics;
+use link::{
+    accept,
+    admission::Limit,
+    drain,
+    route::{ListenerKind, RouteError},
+};
 pub use reload::ReloadError;
-use route::{ListenerKind, RouteError};
+use replication::{followed::Followed, step_aside, unfit_master};
+pub use status::loss_report::DataLosses;
+pub use status::loss_report::OTHER as LOSSES_UNLISTED;
+pub use status::metrics::Metrics;
+pub use status::tap::{Tap, TapFilter};
 pub use status::{ReplicationLink, ReplicationStatus};
-pub use tap::{Tap, TapFilter};
-pub use toggle::ChangeError;
+pub use translation::toggle::ChangeError;
 
 #[doc(hidden)]
 pub use crate::legacy::*;
+use translation::{settings, toggle, upgrade_pin};
 
 /// How long a test connection must stay open to count as successful. A sidecar that can't reach its server accepts the connection
 /// and then closes it.

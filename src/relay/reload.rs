@@ -7,16 +7,16 @@ use std::{
 };
 
 use segue_api::{ConfigStatus, TranslationChange};
-use segue_config as config;
-use segue_config::{Config, LinkTarget};
+use segue_config::{self as config, Config, LinkTarget};
 use segue_core::PeerName;
 
 use super::{
-    accept,
     context::{RelayContext, unix_now_s},
-    drain::drain,
     link::Link,
-    toggle::set_translation,
+};
+use crate::{
+    link::{accept, drain::drain},
+    translation::toggle::set_translation,
 };
 
 /// Why a config reload was rejected. The running config is left unchanged.

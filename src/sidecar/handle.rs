@@ -12,8 +12,10 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
-use segue_agent as agent;
-use segue_agent::{control::UpgradeControl, loss_counter::LossCounters, metrics::UpgradeMetrics, rehearsal};
+use segue_agent::{
+    self as agent, control::UpgradeControl, evidence::rehearsal, metrics::UpgradeMetrics,
+    reports::loss_counter::LossCounters,
+};
 use segue_api::{
     AUDIT_SHOWN_MAX, CertificateStatus, ConfigStatus, LossesStatus, Status, TranslationAuditEntry,
     TranslationChange, TranslationStatus, upgrade::RehearsalStatus,

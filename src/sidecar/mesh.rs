@@ -12,8 +12,11 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, flock};
-use segue_agent as agent;
-use segue_agent::{Agent, AgentParts, clock::SystemClock, environment, loss_counter::LossCounters};
+use segue_agent::{
+    self as agent, Agent, AgentParts,
+    environment::{self, clock::SystemClock},
+    reports::loss_counter::LossCounters,
+};
 use segue_base::{log_throttle::LogThrottle, net::Acceptor};
 use segue_config::{Etcd, Mesh};
 use segue_consensus::{Consensus, etcd, raft};

@@ -25,8 +25,7 @@
 
 #[cfg(doc)]
 use super::{
-    added::AddedEntry,
-    state::{Entry, State},
+    state::{Entry, State, added::AddedEntry},
     strategy::UpgradeStrategy,
     topology::{NodeView, Topology},
     transaction::Transaction,
@@ -84,7 +83,7 @@ pub const CODES: u32 = 9;
 /// First level at which a switchover has a commit point in the agreed state.
 pub const FENCING: u32 = 9;
 
-/// First level at which a transaction has [`Options`](super::options::Options).
+/// First level at which a transaction has [`Options`](crate::plan::options::Options).
 pub const OPTIONS: u32 = 9;
 /// The error message for an upgrade that requires transaction options when the mesh is below [`OPTIONS`].
 pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to return the master role or to upgrade a master without slots: \

@@ -57,9 +57,9 @@ pub mod action {
 }
 
 pub mod ahead {
-    pub use crate::forecast::{ForecastEvent as What, ITEMS_MAX as AHEAD_MAX, forecast as ahead};
+    pub use crate::status::forecast::{ForecastEvent as What, ITEMS_MAX as AHEAD_MAX, forecast as ahead};
     #[deprecated = "use `ForecastItem`"]
-    pub type Ahead = crate::forecast::ForecastItem;
+    pub type Ahead = crate::status::forecast::ForecastItem;
 }
 
 pub mod fleet {

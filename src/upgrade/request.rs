@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     format,
-    observed::Observed,
-    options::Options,
     plan::Rejected,
     state::{Entry, State},
     steps::Timestamp,
@@ -16,6 +14,7 @@ use super::{
     topology::Topology,
     transaction::Transaction,
 };
+use crate::plan::{observed::Observed, options::Options};
 
 /// An upgrade request before validation. Omitted values are taken from `[upgrade]` in the config, or from the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,12 +7,13 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    authority::Authority,
-    observed::Observed,
-    options::Options,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     strategy::UpgradeStrategy,
     topology::Topology,
+};
+use crate::{
+    plan::{observed::Observed, options::Options},
+    state::authority::Authority,
 };
 
 #[doc(hidden)]

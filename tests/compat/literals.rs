@@ -295,7 +295,7 @@ fn lines_of_the_tap() {
 
 #[test]
 fn the_entries_of_format_10_keep_their_form() {
-    pinned::<segue_upgrade::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::added::AddedEntry>(&[
         r#"{"forget":{"who":"operator","node":"n3"}}"#,
         r#"{"clock":{"time_of_day":1700000000000}}"#,
         r#"{"repeat-gate":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
@@ -304,7 +304,7 @@ fn the_entries_of_format_10_keep_their_form() {
 
 #[test]
 fn the_entries_of_format_11_keep_their_form() {
-    pinned::<segue_upgrade::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::added::AddedEntry>(&[
         r#"{"obstructed":{"id":{"transaction":1,"step":7,"attempt":2},"outcome":"done","output":["a line"],"code":"route-broken"}}"#,
         r#"{"waive":{"who":"operator","checks":["min-replicas"],"start":null}}"#,
         r#"{"measured":{"node":"n1","measurement":{"stopped":{"ms":120}}}}"#,

@@ -198,7 +198,7 @@ fn the_need_of_a_rehearsal_keeps_its_form() {
         (json::<Value>("format-11", "written/rehearsal-memory.json"), tempfile::tempdir().unwrap());
     let [from, to] = ["redis-7.0", "redis-8.0"].map(|name| name.parse().unwrap());
     let need = serde_json::from_value(recorded["need"].clone()).unwrap();
-    segue_agent::rehearsal::save_need(state.path(), &from, &to, need).unwrap();
+    segue_agent::evidence::rehearsal::save_need(state.path(), &from, &to, need).unwrap();
     let saved = fs::read(state.path().join("rehearsal-memory.json")).unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&saved).unwrap(), recorded);
 }

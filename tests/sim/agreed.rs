@@ -5,9 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use segue_consensus::StateMachine;
 use segue_core::PeerName;
 use segue_upgrade::{
-    added::AddedEntry,
     plan::Command,
-    state::{Entry, EntryResponse, State},
+    state::{Entry, EntryResponse, State, added::AddedEntry},
     steps::{Action, ActionId, Outcome, Step},
     transaction::{PauseCause, Phase, Transaction},
 };

@@ -6,10 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, RawReport};
 use segue_core::PeerName;
-use segue_upgrade::{
-    added::AddedEntry,
-    state::{Entry, EntryResponse, State},
-};
+use segue_upgrade::state::{Entry, EntryResponse, State, added::AddedEntry};
 use tokio::sync::{oneshot, watch};
 
 use crate::{

@@ -2,8 +2,7 @@
 
 use fastrand::Rng;
 use segue_upgrade::{
-    added::AddedEntry,
-    state::EntryResponse,
+    state::{EntryResponse, added::AddedEntry},
     steps::{Generation, Timestamp},
     transaction::Phase,
 };

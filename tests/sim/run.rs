@@ -13,7 +13,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use segue_agent::{Agent, AgentParts, Metrics, control::UpgradeControl, loss_counter::LossCounters};
+use segue_agent::{Agent, AgentParts, Metrics, control::UpgradeControl, reports::loss_counter::LossCounters};
 use segue_config::Config;
 use segue_upgrade::{
     plan::Command,

@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use fastrand::Rng;
 use parking_lot::{Mutex, MutexGuard};
-use segue_agent::clock::Clock;
+use segue_agent::environment::clock::Clock;
 use segue_config::Config;
 use segue_core::PeerName;
 use segue_upgrade::{steps::Timestamp, transaction::Transaction};

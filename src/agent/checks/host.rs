@@ -12,7 +12,7 @@ use segue_store::{
 };
 
 use super::Subject;
-use crate::gates::space_obstacle;
+use crate::steps::gates::space_obstacle;
 
 pub fn hooks(subject: &Subject<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -2,6 +2,7 @@
 
 mod host;
 pub mod list;
+pub mod preconditions;
 mod server;
 mod subject;
 

@@ -14,9 +14,9 @@ use segue_upgrade::topology::SMALL_NODES_MAX;
 
 use super::{Checked, Server, Stage, Subject};
 use crate::{
-    guard::{self, Quorum},
-    only_copy,
+    checks::preconditions::{self, Quorum},
     routes::{self, Survey},
+    steps::only_copy,
 };
 
 pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -132,7 +132,7 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
     let quorum = driver.write_quorum(None).await.map(planned);
     let smaller_batch = if leaving > 1 { "use a smaller batch, " } else { "" };
     let remedy = format!("{smaller_batch}add a replica, or lower that setting on all servers");
-    let finding = guard::judge_quorum(&subject.config.node.id, &quorum, &remedy);
+    let finding = preconditions::judge_quorum(&subject.config.node.id, &quorum, &remedy);
     Ok(Vec::from_iter(finding.map(|finding| if server.is_group_partial { without_peers() } else { finding })))
 }
 

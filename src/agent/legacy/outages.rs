@@ -8,7 +8,7 @@ use std::{
 use segue_core::PeerName;
 use segue_upgrade::topology::Topology;
 
-use crate::node_report::{ReceivedReport, StoreReport};
+use crate::mesh::report::{ReceivedReport, StoreReport};
 
 /// Age at which a report is considered missing. Reports normally arrive once a second.
 const MISSING_AFTER: Duration = Duration::from_secs(3);

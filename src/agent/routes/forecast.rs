@@ -10,7 +10,7 @@ use segue_core::PeerName;
 use segue_store::clients::{Census, Client, Ends, Listeners};
 
 use super::host::Host;
-use crate::fixed_address::ClientRoute;
+use crate::routes::fixed_address::ClientRoute;
 
 /// What an upgrade does with a server's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -114,13 +114,13 @@ impl Agent {
     }
 
     /// Returns this host as it is now, and the others as they have reported.
-    pub(super) async fn hosts(&self, clients: &dyn Clients) -> BTreeMap<PeerName, Host> {
+    pub(crate) async fn hosts(&self, clients: &dyn Clients) -> BTreeMap<PeerName, Host> {
         let mut hosts = self.reported_hosts();
         hosts.insert(self.node.clone(), self.with_carried(Host::observe(&self.config(), clients).await));
         hosts
     }
 
-    pub(super) fn reported_hosts(&self) -> BTreeMap<PeerName, Host> {
+    pub(crate) fn reported_hosts(&self) -> BTreeMap<PeerName, Host> {
         self.supplements()
             .into_iter()
             .filter_map(|(node, supplement)| Some((node, supplement.host?)))

@@ -8,10 +8,12 @@
 //! | `keys` | the server's TLS files |
 //! | `probe`, `gaps` | write through each route, and measure the gaps |
 
+pub mod fixed_address;
 mod forecast;
 mod gaps;
 pub mod host;
 pub mod keys;
+pub(crate) mod outside_replicas;
 pub mod probe;
 mod survey;
 
@@ -30,17 +32,16 @@ use segue_store::{
     finding::{Occasion, decide},
 };
 use segue_upgrade::{
-    added::AddedEntry,
-    routes::describe_failures,
-    state::State,
+    plan::routes::describe_failures,
+    state::{State, added::AddedEntry},
     transaction::{Phase, Transaction},
 };
 
 use crate::{
     Agent, PERIOD,
     checks::{Server, Subject},
-    fixed_address::ClientRoute,
-    preflight::planned_check,
+    routes::fixed_address::ClientRoute,
+    steps::preflight::planned_check,
 };
 use forecast::{Circumstances, Part};
 use host::Host;

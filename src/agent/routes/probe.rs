@@ -14,9 +14,9 @@ use segue_core::PeerName;
 use segue_hosts::systemd::running_services;
 use segue_store::clients::{Clients, Door, Writer};
 use segue_upgrade::{
-    added::AddedEntry,
     format,
     roles::TIMERS,
+    state::added::AddedEntry,
     transaction::{Phase, Transaction},
 };
 

@@ -51,7 +51,10 @@ use segue_store::{
 use serde_json::json;
 
 pub use super::released::hand_over::{HandOverArgs, run as hand_over};
-use super::{Failure, print, progress, signals::shutdown_signal, store_access, successor::Successor};
+use super::{
+    Failure, deployed::successor::Successor, node::store_access, output::progress, print,
+    signals::shutdown_signal,
+};
 pub(crate) use preparation::as_stand_in;
 pub use preparation::{PrepareArgs, prepare};
 use server::ServerArgs;

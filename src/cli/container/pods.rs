@@ -8,7 +8,7 @@ use segue_api::{
 use segue_config::KnownProtocol;
 use segue_container::{
     originals::Room,
-    survey::{
+    pods::{
         self, Kubectl, Problem, Server, Survey, Target,
         in_pod::{self, Question, Role},
     },
@@ -23,8 +23,12 @@ use serde_json::json;
 
 use super::{TargetArgs, is_off, load, server::prepared_dir};
 use crate::cli::{
-    Failure, print, progress,
-    table::{Align, escape_control, table},
+    Failure,
+    output::{
+        progress,
+        table::{Align, escape_control, table},
+    },
+    print,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -84,7 +88,7 @@ pub fn run(args: PodsArgs) -> Result<(), Failure> {
     }
     let target = to.map(|release| Target { release, modules, allows_unchecked: args.allow_unchecked });
     let kubectl = Kubectl { namespace: args.namespace, context: args.context };
-    let survey = survey::run(&kubectl, target.as_ref(), args.assume_pullable, &progress::on_stderr())?;
+    let survey = pods::run(&kubectl, target.as_ref(), args.assume_pullable, &progress::on_stderr())?;
     let Survey { servers, problems, notes, assessment } = &survey;
     if args.json {
         let answer = json!({

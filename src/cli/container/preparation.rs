@@ -23,7 +23,7 @@ use segue_ops::{Error, Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{cannot_run, execute, is_off, server};
-use crate::cli::{Failure, LossChoice, progress};
+use crate::cli::{Failure, LossChoice, output::progress};
 
 /// Interval between progress lines when stderr is not a terminal.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(2);

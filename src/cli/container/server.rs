@@ -24,7 +24,7 @@ use segue_ops::{Error, Event, Progress, token};
 use toml::{Table, Value, toml};
 
 use super::upkeep;
-use crate::cli::{Failure, LossChoice, progress};
+use crate::cli::{Failure, LossChoice, output::progress};
 
 pub(super) const PROTOCOL: &str = "redis";
 const CONFIG: &str = "segue.toml";

@@ -29,7 +29,7 @@ use tokio::sync::Mutex;
 use toml::{Table, Value};
 
 use super::server::{PodArgs, converted, link, prepared_dir, set_login, write};
-use crate::cli::{Failure, store_access};
+use crate::cli::{Failure, node::store_access};
 
 /// Polling interval while the server is down. `LOGIN_PERIOD` applies once it is running.
 const START_PERIOD: Duration = Duration::from_millis(250);

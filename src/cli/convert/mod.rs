@@ -8,7 +8,7 @@ use segue_ops::{Error, Progress};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{ConvertArgs, Failure, progress};
+use super::{ConvertArgs, Failure, output::progress};
 
 /// Converts the file IN for the target release and writes the result to OUT. Ctrl-C or SIGTERM aborts the conversion and leaves
 /// OUT unchanged.

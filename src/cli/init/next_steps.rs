@@ -9,7 +9,7 @@ use segue_ops::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::table::{Align, table};
+use crate::cli::output::table::{Align, table};
 
 /// Returns the `--json` output: the nodes, their generated files and the remaining setup steps.
 pub fn json(plan: &Plan, out: &Path) -> Value {

@@ -9,7 +9,7 @@ use segue_container::Environment;
 use crate::cli::{
     Failure,
     container::{HAND_OVER_HELP, HandOver, TargetArgs, move_role},
-    successor::Successor,
+    deployed::successor::Successor,
 };
 
 #[derive(Clone, Debug, Args)]

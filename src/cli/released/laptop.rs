@@ -4,12 +4,15 @@ use clap::{ArgMatches, FromArgMatches, Subcommand, parser::ValueSource};
 
 use super::upgrade::{UpgradeArgs, UpgradeCommand};
 use crate::cli::{
-    Failure, on_hosts,
-    routing::SidecarCommand,
-    target::{Place, Placed},
+    Failure,
+    deployed::{
+        on_hosts,
+        routing::SidecarCommand,
+        target::{Place, Placed},
+    },
     upgrade,
 };
-pub use crate::cli::{line::definition as command, operator::Operator, target::Target};
+pub use crate::cli::{deployed::target::Target, line::definition as command, operator::Operator};
 
 impl Target {
     /// Resolves the deployed cluster that a command targets. Returns `None` if the command should run locally: `--admin` or

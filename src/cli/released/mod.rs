@@ -16,8 +16,14 @@ use segue_config::KnownProtocol;
 
 use super::{
     AuditArgs, CheckArgs, ConfigArgs, ConvertArgs, Failure, LossesArgs, RunArgs, SendLaterArgs, StatusArgs,
-    VerdictsArgs, container, deploy, help::EXAMPLES, host, init, intercept, leave, line, manual,
-    operator::Operator, protocol, sample, tap,
+    VerdictsArgs, container,
+    deployed::deploy,
+    help::EXAMPLES,
+    init, line, manual,
+    node::{host, intercept, leave},
+    operator::Operator,
+    protocol, sample,
+    sidecar::tap,
 };
 use translate::TranslateArgs;
 

@@ -9,7 +9,7 @@ use segue_family_redis::rehearse::{ScratchCommand, parse_command};
 
 use crate::cli::{
     ConfigArgs, Failure,
-    rehearse::{Arguments, HELP, KEYS_MAX, execute, previous_release, provided_server},
+    node::rehearse::{Arguments, HELP, KEYS_MAX, execute, previous_release, provided_server},
 };
 
 #[derive(Clone, Debug, Args)]

@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::{
-    AdminArgs, Failure, LossChoice, ModeChoice, mode, term,
-    translate::{Arguments, HELP, execute},
+    AdminArgs, Failure, LossChoice, ModeChoice, mode,
+    sidecar::translate::{Arguments, HELP, execute},
+    term,
 };
 
 #[derive(Clone, Debug, Args)]

@@ -4,10 +4,13 @@ use segue_api::{
     remarks::{PlannedCheck, Remarks},
     upgrade::UpgradeStatus,
 };
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::status::phase_kind::PhaseKind;
 
 use crate::cli::{
-    Failure, brief::fit, init::questions::Prompts, print, render::seconds, table::escape_control,
+    Failure,
+    init::questions::Prompts,
+    output::{brief::fit, render::seconds, table::escape_control},
+    print,
 };
 
 /// Asks for confirmation if the plan includes an outage.

@@ -8,12 +8,13 @@ use segue_api::{
 };
 
 use super::{
-    super::{Failure, host_names::HostNames, table::escape_control},
+    super::Failure,
     journal::{Narrator, Topic},
     render,
     view::View,
 };
 use crate::{
+    cli::{deployed::host_names::HostNames, output::table::escape_control},
     diagnosis::{line::all_lines, obstacles, outcome},
     wording,
 };

@@ -9,12 +9,17 @@ use segue_api::{facts::FullStatus, upgrade::JournalLine};
 use segue_hosts::helper::WARNING;
 use segue_upgrade::{
     journal::{Line, Measurement, TypedLine},
-    phase_kind::PhaseKind,
+    status::phase_kind::PhaseKind,
     steps::Step,
 };
 
-use super::super::{host_names::HostNames, render::seconds, table::escape_control};
-use crate::diagnosis::{line::latest_lines, obstacles::NORMAL_WAIT_MS_MAX};
+use crate::{
+    cli::{
+        deployed::host_names::HostNames,
+        output::{render::seconds, table::escape_control},
+    },
+    diagnosis::{line::latest_lines, obstacles::NORMAL_WAIT_MS_MAX},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Event {

@@ -39,11 +39,11 @@ use segue_api::{
 };
 use segue_core::Release;
 use segue_ops::client::{self, Sidecar, typed};
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::status::phase_kind::PhaseKind;
 use serde_json::{Value, json};
 
 pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
-use super::{Exit, Failure, print, print_prose, progress};
+use super::{Exit, Failure, output::progress, print, print_prose};
 use crate::diagnosis::{obstacles, problems};
 pub(super) use actions::{Action, Arguments, Request};
 use actions::{Manner, Start, StartTerms};

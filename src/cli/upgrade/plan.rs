@@ -6,7 +6,7 @@ use segue_api::{
 };
 use segue_upgrade::steps::Step;
 
-use super::super::{
+use crate::cli::output::{
     render::seconds,
     table::{Align, escape_control, table},
 };

@@ -9,16 +9,14 @@ use segue_api::{
         NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus, UpgradeNode,
     },
 };
-use segue_upgrade::{phase_kind::PhaseKind, transaction::PauseCause};
+use segue_upgrade::{status::phase_kind::PhaseKind, transaction::PauseCause};
 
-use super::{
-    super::{
-        host_names::HostNames,
-        table::{Align, escape_control, table},
-    },
-    journal,
-};
+use super::journal;
 use crate::{
+    cli::{
+        deployed::host_names::HostNames,
+        output::table::{Align, escape_control, table},
+    },
     diagnosis::{
         assessment,
         causes::Cause,

@@ -12,17 +12,20 @@ use segue_api::{
 use segue_ops::client::{self, Sidecar, typed};
 use segue_upgrade::{
     journal::{Line, TypedLine},
-    phase_kind::PhaseKind,
+    status::phase_kind::PhaseKind,
     steps::Step,
 };
 
 use super::{
-    super::{Failure, host_names::HostNames, table::escape_control},
+    super::Failure,
     journal::{self, Absence, Event, Narration, Topic, duration},
     render::{self, clock},
     watch,
 };
-use crate::diagnosis::service;
+use crate::{
+    cli::{deployed::host_names::HostNames, output::table::escape_control},
+    diagnosis::service,
+};
 
 pub(super) const PATH: &str = "/v1/upgrade/report";
 const CHECKS: [(Step, &str); 4] = [
@@ -35,7 +38,7 @@ const CHECKS: [(Step, &str); 4] = [
 const AWAY: [Step; 5] = [Step::Stop, Step::SetAside, Step::Install, Step::Start, Step::CatchUp];
 
 /// The data that the sidecars have recorded about the latest upgrade.
-pub(in crate::cli) struct Record {
+pub(crate) struct Record {
     pub report: Report,
     remarks: Remarks,
     status: FullStatus,

@@ -7,7 +7,7 @@ use segue_api::{
     facts::{FullStatus, Inquiry},
 };
 use segue_ops::client::Sidecar;
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::status::phase_kind::PhaseKind;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,7 +19,7 @@ use super::{
     watch::fetch,
 };
 use crate::{
-    cli::{Exit, Failure, print, print_prose, progress},
+    cli::{Exit, Failure, output::progress, print, print_prose},
     diagnosis::assessment::{concerns, lines, verdict},
     wording::capitalized,
 };

@@ -8,9 +8,10 @@ use segue_ops::client::Sidecar;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    super::{Failure, brief::names, progress},
+    super::Failure,
     watch::{REFRESH, fetch},
 };
+use crate::cli::output::{brief::names, progress};
 
 /// Grace period after an upgrade finishes, during which out-of-sync replicas are expected to recover on their own.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -13,16 +13,19 @@ use segue_upgrade::{
 };
 
 use super::{
-    super::{Cli, Command, Exit, host_names::HostNames, tests::DUMB},
+    super::{Cli, Command, Exit, tests::DUMB},
     plan::{by_node, by_step},
     *,
 };
-use crate::admin::{
-    Routes,
-    tests::{FakeBackend, FakeServer, start as start_server},
-    upgrade_tests::FakeControl,
+use crate::{
+    admin::{
+        Routes,
+        tests::{FakeBackend, FakeServer, start as start_server},
+        upgrade_tests::FakeControl,
+    },
+    cli::deployed::host_names::HostNames,
+    diagnosis::outcome,
 };
-use crate::diagnosis::outcome;
 
 /// Returns the status of an upgrade that has just passed its preflight checks and is waiting for the first node's health gate.
 pub(crate) fn upgrading() -> FullStatus {

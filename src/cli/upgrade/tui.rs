@@ -20,12 +20,15 @@ use segue_api::{
 };
 
 use super::{
-    super::{host_names::HostNames, table::escape_control},
     journal::{self, Event},
     render,
     view::{self, View, is_under_way},
 };
-use crate::{diagnosis::outcome, wording};
+use crate::{
+    cli::{deployed::host_names::HostNames, output::table::escape_control},
+    diagnosis::outcome,
+    wording,
+};
 
 /// Keyboard polling interval.
 const KEYS_INTERVAL: Duration = Duration::from_millis(100);

@@ -9,14 +9,14 @@ use segue_api::{
 };
 use segue_upgrade::steps::Step;
 
-use super::{
-    super::{
+use super::{plan, render};
+use crate::{
+    cli::output::{
         brief::{LISTED_MAX, cut, fit, names},
         table::{Align, escape_control, table},
     },
-    plan, render,
+    diagnosis::{causes::Cause, obstacles, outcome},
 };
-use crate::diagnosis::{causes::Cause, obstacles, outcome};
 
 /// Maximum number of messages of the same kind in a summary.
 const ALIKE_MAX: usize = 3;

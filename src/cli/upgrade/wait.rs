@@ -4,17 +4,20 @@ use std::{io, time::Duration};
 
 use segue_api::{facts::FullStatus, upgrade::TransactionStatus};
 use segue_ops::client::Sidecar;
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::status::phase_kind::PhaseKind;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    super::{Exit, Failure, host_names::HostNames, print, print_prose, table::escape_control},
+    super::{Exit, Failure, print, print_prose},
     WaitArgs,
     event_lines::EventLines,
     view::View,
     watch::{REFRESH, fetch},
 };
-use crate::diagnosis::{outcome, service};
+use crate::{
+    cli::{deployed::host_names::HostNames, output::table::escape_control},
+    diagnosis::{outcome, service},
+};
 
 /// How long a route may take to recover after the last step of a rollback, which doesn't wait for that.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);

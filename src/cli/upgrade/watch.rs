@@ -8,15 +8,16 @@ use std::{
 
 use segue_api::facts::FullStatus;
 use segue_ops::client::{self, Sidecar, typed};
-use segue_upgrade::phase_kind::PhaseKind;
+use segue_upgrade::status::phase_kind::PhaseKind;
 use serde_json::{Value, json};
 
 use super::{
-    super::{Failure, Terminal, host_names::HostNames, print_more, print_prose, signals::shutdown_signal},
+    super::{Failure, Terminal, print_more, print_prose, signals::shutdown_signal},
     event_lines::{EventLines, describe_silence},
     tui::Screen,
     view::View,
 };
+use crate::cli::deployed::host_names::HostNames;
 
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// How long the view keeps refreshing after the upgrade finishes, waiting for all nodes to report that they are in sync.

@@ -9,10 +9,8 @@ use redis::{Cmd, RedisResult, Value, from_redis_value};
 use segue_redis::carry::COUNTERS_KEY;
 use segue_store::driver::{ConnectOptions, DriverError};
 
-use super::{
-    connection::{Connection, StoreError, connect, not_yet},
-    probe::next,
-};
+use super::connection::{Connection, StoreError, connect, not_yet};
+use crate::server::probe::next;
 
 /// Upper limit on the number of keys compared, regardless of how many are requested.
 pub const KEYS_MAX: usize = 10_000;

@@ -30,19 +30,18 @@ use segue_store::{
 use tokio::sync::{Mutex, RwLock};
 
 use super::{
-    acl,
     cluster::RedisCluster,
     compare,
     connection::{Connection, StoreError, connect, not_yet, status},
-    foreign_orders::ForeignOrders,
-    info::Info,
-    origin, pool, role_notice,
     sentinels::{OldPriority, SentinelWatch},
-    settings::TemporarySettings,
-    survey,
     switchover::{self, PauseBackoff, RedisSession, Shared, Tools, links::CallOffs},
     upkeep::FullSyncs,
-    write_refusal,
+};
+use crate::{
+    connection::pool,
+    info::Info,
+    server::{acl, origin, permissions, write_refusal},
+    switchover::{foreign_orders::ForeignOrders, role_notice, settings::TemporarySettings},
 };
 
 /// Delay before reconnecting after the server closes a monitoring connection.
@@ -205,13 +204,14 @@ impl Store for RedisDriver {
             )));
         }
         let mut notes = self.sentinels.check(&mut own, &info, &options).await?;
-        let missing = survey::missing_to_hold_writes(&options, &info).await.map_err(not_yet(&options))?;
+        let missing =
+            permissions::missing_to_hold_writes(&options, &info).await.map_err(not_yet(&options))?;
         if !missing.is_empty() {
             notes.push(format!(
                 "{}: the sidecar's user lacks {}, so clients may wait longer when the master's role moves: {}",
                 options.address,
-                survey::listed(&missing),
-                survey::remedy(&options, &missing)
+                permissions::listed(&missing),
+                permissions::remedy(&options, &missing)
             ));
         }
         Ok(notes)
@@ -331,7 +331,7 @@ impl Fencing for RedisDriver {
 #[async_trait]
 impl Setup for RedisDriver {
     async fn survey(&self, store: &StoreAddress, compares_keys: bool) -> Result<Survey, DriverError> {
-        survey::survey(&self.directory.connect_options(store).await, compares_keys).await
+        permissions::survey(&self.directory.connect_options(store).await, compares_keys).await
     }
 
     async fn settings_files(&self) -> Result<Vec<PathBuf>, DriverError> {

@@ -4,9 +4,9 @@ use super::{
     clients::census,
     cluster::{View, unserved},
     files::{header, join, split},
-    info::Info,
     sentinels::Hello,
 };
+use crate::info::Info;
 
 /// Feeds `text` to every parser of textual server replies, and to the config line parser.
 pub fn fuzz_answer(text: &str) {

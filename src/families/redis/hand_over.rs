@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use segue_agent::guard;
+use segue_agent::checks::preconditions;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::{boot_time, net};
 use segue_config::{Credentials, StoreAddress};
@@ -33,11 +33,12 @@ use tokio::time::Instant;
 use crate::{
     RedisDriver, assess,
     clients::census,
-    cluster, config_rewrite,
+    cluster,
     connection::{Connection, StoreError, same_address},
+    files::{config_rewrite, role_file},
     info::Info,
-    promotion, replica_login, role_file,
-    switchover::links,
+    server::replica_login,
+    switchover::{links, promotion},
 };
 
 /// How long a check for a conflicting Sentinel failover remains valid. Server roles may only be changed within this time.
@@ -323,8 +324,8 @@ impl HandOver<'_> {
                 Finding::harm(CauseCode::MEMORY, format!("{to} {harm}")).with_remedy("raise its maxmemory"),
             );
         }
-        let quorum = guard::quorum_of_successor(self.driver, to, &self.driver.status().await?).await;
-        findings.extend(guard::judge_quorum(&to.to_string().into(), &quorum, "lower that setting"));
+        let quorum = preconditions::quorum_of_successor(self.driver, to, &self.driver.status().await?).await;
+        findings.extend(preconditions::judge_quorum(&to.to_string().into(), &quorum, "lower that setting"));
         Ok(findings)
     }
 

@@ -2,20 +2,14 @@
 //!
 //! Internal crate. It may depend on the Redis translator and on the core, and only the root crate may depend on it.
 
-mod acl;
 pub mod assess;
-mod bounded;
 mod clients;
 mod cluster;
 mod compare;
-mod config_rewrite;
 pub mod connection;
 pub mod convert;
-mod describe;
 mod driver;
-mod effective;
 pub mod files;
-mod foreign_orders;
 mod fuzz;
 pub mod hand_over;
 pub mod info;
@@ -25,24 +19,12 @@ pub mod leave;
 pub mod legacy;
 pub mod node;
 mod only_copy;
-mod origin;
-mod pool;
-mod probe;
-mod promotion;
 pub mod rehearse;
-mod replica_login;
-mod replicas;
-pub mod rights;
-mod role_file;
-mod role_notice;
 mod sentinels;
-mod served;
-mod settings;
-mod survey;
+pub mod server;
 mod switchover;
 mod upkeep;
 mod wording;
-mod write_refusal;
 
 use std::sync::Arc;
 
@@ -58,7 +40,7 @@ use segue_store::{
 pub use connection::same_address;
 pub use driver::RedisDriver;
 pub use fuzz::fuzz_answer;
-pub use probe::RedisProbe;
+pub use server::probe::RedisProbe;
 use wording::WORDING;
 
 /// Defines [`Environment`](container::Environment) in this crate, because the public signatures of the container commands refer

@@ -10,7 +10,7 @@ use segue_store::{
     driver::{Shard, StoreStatus},
 };
 use segue_upgrade::{
-    order,
+    plan::order,
     topology::{NodeView, Role, Topology},
 };
 

@@ -2,7 +2,7 @@
 
 use segue_agent::{
     checks::{Server, Subject},
-    placeholders::ReleaseValues,
+    steps::placeholders::ReleaseValues,
 };
 use segue_config::{Config, Upgrade};
 use segue_core::PeerName;

@@ -1,6 +1,6 @@
 //! Checks the servers' reported state against the preconditions of `segue upgrade start`.
 
-use segue_agent::fixed_address;
+use segue_agent::routes::fixed_address;
 use segue_core::PeerName;
 use segue_upgrade::{
     plan::check_masters,

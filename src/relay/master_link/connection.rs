@@ -24,11 +24,9 @@ use super::{
     standby::Standby,
 };
 use crate::{
-    accept,
     context::RelayContext,
-    copy,
-    link::{EndReason, FLUSH_TIME_MAX, Link},
-    route::Route,
+    link::{EndReason, FLUSH_TIME_MAX, Link, accept, route::Route},
+    transfer::copy,
 };
 
 /// Permission to open a client connection that can be moved to a new master. No tickets are issued while a switchover is holding

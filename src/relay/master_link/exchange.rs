@@ -1,6 +1,6 @@
 //! Moves bytes between a client and the master, passing them through the *carrier* that tracks the client's session.
 //!
-//! As in [`crate::copy`], connections share per-thread buffers, and one side is not read while the other still has unsent bytes.
+//! As in [`crate::transfer::copy`], connections share per-thread buffers, and one side is not read while the other still has unsent bytes.
 //! During a switchover, replies are exempt from this backpressure, so that the switchover doesn't depend on clients reading them.
 
 use std::{
@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::memory::SharedMemory;
-use crate::{copy::CopyError, link::Link};
+use crate::{link::Link, transfer::copy::CopyError};
 
 /// Size of one read, and the read-ahead limit while commands are being held.
 const READ_BYTES_MAX: usize = 64 << 10;

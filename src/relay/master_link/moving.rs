@@ -19,10 +19,12 @@ use super::{
     standby::{Slot, Standby, Target},
 };
 use crate::{
-    admission::LinkPermit,
     context::RelayContext,
-    link::Link,
-    route::{Route, link_to},
+    link::{
+        Link,
+        admission::LinkPermit,
+        route::{Route, link_to},
+    },
 };
 
 /// Borrows a client connection's link, route and buffers for the duration of a switchover step.

@@ -18,10 +18,12 @@ use segue_core::{
 use tokio::io::AsyncWriteExt;
 
 use crate::{
-    admission::LinkPermit,
     context::RelayContext,
     fixed_address::Entrance,
-    route::{Route, Stranger},
+    link::{
+        admission::LinkPermit,
+        route::{Route, Stranger},
+    },
 };
 
 /// Size of one read. It is small because the replies are short and every standby may keep a buffer of this size.

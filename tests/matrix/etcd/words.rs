@@ -18,7 +18,7 @@ use super::{contract::PATIENCE, lab::Server};
 /// Duration of the write load that advances the server's offset.
 const LOAD_TIME: Duration = Duration::from_secs(9);
 const TRIES: usize = 6;
-/// Report interval when nothing has changed, as in `src/agent/report.rs`.
+/// Report interval when nothing has changed, as in `src/agent/reports/mod.rs`.
 const REST_PERIOD: Duration = Duration::from_secs(10);
 
 const KEY: &str = "/segue/rest/nodes/n1";

@@ -1,6 +1,6 @@
 //! Checks the fixed bytes that every message must contain (Kaitai's `contents`).
 
-use crate::value::Value;
+use crate::tools::value::Value;
 
 /// The constant byte strings that appear at fixed offsets in a message.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,10 @@
 
 use segue_core::{Release, Side};
 
-use crate::{diagnostic::Place, expression::Expression, number::NumberType};
+use crate::{
+    number::NumberType,
+    read::{diagnostic::Place, expression::Expression},
+};
 
 #[derive(Debug)]
 pub struct Model {

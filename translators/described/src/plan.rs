@@ -3,10 +3,10 @@
 
 use crate::{
     constants::Constants,
-    expression::{Operator, Unary},
+    fast::shortcut::{Length, Shortcuts},
     model::{ChecksumAlgorithm, Fill, LossRule},
     number::NumberType,
-    shortcut::{Length, Shortcuts},
+    read::expression::{Operator, Unary},
 };
 
 /// The compiled translation for one direction of a link between two releases.

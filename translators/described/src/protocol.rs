@@ -6,12 +6,15 @@ use segue_core::{Change, Hints, Limits, LossKind, Part, Protocol, Release, Sessi
 
 use crate::{
     compile::Plans,
-    diagnostic::{Diagnostic, Diagnostics},
     model::{MESSAGE, Model},
     plan::{Back, Op, Plan},
-    read::{self, intern},
+    read::{
+        self,
+        diagnostic::{Diagnostic, Diagnostics},
+        intern,
+    },
     session::DescribedSession,
-    show,
+    tools::show,
 };
 
 /// Maximum number of releases in a description. A plan is compiled for every pair of releases.

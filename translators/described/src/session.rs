@@ -14,13 +14,13 @@ use segue_core::{
 };
 
 use crate::{
-    decode::tapped_words,
+    fast::shortcut::{Head, Shortcut},
     message::{Judged, LOOK_BYTES, Memories, Outcome, Scene, judge},
     plan::{Piece, Plan, REQUEST, Slot},
     protocol::Description,
     questions::Questions,
-    shortcut::{Head, Shortcut},
     stop::Failure,
+    tools::decode::tapped_words,
     unframed::Unframed,
 };
 

@@ -123,7 +123,7 @@ pub mod commands {
     pub const XDELEX: Since = spec("XDELEX").since;
     #[deprecated = "use `rules::commands::find`"]
     pub const XNACK: Since = spec("XNACK").since;
-    pub use crate::rules::geo::GEO_STORE_DELETES;
+    pub use crate::rules::families::geo::GEO_STORE_DELETES;
     #[deprecated = "use `all`"]
     pub const COMMANDS: &[(&str, Since)] =
         of_all_commands!((&'static str, Since), |spec| &[(spec.name, spec.since)]);

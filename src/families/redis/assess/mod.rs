@@ -12,10 +12,10 @@
 //! | `files` | does that for a server that isn't running |
 
 mod content;
+mod counters;
+mod estimate;
 mod files;
 mod sample;
-mod scale;
-mod signs;
 pub(crate) mod slots;
 mod transfer;
 
@@ -38,10 +38,10 @@ use segue_store::driver::ConnectOptions;
 
 use crate::{connection::Connection, convert::read_chunk};
 use content::Tally;
+pub use counters::{local_usage, newer_commands, overflow_by_release, signs, usage};
+pub use estimate::{Scale, shapes_memory};
 pub use files::limits;
 use sample::Sample;
-pub use scale::{Scale, shapes_memory};
-pub use signs::{local_usage, newer_commands, overflow_by_release, signs, usage};
 
 pub const NO_BINARY: &str = "no server of that release is at hand to try; segue rehearse can measure it";
 

@@ -17,10 +17,9 @@ use segue_store::{
 
 use crate::{
     RedisDriver,
-    connection::{connect, not_yet},
-    effective::{config_command, read_settings},
+    connection::{connect, not_yet, pool},
     files::{access::TlsFiles, path_of},
-    pool,
+    server::effective::{config_command, read_settings},
 };
 pub use writer::PROBE_NAME;
 

@@ -17,9 +17,8 @@ use tokio::net::UnixStream;
 
 use super::counter::Counter;
 use crate::{
-    bounded::AnswerLimit,
     cluster,
-    connection::{Connection, StoreError},
+    connection::{Connection, StoreError, bounded::AnswerLimit},
     info::Info,
 };
 

@@ -8,7 +8,7 @@ use segue_store::driver::{ConnectOptions, DriverError};
 use super::view::View;
 use crate::{
     connection::{Connection, StoreError, not_yet},
-    served,
+    switchover::served,
 };
 
 /// The number of hash slots in a Redis Cluster.

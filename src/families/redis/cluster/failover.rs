@@ -11,16 +11,18 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use segue_config::StoreAddress;
 use segue_core::StreamPosition;
-use segue_store::driver::{ConnectOptions, DriverError, SwitchoverControl};
-use segue_store::finding::Occasion;
+use segue_store::{
+    driver::{ConnectOptions, DriverError, SwitchoverControl},
+    finding::Occasion,
+};
 
 use super::{
-    super::{
-        connection::{Connection, connect, not_yet},
-        info::{Info, ReplicaLine},
-        promotion::{Observed, Promotion},
-    },
+    super::connection::{Connection, connect, not_yet},
     View, client, read_view,
+};
+use crate::{
+    info::{Info, ReplicaLine},
+    switchover::promotion::{Observed, Promotion},
 };
 
 /// The server's timeout for a manual failover, unless `cluster-manual-failover-timeout` overrides it.

@@ -8,12 +8,10 @@ use segue_core::PeerName;
 use segue_store::{cause::Cause, driver::ClusterLimits};
 
 use super::{
-    super::{
-        connection::{Connection, StoreError},
-        info::Info,
-    },
+    super::connection::{Connection, StoreError},
     view::{View, unserved},
 };
+use crate::info::Info;
 
 /// One node's report of its cluster and replication state.
 pub struct Answer {

@@ -182,8 +182,9 @@ pub async fn own_replicas(master: &ConnectOptions) -> Vec<StoreAddress> {
 }
 
 async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
-    let nodes: String =
-        crate::pool::ask(options, redis::cmd("CLUSTER").arg("NODES")).await.map_err(not_yet(options))?;
+    let nodes: String = crate::connection::pool::ask(options, redis::cmd("CLUSTER").arg("NODES"))
+        .await
+        .map_err(not_yet(options))?;
     Ok(View::parse(&nodes))
 }
 

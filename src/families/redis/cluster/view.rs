@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use segue_config::StoreAddress;
 
-use super::super::info::Info;
+use crate::info::Info;
 
 /// The number of hash slots in a Redis Cluster.
 const SLOTS: &str = "16384";

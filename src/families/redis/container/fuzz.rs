@@ -1,6 +1,6 @@
 //! Entry point of the fuzz target `answers`.
 
-use crate::{ServerCommand, inject, survey::admission::quantity};
+use crate::{ServerCommand, inject, pods::admission::quantity};
 
 /// Feeds `text` to every parser of server replies, and to the parsers of container commands, manifests and resource quantities.
 pub fn fuzz_answer(text: &str) {

@@ -31,11 +31,11 @@ mod kubectl;
 pub mod login;
 pub mod originals;
 mod overrides;
+pub mod pods;
 pub mod prepare;
 pub mod ready;
 pub mod rescue;
 pub mod shield;
-pub mod survey;
 
 pub use command::{Access, Given, ServerCommand};
 pub use fuzz::fuzz_answer;

@@ -33,19 +33,15 @@ use segue_redis::{
 };
 use tokio::sync::oneshot;
 
-pub use self::output::copy_permissions;
-pub(crate) use self::rewrite::read_chunk;
-pub use self::{
-    failure::{Cause, Failure},
-    inspect::{Inspection, Inspector},
-    rewrite::Report,
-    salvage::{Cut, Damage, Salvage},
-};
-use self::{
-    output::{Output, Sink},
-    rewrite::{Job, Work},
-    source::Source,
-};
+pub use failure::{Cause, Failure};
+pub use inspect::{Inspection, Inspector};
+pub use output::copy_permissions;
+use output::{Output, Sink};
+pub use rewrite::Report;
+pub(crate) use rewrite::read_chunk;
+use rewrite::{Job, Work};
+pub use salvage::{Cut, Damage, Salvage};
+use source::Source;
 
 /// Options for `segue convert`. See the command's help for details.
 pub struct Options {

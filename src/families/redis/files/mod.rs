@@ -16,6 +16,7 @@
 
 pub mod access;
 mod config;
+pub(crate) mod config_rewrite;
 mod data;
 pub mod decide;
 mod fit;
@@ -25,6 +26,7 @@ pub mod judge;
 mod module_files;
 pub mod modules;
 mod refit;
+pub(crate) mod role_file;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, written_bytes};

@@ -10,21 +10,19 @@ use anyhow::{Context, Result, anyhow, bail};
 use segue_base::{accounts::user_name, tls::AuthClients};
 use segue_config::{Secret, StoreAddress};
 use segue_hosts::{process::Process, supervisor::Supervisor, systemd::Unit};
-use segue_ops::init::NEEDS_PORT;
 use segue_ops::{
     deploy::node::{Found, Login, Search, Server},
-    init::tls,
+    init::{NEEDS_PORT, tls},
 };
 use segue_store::driver::ConnectOptions;
 
 use crate::{
-    describe::describe,
     files::{
         ConfigFiles,
         access::{self, TlsFiles},
     },
     node::{PRODUCTS, is_sentinel, watched},
-    probe::auth_clients,
+    server::{describe::describe, probe::auth_clients},
 };
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);

@@ -19,9 +19,11 @@ use super::{
     trial::{Refusal, trial, trial_in_sandbox},
 };
 use crate::{
-    acl,
-    effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},
     files::{LineEdit, Word, path_of},
+    server::{
+        acl,
+        effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},
+    },
 };
 
 /// Maximum number of trial starts of the target build. Each one may reveal another unsupported option.

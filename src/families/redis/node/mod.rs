@@ -62,11 +62,11 @@ use segue_ops::init::tls;
 use segue_store::{control::StartRole, driver::ConnectOptions};
 
 use crate::{
+    connection::pool,
     files::{
         DataFiles, Fitted, ModuleFiles, Refit, fit_nodes,
         judge::{Judge, Modules},
     },
-    pool,
 };
 pub use builds::{Build, PRODUCTS, renamed};
 use carry::Changes;
@@ -78,7 +78,7 @@ use server::{Running, Server};
 pub use server::{ServerFiles, log_tail};
 pub use trial::{LoadingBar, Refusal, Trial, trial};
 
-pub use crate::effective::Effective;
+pub use crate::server::effective::Effective;
 pub(crate) use trial::{Started, cluster_port};
 
 /// The context for running one task on this node.

@@ -29,7 +29,7 @@ use super::{
     record::Record,
     server::{Running, Server},
 };
-use crate::{effective::is_ignored, files::path_of};
+use crate::{files::path_of, server::effective::is_ignored};
 
 impl Node<'_> {
     /// Returns the other servers whose binary would be replaced by installing `build`, except those that the operator has

@@ -25,9 +25,11 @@ use super::{
 use crate::{
     assess,
     connection::{Connection, StoreError},
-    effective::{is_ignored, set},
     files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
-    survey,
+    server::{
+        effective::{is_ignored, set},
+        permissions,
+    },
 };
 
 /// Timeout for stopping or starting a Sentinel.
@@ -99,12 +101,13 @@ impl Node<'_> {
     /// Checks that the sidecar's user may run `BGSAVE`, which [`Self::snapshot`] needs.
     pub(super) async fn check_snapshot(&self, running: &Running) -> Result<()> {
         let bgsave = running.files.config.command("BGSAVE");
-        let missing = survey::missing_to_run(&self.options, &[&[&String::from_utf8_lossy(&bgsave)]]).await?;
+        let missing =
+            permissions::missing_to_run(&self.options, &[&[&String::from_utf8_lossy(&bgsave)]]).await?;
         ensure!(
             missing.is_empty(),
             "the snapshot from before the upgrade needs {}: {}, or skip it with save_snapshot = [\"true\"] in [upgrade.hooks]",
-            survey::listed(&missing),
-            survey::remedy(&self.options, &missing)
+            permissions::listed(&missing),
+            permissions::remedy(&self.options, &missing)
         );
         Ok(())
     }

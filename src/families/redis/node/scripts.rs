@@ -33,12 +33,12 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    effective::{config_command, read_settings},
     files::{
         ConfigFiles, DataFiles, Fitted, Refit,
         judge::{Judge, Modules},
         verify_snapshot,
     },
+    server::effective::{config_command, read_settings},
 };
 
 /// Runs a hook, given its name and arguments in `words`. `connect` builds the connection options for a server, reading password

@@ -26,11 +26,10 @@ use serde::{Deserialize, Serialize};
 use super::builds::{Build, renamed};
 use crate::{
     connection::Connection,
-    effective::{Effective, PLACES, normalized},
-    files::{ConfigFiles, DataFiles, Word, path_of},
+    files::{ConfigFiles, DataFiles, Word, path_of, role_file},
     info::Info,
-    promotion::COPIED,
-    role_file,
+    server::effective::{Effective, PLACES, normalized},
+    switchover::promotion::COPIED,
     upkeep::align_role,
 };
 

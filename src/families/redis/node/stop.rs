@@ -16,9 +16,9 @@ use segue_store::upkeep::{Activity, Restart, Work};
 use super::{Node, builds::release_of, record::Record, server::Server};
 use crate::{
     connection::Connection,
-    effective::{SAVE_AT_EXIT, set},
     files::written_bytes,
     only_copy::{Method, OnlyCopy, Shutdown},
+    server::effective::{SAVE_AT_EXIT, set},
 };
 
 /// Interval between shutdown requests to a server that is still running. A server may first wait up to 10 s for its replicas.

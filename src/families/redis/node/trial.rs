@@ -31,9 +31,9 @@ use super::{
 };
 use crate::{
     connection::Connection,
-    effective::{Effective, OF_RUN, PLACES, is_tls_path},
     files::{Word, access, join, path_of},
     info::Info,
+    server::effective::{Effective, OF_RUN, PLACES, is_tls_path},
 };
 
 /// Startup timeout for the trial server.

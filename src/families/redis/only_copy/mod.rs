@@ -22,7 +22,7 @@ use crate::{
     connection::{Connection, StoreError},
     files::ConfigFiles,
     info::Info,
-    survey::{self, Missing},
+    server::permissions::{self, Missing},
 };
 pub use pause::Pause;
 
@@ -109,7 +109,7 @@ impl<'a> OnlyCopy<'a> {
     pub async fn method(&self, restart: &Restart<'_>, converts_log: bool) -> Result<Method, Refusal> {
         let saves_snapshot = needs_snapshot(&self.info, self.files, restart, converts_log)?;
         let command = self.command("SHUTDOWN");
-        let Some(no_shutdown) = survey::missing_to_shut_down(self.options, &command).await? else {
+        let Some(no_shutdown) = permissions::missing_to_shut_down(self.options, &command).await? else {
             return Ok(Method::Shutdown(Shutdown { command, saves_snapshot }));
         };
         let pause = self.pause_for(saves_snapshot);
@@ -136,7 +136,10 @@ impl<'a> OnlyCopy<'a> {
     }
 
     fn denied(&self, missing: &[Missing]) -> Refusal {
-        Refusal::Denied { missing: survey::listed(missing), remedy: survey::remedy(self.options, missing) }
+        Refusal::Denied {
+            missing: permissions::listed(missing),
+            remedy: permissions::remedy(self.options, missing),
+        }
     }
 }
 

@@ -14,10 +14,12 @@ use tokio::time::{Instant, sleep};
 
 use super::is_down;
 use crate::{
-    acl,
     connection::{Connection, StoreError},
     info::Info,
-    survey::{self, Missing},
+    server::{
+        acl,
+        permissions::{self, Missing},
+    },
 };
 
 /// How long writes stay paused without a renewal.
@@ -95,9 +97,9 @@ impl Pause {
         }
         let commands: Vec<_> = commands.iter().map(Vec::as_slice).collect();
         if self.is_partial {
-            survey::missing_to_run(options, &commands).await
+            permissions::missing_to_run(options, &commands).await
         } else {
-            survey::missing_rights(Connection::open(options).await?, &commands).await
+            permissions::missing_rights(Connection::open(options).await?, &commands).await
         }
     }
 

@@ -1,7 +1,7 @@
 //! Assesses the memory and the commands of a rehearsed release. The comparison covers its content.
 
 use futures_util::future::join_all;
-use segue_agent::rehearsal;
+use segue_agent::evidence::rehearsal;
 use segue_api::assessment::{Assessment, Finding, Method, Need};
 use segue_config::Config;
 use segue_core::Release;
@@ -10,9 +10,8 @@ use segue_store::driver::ConnectOptions;
 use super::live::Live;
 use crate::{
     assess,
-    connection::{Connection, StoreError},
-    effective::{config_command, read_settings, set},
-    pool,
+    connection::{Connection, StoreError, pool},
+    server::effective::{config_command, read_settings, set},
 };
 
 /// Has the scratch server encode values as the live one does, so that it needs the same memory as a real one.

@@ -14,7 +14,7 @@ use crate::{
     compare::is_measurable,
     connection::{Connection, StoreError, connect, not_yet},
     info::Info,
-    survey,
+    server::permissions,
 };
 
 /// The commands that a replica sends to sync from its master.
@@ -89,11 +89,12 @@ pub async fn watch_load(store: &ConnectOptions, period: Duration, report: impl F
 /// # Errors
 /// Fails if the server is unreachable.
 pub async fn missing_grant(store: &ConnectOptions) -> Result<Option<String>, DriverError> {
-    let missing = survey::missing_rights(connect(store).await?, REPLICATION).await.map_err(not_yet(store))?;
-    if missing.iter().any(|missing| !matches!(missing, survey::Missing::Right(_))) {
-        return Ok(Some(survey::remedy(store, &missing)));
+    let missing =
+        permissions::missing_rights(connect(store).await?, REPLICATION).await.map_err(not_yet(store))?;
+    if missing.iter().any(|missing| !matches!(missing, permissions::Missing::Right(_))) {
+        return Ok(Some(permissions::remedy(store, &missing)));
     }
-    Ok((!missing.is_empty()).then(|| survey::grant(store, &REPLICATION_RIGHTS.map(str::to_owned))))
+    Ok((!missing.is_empty()).then(|| permissions::grant(store, &REPLICATION_RIGHTS.map(str::to_owned))))
 }
 
 /// Sets a password on a new scratch server, disables its snapshots, and makes it ineligible for promotion.

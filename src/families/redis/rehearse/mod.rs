@@ -42,22 +42,18 @@ mod stage;
 
 use std::time::Instant;
 
-use segue_agent::rehearsal;
+use segue_agent::evidence::rehearsal;
 use segue_config::Config;
 use segue_ops::{Error, Event, Progress, Servers};
 use segue_store::directory::NodeDirectory;
 
-use self::{
-    live::{Live, LoadWatch},
-    reference::{Choice, less_exact},
-    scratch::Wanted,
-    stage::{Stage, free_ports},
-};
-pub use self::{
-    options::RehearseOptions,
-    report::{Difference, LiveReport, LossCount, Report},
-    scratch::{ScratchCommand, parse_command},
-};
+use live::{Live, LoadWatch};
+pub use options::RehearseOptions;
+use reference::{Choice, less_exact};
+pub use report::{Difference, LiveReport, LossCount, Report};
+use scratch::Wanted;
+pub use scratch::{ScratchCommand, parse_command};
+use stage::{Stage, free_ports};
 
 /// Rehearses a rollback, and saves the result for the node's sidecar to report. If `interrupted` completes first, aborts with the
 /// error that it yields.

@@ -11,14 +11,11 @@ use segue_store::{
 use tokio::time::Instant;
 
 use super::{
-    super::{
-        connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
-        info::Info,
-    },
+    super::connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
     CHANNEL, HELLO_AGE_MAX, OwnAddresses, SentinelWatch, check_way,
     view::views,
 };
-use crate::role_notice::count_listeners;
+use crate::{info::Info, switchover::role_notice::count_listeners};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 

@@ -11,7 +11,7 @@ use std::{
 use segue_store::driver::ConnectOptions;
 
 use super::{MISSED_AFTER, SENTINELS_MAX};
-use crate::{connection::client_field, pool};
+use crate::connection::{client_field, pool};
 
 /// How long hellos must keep coming from a Sentinel whose connection can't be seen, such as one that may not name it. A replay is
 /// over sooner.

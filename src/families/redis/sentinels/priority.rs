@@ -9,7 +9,8 @@ use segue_base::atomic_file;
 use segue_config::StoreAddress;
 use serde::Deserialize;
 
-use super::super::{connection::Connection, settings::set};
+use super::super::connection::Connection;
+use crate::switchover::settings::set;
 
 const FILE: &str = "replica-priority.json";
 const PRIORITY: &str = "replica-priority";
@@ -49,7 +50,7 @@ impl OldPriority {
                 "{PRIORITY} stays 1 until the next start of this sidecar; before, it was {old}");
             return;
         }
-        if let Err(error) = crate::config_rewrite::run(store, None).await {
+        if let Err(error) = crate::files::config_rewrite::run(store, None).await {
             tracing::debug!(%error, "the new master's config file is not written");
         }
         if let Err(error) = atomic_file::remove(&self.dir.join(FILE)) {

@@ -10,8 +10,8 @@ use crate::{
     clients::PROBE_NAME,
     connection::{Connection, StoreError, client_field},
     info::Info,
-    role_notice,
     sentinels::rulings,
+    switchover::role_notice,
 };
 
 /// Maximum number of clients for which `CLIENT LIST` is used to count them. That command blocks the server for about 2 µs per

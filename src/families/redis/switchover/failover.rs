@@ -6,10 +6,8 @@ use segue_config::StoreAddress;
 use segue_store::driver::{ConnectOptions, DriverError};
 use tokio::time::Instant;
 
-use super::{
-    super::{connection::Connection, info::Info},
-    POLL_PERIOD, StorePair,
-};
+use super::{super::connection::Connection, POLL_PERIOD, StorePair};
+use crate::info::Info;
 
 /// Timeout for the servers' failover handshake, on top of the time that the replica gets to catch up.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);

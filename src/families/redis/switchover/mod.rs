@@ -5,10 +5,15 @@
 
 mod clients;
 mod failover;
+pub(crate) mod foreign_orders;
 pub mod links;
 mod pause;
 mod postpone;
+pub(crate) mod promotion;
+pub(crate) mod role_notice;
+pub(crate) mod served;
 mod session;
+pub(crate) mod settings;
 mod shared;
 mod write_block;
 
@@ -26,18 +31,26 @@ use segue_store::{
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    config_rewrite::{self, NotRewritten},
     connection::{StoreError, not_yet, same_address},
+    sentinels,
+};
+use crate::{
+    files::{
+        config_rewrite::{self, NotRewritten},
+        role_file,
+    },
     info::Info,
-    promotion::{Observed, Promotion},
-    role_file, role_notice, sentinels, served, survey,
-    write_refusal::{self, Refusal},
+    server::{
+        permissions,
+        write_refusal::{self, Refusal},
+    },
 };
 pub use clients::disconnect_from;
 use links::Announcer;
 pub use pause::PauseBackoff;
 use pause::{ReplicaAddresses, ReplicationPoint, WritePause};
 use postpone::Postponement;
+use promotion::{Observed, Promotion};
 pub use session::RedisSession;
 use session::replicaof;
 pub use shared::Shared;
@@ -201,7 +214,7 @@ impl Pair for StorePair<'_> {
         let info = secondary.info().await?;
         self.can_hold = self.control.agreement().is_some()
             && info.can_pause_writes_only()
-            && survey::missing_to_hold_writes(&secondary.options, &info)
+            && permissions::missing_to_hold_writes(&secondary.options, &info)
                 .await
                 .is_ok_and(|missing| missing.is_empty());
         let run = info.get("run_id");

@@ -20,13 +20,11 @@ use tokio::{
 };
 
 use super::{
-    super::{
-        connection::{StoreError, not_yet},
-        info::{Info, ReplicaLine},
-    },
+    super::connection::{StoreError, not_yet},
     POLL_PERIOD, RedisSession, StorePair, clients,
     write_block::WriteBlock,
 };
+use crate::info::{Info, ReplicaLine};
 
 /// How long all clients are paused in the first switchover attempt on a server older than 6.2, which can neither pause only
 /// writes nor lift a pause early.

@@ -12,10 +12,11 @@ use tokio::process::Child;
 
 use super::{HOLD_MS, RedisSession, session, write_block::start_guard};
 use crate::{
-    acl, config_rewrite,
     connection::{Connection, StoreError},
+    files::config_rewrite,
     info::Info,
-    settings, survey,
+    server::{acl, permissions},
+    switchover::settings,
 };
 
 const READ_ONLY: &str = "replica-read-only";
@@ -54,7 +55,10 @@ impl Postponement {
             return Err(format!("{READ_ONLY} is off"));
         }
         own.connection.ask::<()>(&read_only()).await.map_err(refused)?;
-        if !survey::missing_to_hold_writes(&own.options, info).await.is_ok_and(|missing| missing.is_empty()) {
+        if !permissions::missing_to_hold_writes(&own.options, info)
+            .await
+            .is_ok_and(|missing| missing.is_empty())
+        {
             return Err("the sidecar's user may not pause and unpause writes".to_owned());
         }
         let guard = start_guard(program, &own.options, pause_time_max + GUARD_DELAY, GUARD_COMMANDS).await;

@@ -16,13 +16,13 @@ use segue_store::{
 use super::{
     super::{
         connection::{Connection, StoreError, client_field, connect, not_yet, same_address, status},
-        info::Info,
         sentinels,
-        served::is_denied,
-        settings::{STALE_DATA, set_temporarily},
     },
     ReplicaAddresses, Shared, postpone,
+    served::is_denied,
+    settings::{STALE_DATA, set_temporarily},
 };
+use crate::info::Info;
 
 pub(super) const NAME: &str = segue_redis::carry::SWITCH_SESSION;
 

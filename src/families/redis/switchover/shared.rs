@@ -3,7 +3,7 @@
 use segue_store::directory::NodeDirectory;
 
 use super::{PauseBackoff, Tools, links::CallOffs};
-use crate::{foreign_orders::ForeignOrders, sentinels::SentinelWatch};
+use crate::{sentinels::SentinelWatch, switchover::foreign_orders::ForeignOrders};
 
 #[derive(Clone, Copy)]
 pub struct Shared<'a> {

@@ -19,11 +19,11 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::super::{
-    config_rewrite,
-    connection::{Connection, StoreError},
+use super::{
+    super::connection::{Connection, StoreError},
     settings::{LAG, REPLICAS, SettingsError, TemporarySettings, set_temporarily},
 };
+use crate::files::config_rewrite;
 
 /// The reply to a successful `AUTH`.
 const OK: &[u8] = b"+OK\r\n";

@@ -13,8 +13,8 @@ use super::set;
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError},
-    effective::{Effective, config_command},
     info::Info,
+    server::effective::{Effective, config_command},
 };
 
 pub const STOPS_WRITES: &str = "stop-writes-on-bgsave-error";

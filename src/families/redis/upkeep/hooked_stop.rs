@@ -7,9 +7,9 @@ use segue_store::{cause::StepError, driver::ConnectOptions, finding::Finding, up
 
 use super::failed_saves::REMEDY;
 use crate::{
-    effective::config_files,
+    connection::pool,
     only_copy::{OnlyCopy, Pause, Refusal},
-    pool,
+    server::effective::config_files,
 };
 
 /// See [`Upkeep::check_only_copy`](segue_store::upkeep::Upkeep::check_only_copy).

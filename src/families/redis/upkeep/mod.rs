@@ -30,13 +30,12 @@ use segue_store::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    RedisDriver, assess, config_rewrite,
-    connection::{Connection, StoreError, connect, not_yet},
-    effective::{self, config_command, differences, read_settings},
-    files::{ConfigFiles, bytes_of, path_of, written_bytes},
+    RedisDriver, assess,
+    connection::{Connection, StoreError, connect, not_yet, pool},
+    files::{ConfigFiles, bytes_of, config_rewrite, path_of, role_file, written_bytes},
     info::Info,
     node::log_tail,
-    pool, role_file,
+    server::effective::{self, config_command, differences, read_settings},
     switchover::disconnect_from,
 };
 use failed_saves::STOPS_WRITES;

@@ -7,7 +7,12 @@ use segue_config::StoreAddress;
 
 use segue_base::net::is_own_ip;
 
-use crate::{RedisDriver, connection::Connection, info::Info, pool, replicas};
+use crate::{
+    RedisDriver,
+    connection::{Connection, pool},
+    info::Info,
+    server::replicas,
+};
 
 /// The server's `sync_full` counter at the last three polls, oldest first.
 #[derive(Default)]

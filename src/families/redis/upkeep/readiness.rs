@@ -14,11 +14,13 @@ use super::{failed_saves, set};
 use crate::{
     RedisDriver,
     connection::{StoreError, connect, not_yet},
-    effective::{Effective, is_ignored},
-    probe::binds_remotely,
-    promotion::{Observed, Promotion, is_exempt, judge_rights},
-    replica_login::{self, Login},
-    write_refusal,
+    server::{
+        effective::{Effective, is_ignored},
+        probe::binds_remotely,
+        replica_login::{self, Login},
+        write_refusal,
+    },
+    switchover::promotion::{Observed, Promotion, is_exempt, judge_rights},
 };
 
 async fn observe(options: &ConnectOptions) -> Result<Observed, DriverError> {

@@ -2,10 +2,10 @@
 
 use super::{Compiler, VIEWS, contents::Held, parts::At};
 use crate::{
-    diagnostic::Place,
     model::{Content, Repeat},
     number::NumberType,
     plan::{Op, is_same},
+    read::diagnostic::Place,
 };
 
 /// A run of consecutive bit fields that hasn't yet reached a byte boundary in both the sender's and the receiver's layout.

@@ -9,10 +9,10 @@ use super::{
     parts::{At, Optional},
 };
 use crate::{
-    expression::Term,
     growth::{growth, resizes},
     model::{Content, DefaultValue, Field, Fill, Size, Switch},
     plan::{self, Back, Cases, Expr, Op, Outcome, REQUEST, Slot, is_same, tidy, tidy_to_end},
+    read::expression::Term,
 };
 
 /// Fallback content for a sized field when no case of its `type` matches.

@@ -4,11 +4,13 @@ use segue_core::Side;
 
 use super::{Bound, Compiler, FrameAt, Kind, View};
 use crate::{
-    diagnostic::Place,
-    expression::{Expression, Operator, Term, Unary},
     model::{Content, MESSAGE, Switch},
     plan::{Expr, REQUEST},
-    read::nearest,
+    read::{
+        diagnostic::Place,
+        expression::{Expression, Operator, Term, Unary},
+        nearest,
+    },
 };
 
 /// Maximum depth to which Kaitai `instances` may refer to other instances.

@@ -1,15 +1,15 @@
 //! Inverts a size expression, solving for the length fields that it refers to.
 
 use crate::{
-    expression::{
+    fast::recipe::constant,
+    number::NumberType,
+    plan::{Expr, Slot},
+    read::expression::{
         Operator::{
             self, Add, BitAnd, BitOr, BitXor, Divide, Multiply, Remainder, ShiftLeft, ShiftRight, Subtract,
         },
         Unary,
     },
-    number::NumberType,
-    plan::{Expr, Slot},
-    recipe::constant,
 };
 
 /// The result of inverting a size expression: the slot of each length field to update, with an expression for its new value.

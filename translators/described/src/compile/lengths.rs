@@ -13,11 +13,11 @@ use super::{
     parts::At,
 };
 use crate::{
-    diagnostic::Place,
+    fast::recipe::constant,
     model::{Content, Field, LossRule, Repeat, Size},
     number::NumberType,
     plan::{Back, Expr, Fit, Op, RESULT, Slot},
-    recipe::constant,
+    read::diagnostic::Place,
 };
 
 /// Source locations of the length fields that can't be patched in place, and are instead recomputed by translating the message in

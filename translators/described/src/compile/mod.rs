@@ -35,22 +35,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use segue_core::Side;
 
-use self::{
-    lengths::{Lengths, Settled},
-    parts::{At, Optional},
-    uses::Uses,
-};
 use crate::{
-    diagnostic::{Diagnostics, Place},
-    expression::Expression,
+    fast::shortcut::{Length, Shortcuts},
     model::{Content, MESSAGE, Model, Repeat, Size},
     plan::{
         AnswerPlan, Expr, HeadField, Op, Piece, Plan, REQUEST, SLOT_FIRST, Slot, UnframedPlan, ValueMap,
         is_same, tidy, tidy_to_end,
     },
-    read::intern,
-    shortcut::{Length, Shortcuts},
+    read::{
+        diagnostic::{Diagnostics, Place},
+        expression::Expression,
+        intern,
+    },
 };
+use lengths::{Lengths, Settled};
+use parts::{At, Optional};
+use uses::Uses;
 
 /// Maximum number of nested type instances in a compiled plan. A type counts once for each place where it is used.
 const PARTS_MAX: usize = 20_000;
@@ -441,7 +441,8 @@ impl<'a, 'd> Compiler<'a, 'd> {
     /// Reports an error for each field in `used` that isn't at a fixed offset at the start of the message.
     fn check_head(&mut self, head: &[HeadField], used: &[(Vec<String>, Place)]) {
         for (names, place) in used {
-            let expression = Expression { place: *place, term: crate::expression::Term::Path(names.clone()) };
+            let expression =
+                Expression { place: *place, term: crate::read::expression::Term::Path(names.clone()) };
             let (value, _) = self.expression(View::Source, 0, &expression);
             if let Expr::Slot(slot) = value
                 && !REQUEST.contains(&slot)

@@ -4,9 +4,11 @@ use segue_core::Side;
 
 use super::{Compiler, Uses, View, expressions::INSTANCES_MAX};
 use crate::{
-    diagnostic::Diagnostics,
-    expression::{Expression, Operator, Term, Unary},
     model::{Answers, Content, DefaultValue, Field, MESSAGE, Model, Referent, Repeat, Size},
+    read::{
+        diagnostic::Diagnostics,
+        expression::{Expression, Operator, Term, Unary},
+    },
 };
 
 /// The fields of a message, or of one switch case within it.

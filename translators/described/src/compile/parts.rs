@@ -7,9 +7,9 @@ use super::{
     inverse::{is_guard, is_padding},
 };
 use crate::{
-    expression::{Expression, Unary},
     model::{Content, DefaultValue, Field, LossRule, Model, Repeat},
     plan::{Cause, Dropped, Expr, Op, Presence},
+    read::expression::{Expression, Unary},
 };
 
 /// Identifies a field in the sender's or the receiver's layout.

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::expressions::INSTANCES_MAX;
 use crate::{
-    diagnostic::Place,
-    expression::{Expression, Operator, Term, Unary},
     model::{Content, DefaultValue, Model, Referent, Repeat, Size},
+    read::{
+        diagnostic::Place,
+        expression::{Expression, Operator, Term, Unary},
+    },
 };
 
 #[derive(Default)]

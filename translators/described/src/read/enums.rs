@@ -4,10 +4,12 @@ use segue_core::{Release, Side};
 
 use super::{Reader, intern, keys};
 use crate::{
-    diagnostic::Place,
-    expression::number,
     model::{EnumValue, Enumeration, MESSAGE, Model, ReleaseEntry},
-    yaml::{Entry, Node},
+    read::{
+        diagnostic::Place,
+        expression::number,
+        yaml::{Entry, Node},
+    },
 };
 
 /// The enum that lists the releases.

@@ -2,13 +2,15 @@
 
 use super::{Reader, VARINTS, enums::has_life, keys};
 use crate::{
-    expression,
     model::{
         Announced, Checksum, ChecksumAlgorithm, Content, DefaultValue, Field, Fill, Model, Repeat, Rules,
         Size, Switch, ValueRange,
     },
     number::{NumberType, Packing},
-    yaml::{Node, Value},
+    read::{
+        expression,
+        yaml::{Node, Value},
+    },
 };
 
 /// Maximum nesting depth of switched types.
@@ -476,7 +478,12 @@ impl Reader<'_, '_> {
         Some(Checksum { algorithm, over })
     }
 
-    pub(super) fn unknown_release(&mut self, model: &Model, name: &str, place: crate::diagnostic::Place) {
+    pub(super) fn unknown_release(
+        &mut self,
+        model: &Model,
+        name: &str,
+        place: crate::read::diagnostic::Place,
+    ) {
         let known: Vec<&str> = model.releases.iter().map(|release| &*release.id).collect();
         let mend = match &known[..] {
             [] => "add the release to an enum `releases`".to_owned(),

@@ -1,6 +1,6 @@
 //! The keys supported in a description, and suggested alternatives for unsupported ones.
 
-use crate::{diagnostic::Diagnostics, yaml::Node};
+use crate::read::{diagnostic::Diagnostics, yaml::Node};
 
 /// The keys allowed in one kind of YAML map.
 pub struct Keys {

@@ -7,21 +7,22 @@
 //! | `enums` | enums and releases |
 //! | `keys` | the supported keys, and suggested alternatives for unsupported ones |
 
+pub(crate) mod diagnostic;
 mod enums;
+pub(crate) mod expression;
 mod fields;
 mod keys;
+pub(crate) mod yaml;
 
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 
-use crate::{
-    diagnostic::{Diagnostics, Place},
-    expression::{self, Expression},
-    model::{Answers, LossRule, MESSAGE, Model, Type, Unframed},
-    yaml::{self, Node, Value},
-};
+use crate::model::{Answers, LossRule, MESSAGE, Model, Type, Unframed};
+use diagnostic::{Diagnostics, Place};
+use expression::Expression;
 pub use keys::nearest;
+use yaml::{Node, Value};
 
 /// Maximum number of types in a description.
 const TYPES_MAX: usize = 10_000;

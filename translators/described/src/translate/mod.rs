@@ -20,9 +20,9 @@ use segue_core::{Grade, Loss, LossPolicy};
 use crate::{
     compile::{binary, unary},
     constants::compare,
-    expression::Operator,
     model::LossRule,
     plan::{Dropped, Expr, Harmless, Op, Slot},
+    read::expression::Operator,
     stop::{Failure, Stop, malformed, mend, refusal, refused, too_large},
 };
 

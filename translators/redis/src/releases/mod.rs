@@ -46,12 +46,10 @@ pub mod since;
 
 use segue_core::Release;
 
-pub use self::{
-    known::{RELEASES, level, read_as, stand_in},
-    line::{StoreKind, StoreVersion},
-    pair::{Pair, payload_modules, payload_target, rdb_target, reads_snapshots, verdict},
-    since::Since,
-};
+pub use known::{RELEASES, level, read_as, stand_in};
+pub use line::{StoreKind, StoreVersion};
+pub use pair::{Pair, payload_modules, payload_target, rdb_target, reads_snapshots, verdict};
+pub use since::Since;
 
 #[doc(hidden)]
 pub use crate::legacy::releases::*;

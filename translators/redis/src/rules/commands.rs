@@ -5,10 +5,11 @@
 
 use std::sync::LazyLock;
 
-pub use super::functions::FUNCTIONS;
+pub use super::families::functions::FUNCTIONS;
 use super::{
-    Rule, Spec, bits, by_name::ByName, functions, geo, hashes, keys, lists, others, sets, sorted_sets,
-    streams, strings,
+    Rule, Spec,
+    by_name::ByName,
+    families::{bits, functions, geo, hashes, keys, lists, others, sets, sorted_sets, streams, strings},
 };
 
 #[doc(hidden)]

@@ -4,7 +4,7 @@
 //! every command that depends on the key's value is dropped too, until the master overwrites or deletes the key.
 //!
 //! Keys of a type that the replica lacks are not tracked: only commands for that type can modify them, and a script checks
-//! whether they exist on the replica ([`super::keys`]). Bitmaps are the exception, because string commands can modify them, so
+//! whether they exist on the replica ([`super::families::keys`]). Bitmaps are the exception, because string commands can modify them, so
 //! bitmaps dropped from a snapshot are tracked as well.
 
 use std::collections::HashSet;

@@ -18,30 +18,20 @@
 
 mod arguments;
 mod arity;
-mod bits;
 mod by_name;
 pub mod commands;
 pub mod databases;
-mod functions;
-pub(crate) mod geo;
+pub(crate) mod families;
 mod grammar;
-mod hashes;
 pub mod key_uses;
-mod keys;
-mod lists;
 mod master_scripts;
 mod missing_keys;
 pub mod names;
 mod numbers;
 pub mod options;
-mod others;
 mod rule;
 mod scripts;
-mod sets;
-mod sorted_sets;
 mod spec;
-mod streams;
-mod strings;
 
 use std::collections::HashSet;
 
@@ -54,10 +44,10 @@ use crate::{
     resp::Command,
 };
 use by_name::ByName;
+pub(crate) use families::keys::{PAYLOAD_AT as RESTORE_PAYLOAD_AT, is_restore};
 use grammar::Deviation;
 pub(crate) use grammar::{Grammar, InPlace};
 use key_uses::{KeyUse, Use};
-pub(crate) use keys::{PAYLOAD_AT as RESTORE_PAYLOAD_AT, is_restore};
 use master_scripts::JudgedScripts;
 pub use master_scripts::are_sent as are_scripts_sent;
 use missing_keys::MissingKeys;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::hashes::FIELD_TTLS;
+use super::families::hashes::FIELD_TTLS;
 use crate::{
     releases::StoreVersion,
     resp::{Command, integer},

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::{buffers::MEMORY_BYTES_MIN, survey::admission::quantity};
+use crate::{buffers::MEMORY_BYTES_MIN, pods::admission::quantity};
 
 /// Returns a warning for each `segue/` annotation that has an unknown name or an invalid value.
 pub(super) fn mistakes(pod: &Value) -> Vec<String> {

@@ -11,8 +11,8 @@ use super::{
     own_command, patch, predecessor,
 };
 use crate::{
+    pods::admission,
     prepare::pod::{LOSS_VARIABLE, RECORD_VARIABLE},
-    survey::admission,
 };
 
 const WORKLOADS: [&str; 4] = ["StatefulSet", "Deployment", "DaemonSet", "ReplicaSet"];

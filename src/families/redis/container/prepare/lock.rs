@@ -77,10 +77,10 @@ impl Lock {
 /// Returns whether a process is known to have a file open for writing, as a server does with its append-only file.
 pub(crate) fn is_written(path: &Path) -> bool {
     let Some(file) = fs::metadata(path).ok().filter(fs::Metadata::is_file) else { return false };
-    segue_lease::is_open_for_writing(path).unwrap_or_else(|_| {
+    segue_file_lease::is_open_for_writing(path).unwrap_or_else(|_| {
         // In a container, root lacks CAP_LEASE, which the owner doesn't need.
         let owner = Account { uid: file.uid(), gid: file.gid(), groups: Vec::new() };
-        owner.run(|| Ok(segue_lease::is_open_for_writing(path)?)).unwrap_or(false)
+        owner.run(|| Ok(segue_file_lease::is_open_for_writing(path)?)).unwrap_or(false)
     })
 }
 

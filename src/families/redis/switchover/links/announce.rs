@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     connection::{Connection, Messages, StoreError, subscribe},
-    role_notice::{count_listeners, publish_counted},
+    switchover::role_notice::{count_listeners, publish_counted},
 };
 
 /// Maximum number of times that a switchover is aborted because proxied client connections aren't ready to move. The next attempt

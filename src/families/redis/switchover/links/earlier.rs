@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     connection::{Connection, Messages, not_yet, subscribe},
-    role_notice::{await_listeners, notify},
+    switchover::role_notice::{await_listeners, notify},
 };
 
 pub const HOLD: &str = "__segue__:hold";

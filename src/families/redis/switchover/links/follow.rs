@@ -24,9 +24,8 @@ use super::{
     scripts,
 };
 use crate::{
-    connection::{Connection, Messages, StoreError, not_yet, subscribe},
+    connection::{Connection, Messages, StoreError, not_yet, pool, subscribe},
     info::Info,
-    pool,
 };
 
 /// Interval between heartbeats while a sidecar is working on a step.

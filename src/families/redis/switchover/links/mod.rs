@@ -20,7 +20,7 @@ mod scripts;
 pub use announce::{Announcer, CallOffs};
 pub use follow::Notices;
 
-use crate::{connection::Connection, role_notice::count_listeners};
+use crate::{connection::Connection, switchover::role_notice::count_listeners};
 
 /// The pub/sub channels on the master that a sidecar subscribes to for switchover notices.
 pub const CHANNELS: [&str; 2] = [messages::NOTICES, earlier::HOLD];

@@ -1,0 +1,165 @@
+//! The agent's only time source, and the shared clock that drives an upgrade's waits and step deadlines.
+//!
+//! Wall clocks differ between hosts and can jump, for example after a VM is paused or when someone sets them. During an upgrade,
+//! each sidecar therefore extrapolates from the last agreed timestamp using its own monotonic clock. Time that goes uncounted,
+//! such as while no sidecar was running, can only lengthen a wait. The agreed state also stores the offset from wall-clock time,
+//! which is what operators are shown.
+
+use std::{
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use segue_base::boot_time;
+use segue_upgrade::{
+    state::{State, added::AddedEntry},
+    steps::Timestamp,
+    transaction::Transaction,
+};
+
+use crate::Agent;
+
+/// How far the wall-clock time in the agreed state may drift from this host's clock before a correction is proposed.
+const DRIFT_MS_MAX: u64 = 2000;
+
+#[async_trait]
+pub trait Clock: Send + Sync {
+    /// Returns the monotonic time, which does not advance while the host is suspended.
+    fn now(&self) -> Instant;
+
+    /// Returns the time since boot, including time spent suspended.
+    fn uptime(&self) -> Duration;
+
+    /// Returns the wall-clock time, which may jump.
+    fn time_of_day(&self) -> Timestamp;
+
+    async fn sleep(&self, time: Duration);
+}
+
+impl dyn Clock {
+    /// Runs `task` with a timeout. Returns `None` if it doesn't finish within `time_max`.
+    pub async fn timeout<T>(&self, time_max: Duration, task: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = task => Some(done),
+            () = self.sleep(time_max) => None,
+        }
+    }
+
+    pub fn since(&self, earlier: Instant) -> Duration {
+        self.now().saturating_duration_since(earlier)
+    }
+}
+
+pub struct SystemClock;
+
+#[async_trait]
+impl Clock for SystemClock {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn uptime(&self) -> Duration {
+        boot_time::now()
+    }
+
+    fn time_of_day(&self) -> Timestamp {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct UpgradeClock {
+    base: Mutex<Option<Base>>,
+}
+
+/// The reference point for a transaction's clock: a timestamp from the agreed state, and the local monotonic time at which this
+/// sidecar saw it. Later times are extrapolated from this pair.
+#[derive(Clone, Copy, Debug)]
+struct Base {
+    transaction: u64,
+    agreed: Timestamp,
+    at: Instant,
+}
+
+impl UpgradeClock {
+    /// Returns the running transaction's current time, or the wall-clock time if no transaction is running.
+    pub fn now(&self, state: &State, clock: &dyn Clock) -> Timestamp {
+        match state.running() {
+            Some(running) => self.time_of(running, clock.now()),
+            None => clock.time_of_day(),
+        }
+    }
+
+    /// Returns the current time on a transaction's agreed clock. That clock keeps running after the transaction has finished.
+    pub fn time_of(&self, transaction: &Transaction, now: Instant) -> Timestamp {
+        let asked = transaction.pending.iter().map(|pending| pending.asked_at);
+        let agreed = asked.chain([transaction.started_at, transaction.topology.seen_at]);
+        let agreed = agreed.max().unwrap_or_default();
+        let mut base = self.base.lock();
+        let own = base.filter(|base| base.transaction == transaction.id);
+        let own = own.map(|base| base.agreed.after(now.saturating_duration_since(base.at)));
+        // Each entry was on its way for a moment, so the highest time is the best.
+        match own.filter(|own| *own >= agreed) {
+            Some(own) => own,
+            None => {
+                *base = Some(Base { transaction: transaction.id, agreed, at: now });
+                agreed
+            }
+        }
+    }
+}
+
+impl Agent {
+    /// Proposes a correction if the wall-clock time in the agreed state has drifted from this host's clock. Because host clocks
+    /// differ, only the leader does this regularly. Other sidecars do it once, before proposing their first log entry.
+    pub(crate) async fn report_clock(&self) {
+        let state = self.state();
+        let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };
+        let is_first = !self.has_compared_clock.swap(true, Relaxed);
+        let at = self.now();
+        let time_of_day = self.clock.time_of_day();
+        let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
+        if has_drifted
+            && (is_first || self.leads())
+            && let Ok(entry) = (AddedEntry::Clock { time_of_day }).wrap(at)
+            && self.consensus.propose(entry).await.is_err()
+        {
+            self.has_compared_clock.store(false, Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_upgrade::{strategy::UpgradeStrategy, topology::Topology};
+
+    use super::*;
+
+    fn transaction(id: u64, started_at: u64) -> Transaction {
+        let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
+        let (strategy, topology) = (UpgradeStrategy::default(), Topology::of_nodes(2));
+        Transaction::begin(id, releases, strategy, topology, Timestamp(started_at)).unwrap().0
+    }
+
+    #[test]
+    fn the_agreed_time_goes_on_by_the_monotonic_clock() {
+        let (clock, begun) = (UpgradeClock::default(), Instant::now());
+        let mut running = transaction(1, 5000);
+        let time = |running: &Transaction, ms| clock.time_of(running, begun + Duration::from_millis(ms)).0;
+        assert_eq!([0, 700, 9000].map(|ms| time(&running, ms)), [5000, 5700, 14_000]);
+        // Another sidecar's entry arrives late, then one that is ahead.
+        running.topology.seen_at = Timestamp(13_000);
+        assert_eq!(time(&running, 9000), 14_000);
+        running.topology.seen_at = Timestamp(20_000);
+        assert_eq!([9000, 9001].map(|ms| time(&running, ms)), [20_000, 20_001]);
+        assert_eq!(time(&transaction(2, 100), 9100), 100, "the next upgrade begins anew");
+    }
+}

@@ -1,0 +1,249 @@
+//! Runs the operator's `master_moved` hook after this node's server becomes master, so that a load balancer, virtual IP or DNS
+//! name can be pointed at it.
+//!
+//! The hook also runs if the server was promoted externally, and is rerun after a sidecar restart unless it is known to have
+//! finished. Until it succeeds, clients may still be routed to the old master, so the upgrade doesn't stop any server in the
+//! meantime.
+
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use segue_api::upgrade::NodeProblem;
+use segue_base::atomic_file;
+use segue_config::{StoreAddress, hook::Placeholder};
+use segue_store::{
+    cause::Cause,
+    driver::{RoleListener, StoreStatus},
+    switchover::reachable_from,
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use crate::{Agent, PERIOD, steps::StepContext};
+
+const FILE: &str = "master-moved.json";
+/// Delay before retrying the hook after a failure.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
+
+/// Tracks the latest promotion of this node's server, in memory and in the state directory.
+pub struct NewMasterRecord {
+    dir: Arc<Path>,
+    /// Lock held while the `master_moved` hook runs, so that it runs only once per promotion.
+    turn: Arc<Mutex<()>>,
+    newest: parking_lot::Mutex<Option<Promotion>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Promotion {
+    /// The server's replication ID as master, which changes with each promotion. `None` until the hook has succeeded.
+    replication_id: Option<String>,
+    /// The master that the server most recently replicated from.
+    follows: Option<String>,
+    /// The error message and time of the `master_moved` hook's latest failure since the server was promoted.
+    #[serde(skip)]
+    failure: Option<(String, Instant)>,
+}
+
+impl NewMasterRecord {
+    /// Loads the record from the state directory. An unreadable file is logged and treated as missing.
+    pub fn open(dir: &Path) -> Self {
+        let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
+                      to the master";
+        let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
+        Self { dir: dir.into(), turn: Arc::default(), newest: newest.into() }
+    }
+
+    /// Returns an explanation if this node's server has become master but the `master_moved` hook has not succeeded yet.
+    pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
+        let pending = self
+            .newest
+            .lock()
+            .clone()
+            .filter(|promotion| own.is_master && promotion.replication_id.is_none())?;
+        let failed = pending.failure.map(|(why, _)| format!("failed: {why}"));
+        Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
+    }
+
+    /// Updates the record and writes it to disk in the background. The `turn` lock is held until the write completes, which keeps
+    /// updates in order.
+    fn save(&self, turn: OwnedMutexGuard<()>, new: Promotion) {
+        if self.newest.lock().replace(new.clone()).as_ref() == Some(&new) {
+            return;
+        }
+        let dir = self.dir.clone();
+        tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &new) {
+                tracing::error!(%error, "cannot save that the hook master_moved has run; it runs again after a restart");
+            }
+        });
+    }
+}
+
+/// Background task that periodically checks whether this node's server has been promoted, and if so runs the `master_moved` hook.
+/// This catches promotions that no other sidecar announced, or that happened before this sidecar restarted.
+pub async fn run(agent: Arc<Agent>) {
+    loop {
+        agent.clock.sleep(PERIOD).await;
+        agent.promoted(None).await;
+    }
+}
+
+#[async_trait]
+impl RoleListener for Agent {
+    fn is_interested(&self) -> bool {
+        self.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
+    }
+
+    /// Runs the `master_moved` hook if this node's server has been promoted since the hook last succeeded.
+    async fn promoted(&self, known_as: Option<StoreAddress>) {
+        let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
+        let Ok(own) = driver.status().await else { return };
+        let record = &self.new_master;
+        let turn = self.new_master.turn.clone().lock_owned().await;
+        if !own.is_master {
+            let follows = own.follows.map(|source| source.to_string());
+            return record.save(turn, Promotion { follows, ..Promotion::default() });
+        }
+        let state = self.state();
+        let replication_id = own.replication_id;
+        let newest = record.newest.lock().clone();
+        let held_in = state
+            .transaction
+            .as_ref()
+            .filter(|transaction| transaction.is_held(&self.node) && known_as.is_none());
+        let is_new = match newest.as_ref().map(|newest| &newest.replication_id) {
+            // The switchover can still be undone. Its notice comes only after the commit.
+            _ if held_in.is_some_and(|transaction| !transaction.topology.is_master(&self.node)) => return,
+            // Without a record, the sidecar is new here, and clients find the master already.
+            None => false,
+            Some(None) => true,
+            // A master also changes its ID by itself, such as for its first replica.
+            Some(Some(last)) => *last != replication_id && driver.has_followed_since(last).await,
+        };
+        let Promotion { follows, failure, .. } = newest.unwrap_or_default();
+        let pending = |failure| Some(Promotion { replication_id: None, follows: follows.clone(), failure });
+        if failure.as_ref().is_some_and(|(_, at)| self.clock.since(*at) < RETRY_PERIOD) {
+            return;
+        } else if is_new {
+            *record.newest.lock() = pending(failure);
+            if let Some(why) = self.run_master_moved(follows.as_deref(), known_as).await {
+                *record.newest.lock() = pending(Some((why, self.clock.now())));
+                return;
+            }
+        }
+        record.save(turn, Promotion { replication_id: Some(replication_id), follows, failure: None });
+    }
+}
+
+impl Agent {
+    /// Runs the `master_moved` hook. Returns the error message if it fails.
+    async fn run_master_moved(
+        &self,
+        followed: Option<&str>,
+        known_as: Option<StoreAddress>,
+    ) -> Option<String> {
+        let config = self.config();
+        let hooks = &config.upgrade.as_ref()?.hooks;
+        let hook = hooks.master_moved.as_ref()?;
+        let followed = followed.and_then(|followed| followed.parse::<StoreAddress>().ok());
+        // The old master is named by its own address, not by that of a link to it.
+        let old = followed.map(|address| config.peer_at(&address).map_or(address, |peer| peer.store.clone()));
+        let new = known_as.or_else(|| Some(reachable_from(config.node.store.as_ref()?, old.as_ref())));
+        let value = |placeholder| match placeholder {
+            Placeholder::OldMaster => old.as_ref().map(ToString::to_string),
+            Placeholder::OldMasterHost => old.as_ref().map(|old| old.host().to_owned()),
+            Placeholder::OldMasterPort => old.as_ref().map(|old| old.port().to_string()),
+            Placeholder::NewMaster => new.as_ref().map(ToString::to_string),
+            Placeholder::NewMasterHost => new.as_ref().map(|new| new.host().to_owned()),
+            Placeholder::NewMasterPort => new.as_ref().map(|new| new.port().to_string()),
+            _ => config.own_value(placeholder),
+        };
+        let value = |placeholder| value(placeholder).unwrap_or_default();
+        let (output, ended) =
+            self.environment.run_hook("master-moved", hook, &value, &|| hooks.time_max).await;
+        let output = config.hide_secrets(&output.join("\n"));
+        let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
+        match &failure {
+            None => tracing::info!(output, "this node's server is master, and the master_moved hook has run"),
+            Some(why) => tracing::error!(why, output, "the hook master_moved failed, and will be retried"),
+        }
+        failure
+    }
+
+    /// Checks the master's status report to see whether its `master_moved` hook has succeeded. If it hasn't, returns the reason
+    /// to keep waiting.
+    pub(crate) async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
+        let StepContext { driver, upgrade, transaction } = context;
+        let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
+        let report = match self.report_of(master).await {
+            Ok(report) => report.unwrap_or_default(),
+            Err(cause) => return Some(cause),
+        };
+        let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
+            Some(problem) => problem.detail.clone(),
+            // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.
+            None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
+                let now = driver.status_of(&self.store_of(master)?).await.ok();
+                let reported = report.store.as_ref().filter(|store| store.is_master).zip(now);
+                let is_old = reported
+                    .is_none_or(|(reported, now)| !reported.position().shares_history(&now.position()));
+                is_old.then(|| "its sidecar has not reported yet on the hook master_moved".to_owned())?
+            }
+            None => return None,
+        };
+        Some(Cause::ClientsMisled { master: master.clone(), why })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_master_has_an_obstacle_until_the_hook_has_succeeded() {
+        let directory = tempfile::tempdir().unwrap();
+        let record = NewMasterRecord::open(directory.path());
+        let obstacle =
+            |is_master| record.obstacle(&StoreStatus { is_master, ..StoreStatus::linked("8.0.6") });
+        let set = |replication_id: Option<&str>, why: Option<&str>| {
+            let failure = why.map(|why| (why.to_owned(), Instant::now()));
+            let replication_id = replication_id.map(str::to_owned);
+            *record.newest.lock() = Some(Promotion { replication_id, follows: None, failure });
+        };
+        assert_eq!(obstacle(true), None, "clients found the master before the sidecar came");
+        set(None, None);
+        assert_eq!(obstacle(false), None);
+        assert_eq!(obstacle(true).as_deref(), Some("the hook master_moved has not ended yet"));
+        set(None, Some("no route"));
+        assert_eq!(obstacle(true).as_deref(), Some("the hook master_moved failed: no route"));
+        set(Some("a"), None);
+        assert_eq!(obstacle(true), None);
+    }
+
+    #[tokio::test]
+    async fn the_record_keeps_its_form() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("master-moved.json");
+        for (stored, replication_id, follows) in [
+            (r#"{"replication_id":"5fe1","follows":"10.0.0.1:6379"}"#, Some("5fe1"), Some("10.0.0.1:6379")),
+            (r#"{"replication_id":null,"follows":null}"#, None, None),
+        ] {
+            std::fs::write(&file, stored).unwrap();
+            let record = NewMasterRecord::open(directory.path());
+            let promotion = record.newest.lock().take().unwrap();
+            assert_eq!(
+                (promotion.replication_id.as_deref(), promotion.follows.as_deref()),
+                (replication_id, follows)
+            );
+            std::fs::remove_file(&file).unwrap();
+            record.save(record.turn.clone().lock_owned().await, promotion);
+            let _written = record.turn.lock().await;
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
+        }
+    }
+}

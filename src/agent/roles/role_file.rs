@@ -1,0 +1,162 @@
+//! Keeps the role in the server's config files in step with the agreed one during an upgrade, so that it survives a restart.
+//!
+//! A switchover writes the old master's file in advance. Every other write follows the running server, once that has its agreed
+//! role. No file therefore makes a server master while the previous master's file still does.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use segue_core::PeerName;
+use segue_hosts::helper::{Request, Task};
+use segue_store::{
+    control::{StartRole, Store},
+    driver::StoreStatus,
+};
+use segue_upgrade::transaction::{Phase, Transaction};
+
+use crate::{Agent, PERIOD, is_release};
+
+/// Delay before retrying after the server's config files could not be written.
+pub const RETRY_PERIOD: Duration = Duration::from_secs(30);
+
+/// What this process knows about the role in the config files.
+#[derive(Default)]
+pub struct RoleFile {
+    /// Serializes the writes. A switchover holds it throughout, so that its write isn't reverted while the server is still master.
+    pub lock: tokio::sync::Mutex<()>,
+    last: Mutex<Option<SavedRole>>,
+}
+
+/// The latest attempt to save the role.
+#[derive(Clone)]
+struct SavedRole {
+    transaction: u64,
+    /// The node to replicate from, or `None` for a master.
+    source: Option<PeerName>,
+    failed_at: Option<Instant>,
+}
+
+impl RoleFile {
+    fn last(&self, transaction: &Transaction) -> Option<SavedRole> {
+        self.last.lock().clone().filter(|last| last.transaction == transaction.id)
+    }
+
+    fn record(&self, transaction: &Transaction, source: Option<&PeerName>, failed_at: Option<Instant>) {
+        *self.last.lock() =
+            Some(SavedRole { transaction: transaction.id, source: source.cloned(), failed_at });
+    }
+}
+
+pub async fn run(agent: Arc<Agent>) {
+    let Some(driver) = agent.driver.as_deref() else { return };
+    let mut states = agent.consensus.state();
+    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
+        agent.save_agreed_role(driver).await;
+    }
+}
+
+impl Agent {
+    async fn save_agreed_role(&self, driver: &dyn Store) {
+        let _writing = self.role_file.lock.lock().await;
+        let state = self.state();
+        // A sharded cluster saves its roles itself.
+        let Some(transaction) = state.running().filter(|running| !running.topology.has_shards()) else {
+            return;
+        };
+        if !self.is_current() || transaction.keeps_down(&self.node) || transaction.is_held(&self.node) {
+            return;
+        }
+        let is_master = transaction.topology.is_master(&self.node);
+        let source = if is_master { None } else { transaction.upstream_of(&self.node) };
+        let saved = self.role_file.last(transaction);
+        if is_master && transaction.phase == Phase::Preflight && transaction.topology.master_moves == 0 {
+            // The upgrade hasn't touched the files yet.
+            return self.role_file.record(transaction, None, None);
+        }
+        if !self.is_save_due(saved.as_ref(), transaction, source) {
+            return;
+        }
+
+        let Some(own) = self.status_in_role(driver, source).await.filter(|own| own.is_master == is_master)
+        else {
+            return;
+        };
+        let master = if is_master { None } else { own.follows.as_ref() };
+        let mut written = self.write_role(driver, StartRole::Current(master)).await;
+        if written.is_err() {
+            if self.status_in_role(driver, source).await.is_none() {
+                return;
+            }
+            if self.may_rewrite_config(&own, transaction) && driver.rewrite_config().await.is_ok() {
+                written = Ok(());
+            }
+        }
+        if let Err(error) = &written
+            && saved.as_ref().is_none_or(|earlier| earlier.failed_at.is_none())
+        {
+            tracing::warn!(
+                error,
+                "the server's role can't be saved, so it may come back in another one when it restarts"
+            );
+        }
+        self.role_file.record(transaction, source, written.is_err().then(|| self.clock.now()));
+    }
+
+    /// Returns the server's status if it replicates from `source`, or is a master if that is `None`.
+    async fn status_in_role(&self, driver: &dyn Store, source: Option<&PeerName>) -> Option<StoreStatus> {
+        let own = self.probe(driver, &self.node).await?;
+        (own.is_master == source.is_none() && self.followed_node(&own).as_ref() == source).then_some(own)
+    }
+
+    fn is_save_due(
+        &self,
+        saved: Option<&SavedRole>,
+        transaction: &Transaction,
+        source: Option<&PeerName>,
+    ) -> bool {
+        let Some(saved) = saved else {
+            // An earlier process may have written the file for a switchover that was then undone.
+            let may_be_ahead = source.is_none() && !transaction.keeps_role(&self.node);
+            return may_be_ahead || transaction.topology.master_moves > 0;
+        };
+        saved.source.as_ref() != source
+            || saved.failed_at.is_some_and(|at| self.clock.since(at) >= RETRY_PERIOD)
+    }
+
+    /// Makes the config files of a master start it as a replica of `successor`. The caller holds [`RoleFile::lock`].
+    pub(crate) async fn save_demotion(
+        &self,
+        driver: &dyn Store,
+        transaction: &Transaction,
+        successor: &PeerName,
+    ) -> Result<(), String> {
+        let dial = self.dial(successor).ok_or("the successor is not a peer")?;
+        // A write that fails or is cancelled may still have changed a file.
+        self.role_file.record(transaction, Some(successor), Some(self.clock.now()));
+        self.write_role(driver, StartRole::Demoted(&dial)).await?;
+        self.role_file.record(transaction, Some(successor), None);
+        Ok(())
+    }
+
+    async fn write_role(&self, driver: &dyn Store, role: StartRole<'_>) -> Result<(), String> {
+        let config = self.config();
+        let Some(host) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
+            return driver.write_role(role).await.map_err(|error| error.to_string());
+        };
+        let task = match role {
+            StartRole::Current(_) => Task::WriteRole,
+            StartRole::Demoted(_) => Task::WriteDemotion,
+        };
+        let master = role.master().map(ToString::to_string);
+        Request { master, ..Request::outside_upgrade(task, None) }.send(host, drop).await
+    }
+
+    /// Returns whether the server may rewrite its own config file. The new release would add lines that stop the old one from
+    /// starting, which the operator's hooks may not remove in a rollback.
+    pub(crate) fn may_rewrite_config(&self, own: &StoreStatus, transaction: &Transaction) -> bool {
+        self.release_of(own).is_some_and(|release| is_release(&release, &transaction.from))
+    }
+}

@@ -1,0 +1,179 @@
+//! Records the server's version, config files, settings and users before its node is upgraded. The record contains passwords, and
+//! is deleted when the upgrade finishes.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use futures_util::future::OptionFuture;
+use segue_base::atomic_file;
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::StoreStatus,
+    upkeep::{Restored, Settings},
+};
+use segue_upgrade::transaction::Transaction;
+use serde::{Deserialize, Serialize};
+
+use super::{StepContext, StepRun, room::is_rolling_back};
+use crate::Agent;
+
+/// The file in the state directory that exists from a node's preflight until its upgrade is over.
+pub const FILE: &str = "upgrade-before.json";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldStore {
+    transaction: u64,
+    /// The config file paths, as reported by the server.
+    pub files: Vec<PathBuf>,
+    /// The permissions of the server's users. See [`Setup::rights`](segue_store::control::Setup::rights).
+    rights: Vec<String>,
+    /// The version string as reported by the server. Missing in records written by earlier Segue releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The server's settings when it was last stopped. Settings that exist only in the old release keep their earlier recorded
+    /// values.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    settings: Settings,
+    /// Identifies the rollback that has begun to stop this server in place, after checking its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stopped_in: Option<u64>,
+}
+
+/// Returns a number that distinguishes a transaction's rollback from one that was withdrawn.
+fn rollback_id(transaction: &Transaction) -> Option<u64> {
+    if is_rolling_back(transaction) { Some(transaction.options()?.turned_after) } else { None }
+}
+
+impl OldStore {
+    /// Loads the record for `transaction`, if there is one. An unreadable file is logged and treated as missing.
+    pub fn read(state_dir: &Path, transaction: u64) -> Option<Self> {
+        let advice = "it is not known what the server had before the upgrade: compare the rights of its users yourself";
+        let read = atomic_file::read_json_or_log(&state_dir.join(FILE), advice);
+        read.filter(|old: &Self| old.transaction == transaction)
+    }
+
+    /// Returns whether it is this transaction's rollback that has stopped the server, and not a crash.
+    pub(crate) fn is_stopped_in(&self, transaction: &Transaction) -> bool {
+        self.stopped_in.is_some() && self.stopped_in == rollback_id(transaction)
+    }
+
+    fn write(&self, state_dir: &Path) -> io::Result<()> {
+        atomic_file::write_json(state_dir, &state_dir.join(FILE), self)
+    }
+
+    /// Deletes the record for `transaction`. A record from a later transaction is left alone.
+    pub fn remove(state_dir: &Path, transaction: u64) {
+        if Self::read(state_dir, transaction).is_some()
+            && let Err(error) = atomic_file::remove(&state_dir.join(FILE))
+        {
+            tracing::warn!(%error, file = FILE, "cannot delete the record of the last upgrade");
+        }
+    }
+}
+
+impl Agent {
+    /// Records the version, config files, settings and users of this node's server while it still runs the old release. Anything
+    /// that can't be recorded is noted in the journal and skipped in the later comparison.
+    pub(crate) async fn record_old_store(
+        &self,
+        context: &StepContext,
+        own: &StoreStatus,
+        run: &mut StepRun<'_>,
+    ) {
+        let files = context.driver.setup().settings_files().await.unwrap_or_default();
+        let rights = context.driver.setup().rights().await.unwrap_or_else(|error| {
+            run.output.push(format!("the rights of the server's users are not compared: {error}"));
+            Vec::new()
+        });
+        let transaction = context.transaction.id;
+        let version = Some(own.version.clone());
+        self.record_settings(OldStore { transaction, files, rights, version, ..OldStore::default() }, run)
+            .await;
+    }
+
+    /// Merges the server's current settings into `old` and saves the record.
+    pub(crate) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
+        match OptionFuture::from(self.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
+            Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
+            Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
+        }
+        if let Err(error) = old.write(&self.config().state.dir) {
+            run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));
+        }
+    }
+
+    /// Records for a later process of this sidecar whether a rollback is stopping the server in place.
+    pub(crate) fn record_stop(&self, context: &StepContext, is_stopping: bool) {
+        let Some(old) = self.old_store(context) else { return };
+        let stopped_in =
+            if is_stopping && self.keeps_role(context) { rollback_id(&context.transaction) } else { None };
+        if stopped_in != old.stopped_in
+            && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.config().state.dir)
+        {
+            tracing::warn!(%error, file = FILE, "cannot record the stop: if this sidecar restarts now, it takes that for a crash");
+        }
+    }
+
+    pub(crate) fn old_store(&self, context: &StepContext) -> Option<OldStore> {
+        OldStore::read(&self.config().state.dir, context.transaction.id)
+    }
+
+    /// Restores the settings that the restart changed. Returns the names of those that could not be restored.
+    pub(crate) async fn restore_settings(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<String>, StepError> {
+        let Some((upkeep, old)) = self.upkeep().and_then(|upkeep| Some((upkeep, self.old_store(context)?)))
+        else {
+            return Ok(Vec::new());
+        };
+        let Restored { restored, lost } =
+            upkeep.restore(&old.settings, &context.upgrade.ignore_settings).await?;
+        if !restored.is_empty() {
+            let names = restored.join(", ");
+            run.output.push(format!(
+                "restored {names}, which the restart had changed; add these to the server's config file"
+            ));
+        }
+        Ok(lost)
+    }
+
+    /// Returns the last lines of the server's log, formatted as a suffix for an error message. The result is empty if the sidecar
+    /// can't read the log.
+    pub(crate) fn log_tail(&self, context: &StepContext) -> String {
+        let tail = self.upkeep().and_then(|upkeep| upkeep.log_tail(&self.old_store(context)?.settings));
+        tail.map(|tail| format!("; its log ends with: {tail}")).unwrap_or_default()
+    }
+
+    /// Checks that the server's users have kept all their permissions after the upgrade.
+    pub(crate) async fn check_rights(&self, context: &StepContext) -> Result<(), StepError> {
+        let Some(mut old) = self.old_store(context) else { return Ok(()) };
+        old.rights.retain(|line| {
+            !context.upgrade.ignore_settings.iter().any(|user| line.starts_with(&format!("{user} ")))
+        });
+        if old.rights.is_empty() {
+            return Ok(());
+        }
+        let lost = context.driver.setup().lost_rights(&old.rights).await?;
+        if lost.is_empty() { Ok(()) } else { Err(StepError::NotYet(Cause::RightsLost(lost))) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_keeps_its_form_and_is_void_in_another_transaction() {
+        let directory = tempfile::tempdir().unwrap();
+        let stored =
+            r#"{"transaction":2,"files":["/etc/redis/redis.conf"],"rights":["user writer on ~* +@all"]}"#;
+        std::fs::write(directory.path().join(FILE), stored).unwrap();
+        let old = OldStore::read(directory.path(), 2).unwrap();
+        assert_eq!(serde_json::to_string(&old).unwrap(), stored);
+        assert_eq!(OldStore::read(directory.path(), 3), None);
+    }
+}

@@ -1,0 +1,338 @@
+//! The stop step. Immediately before it stops the server, it observes the cluster and consults the [`guard`].
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_core::PeerName;
+use segue_store::{
+    cause::{Cause, DriverError, StepError},
+    driver::StoreStatus,
+};
+use segue_upgrade::{
+    journal::Measurement,
+    state::{EntryResponse, added::AddedEntry},
+    transaction::{Phase, Transaction},
+};
+
+use super::{StepContext, StepRun};
+use crate::{
+    Agent,
+    checks::preconditions::{self, Act, Master, Quorum, Stop},
+    routes,
+};
+
+/// The wait before a stop from which the journal records when that wait ended.
+const NOTICEABLE_WAIT: Duration = Duration::from_secs(1);
+
+impl Agent {
+    pub(crate) async fn stop_store(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let stopped = self.try_stop(context, run).await;
+        if matches!(stopped, Err(StepError::Failed(_))) {
+            self.withdraw_stop(context, run).await;
+        }
+        stopped
+    }
+
+    async fn try_stop(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let first_tried_at = *run.stop_tried_at.get_or_insert(self.clock.now());
+        self.yield_leadership().await;
+        if !run.hook_done {
+            self.check_role_has_moved(context)?;
+            let overridden = match context.driver.status().await {
+                Ok(own) => self.await_clearance(context, own, run).await?,
+                Err(_) => self.await_clearance_in_silence(context, run).await?,
+            };
+            run.output.extend(overridden.iter().map(|cause| format!("stopping the server although {cause}")));
+            // The step may have begun under an earlier process of this sidecar.
+            let waited = self.clock.since(first_tried_at).max(self.time_waited(run.action, context));
+            self.run_stop_hook(waited, context, run).await?;
+        }
+        match context.driver.status().await {
+            Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
+                Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
+            }
+            Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Stops the server. It was in service while the step `waited`, so the journal then gets the moment at which that ended.
+    async fn run_stop_hook(
+        &self,
+        waited: Duration,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let began_at = self.clock.now();
+        if run.silent_since.is_none() {
+            self.absence.begin(began_at);
+        }
+        self.run_guarded_stop(context, run).await?;
+        if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {
+            let ms = self.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);
+            self.journal(Measurement::Stopped { ms }).await;
+        }
+        Ok(())
+    }
+
+    /// Records in the agreed state that this node is about to be changed. Until then, a failure leaves nothing to undo.
+    pub(crate) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        run.is_undoable = true;
+        let state = self.state();
+        let node = state.running().and_then(|running| running.nodes.get(&self.node));
+        if node.is_some_and(|node| node.touched) {
+            return Ok(());
+        }
+        if let Ok(entry) = (AddedEntry::Touch { stop: run.action.id }).wrap(self.now())
+            && self.propose(entry).await == Ok(EntryResponse::Done)
+        {
+            return Ok(());
+        }
+        Err(StepError::waits(CauseCode::AWAITING_MESH, "the other sidecars have not confirmed the stop"))
+    }
+
+    fn check_role_has_moved(&self, context: &StepContext) -> Result<(), StepError> {
+        if context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
+            return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
+        }
+        Ok(())
+    }
+
+    /// Prepares to stop the running server, and succeeds once the guard permits it. Returns the overridden objections.
+    async fn await_clearance(
+        &self,
+        context: &StepContext,
+        own: StoreStatus,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        run.silent_since = None;
+        if self.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
+            self.repeat_gate(run).await;
+            return Err(StepError::waits(
+                Code::GateNode,
+                "another node has stopped answering, so the health checks are repeated",
+            ));
+        }
+        if !run.stop_prepared {
+            self.await_probes().await;
+            // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
+            self.consult_guard(context, run).await?;
+            self.check_only_copy(context).await.map_err(StepError::Failed)?;
+            run.stopped_run.clone_from(&own.run_id);
+            self.prepare_stop(context, &own, run).await?;
+            run.stop_prepared = true;
+        }
+        self.check_shards(context, run.step).await?;
+        if self.has_gained_slots(context) {
+            return Err(StepError::fails(
+                Code::WrongRole,
+                "this master has got slots since the upgrade began: move them away again",
+            ));
+        }
+        if self.paused_stop(context).is_none() {
+            self.touch(run).await?;
+        }
+        self.consult_guard(context, run).await
+    }
+
+    /// Returns whether the server was to be restarted in place as a master without slots, and now has some.
+    fn has_gained_slots(&self, context: &StepContext) -> bool {
+        self.keeps_role(context)
+            && context.transaction.topology.has_shards()
+            && context.driver.cluster().is_some_and(|cluster| !cluster.empty_masters().contains(&self.node))
+    }
+
+    /// Succeeds once a server that doesn't answer may be stopped. It may only be busy, so its master is protected for a while.
+    async fn await_clearance_in_silence(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        if self.is_early(run.action, context) {
+            self.await_return(context).await?;
+        }
+        let silent_for = self.duration_of(true, &mut run.silent_since);
+        self.check_only_copy(context).await.map_err(StepError::NotYet)?;
+        self.check_abandoned_files(context).map_err(StepError::Failed)?;
+        self.touch(run).await?;
+        if preconditions::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
+            return Ok(Vec::new());
+        }
+        let observed_at = self.clock.uptime();
+        let master = self.observe_master(context).await.map(|master| Master { followers: None, ..master });
+        self.permit_stop(Stop { master, ..Stop::default() }, observed_at, context, run).await
+    }
+
+    async fn consult_guard(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        let StepContext { driver, transaction, .. } = context;
+        // The servers are observed last, because the hook must run within the lease.
+        let misled_clients = self.master_hook_obstacle(context).await;
+        let observed_at = self.clock.uptime();
+        let own = driver.status().await?;
+        let master = self.observe_master(context).await;
+        // Where a gate precedes the stop, that gate waits for the link.
+        let is_interrupted = !own.link_up && !transaction.may_repeat_gate(run.action);
+        let outdated_manager = driver
+            .managers()
+            .known()
+            .into_iter()
+            .find(|manager| manager.names_own_store && !self.keeps_role(context));
+        let stop = Stop {
+            is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
+            is_unexpected_master: own.is_master && !self.keeps_role(context),
+            is_saving: own.is_saving,
+            interrupted_for: self.duration_of(is_interrupted, &mut run.unlinked_since),
+            outdated_manager: outdated_manager.map(|manager| manager.description),
+            needed_manager: driver.managers().needed(),
+            misled_clients,
+            // A rollback may be the repair, and elsewhere a gate has just passed.
+            broken_route: self
+                .state()
+                .running()
+                .filter(|running| running.may_repeat_gate(run.action))
+                .and_then(routes::obstacle),
+            master,
+        };
+        self.permit_stop(stop, observed_at, context, run).await
+    }
+
+    async fn permit_stop(
+        &self,
+        stop: Stop,
+        observed_at: Duration,
+        context: &StepContext,
+        run: &StepRun<'_>,
+    ) -> Result<Vec<Cause>, StepError> {
+        let permitted = preconditions::permit(
+            Act::Stop(stop),
+            &context.transaction,
+            self.time_waited(run.action, context),
+        );
+        if let Err(StepError::NotYet(cause)) = &permitted {
+            self.leave_to_gate(cause, context, run).await;
+        } else if self.check_lease(observed_at).is_err() {
+            return Err(StepError::waits(CauseCode::SIDECAR_SLOW, "observing the servers took too long"));
+        }
+        permitted
+    }
+
+    /// Returns for how long a condition has held at every observation. `since` keeps the time of the first.
+    fn duration_of(&self, holds: bool, since: &mut Option<Instant>) -> Duration {
+        if !holds {
+            *since = None;
+            return Duration::ZERO;
+        }
+        self.clock.since(*since.get_or_insert(self.clock.now()))
+    }
+
+    /// Returns to the node's gate if a cause persists that the gate checks too. A stop that times out would take the node back,
+    /// whereas a gate pauses the upgrade.
+    async fn leave_to_gate(&self, cause: &Cause, context: &StepContext, run: &StepRun<'_>) {
+        let gated = [CauseCode::MIN_REPLICAS, CauseCode::ROUTE_BROKEN, Code::GateManager.into()];
+        if cause.any_code().is_some_and(|code| gated.contains(&code))
+            && (!self.is_early(run.action, context) || context.transaction.paused.is_some())
+            && run.silent_since.is_none()
+            && context.transaction.may_repeat_gate(run.action)
+        {
+            self.repeat_gate(run).await;
+        }
+    }
+
+    async fn repeat_gate(&self, run: &StepRun<'_>) {
+        if let Ok(entry) = (AddedEntry::RepeatGate { stop: run.action.id }).wrap(self.now()) {
+            let _logged = self.propose(entry).await;
+        }
+    }
+
+    async fn observe_master(&self, context: &StepContext) -> Option<Master> {
+        let StepContext { driver, transaction, .. } = context;
+        let node =
+            transaction.topology.master_of(&self.node).filter(|master| self.store_of(master).is_some())?;
+        let status =
+            self.probe(&**driver, node).await.filter(|status| status.is_master && !transaction.is_held(node));
+        let quorum = if status.is_some() {
+            self.quorum_without_batch(context, node).await
+        } else {
+            Err(DriverError::NotYet("it isn't serving".to_owned()))
+        };
+        let mut master = Master { node: node.clone(), is_missing: false, followers: None, quorum };
+        // A master that is restarted in place is never replaced, so no replica has to stay available for that.
+        if transaction.strategy.master_restart.is_none() {
+            master.is_missing = status.is_none();
+            master.followers =
+                status.and_then(|status| status.followers).zip(self.expected_followers(transaction, node));
+        }
+        Some(master)
+    }
+
+    /// Returns how many replicas should receive the master's stream, or `None` if all of them are being restarted.
+    fn expected_followers(&self, transaction: &Transaction, master: &PeerName) -> Option<usize> {
+        let stays = |node: &&PeerName| transaction.topology.answers(node) && !transaction.is_changing(node);
+        let staying = direct_replicas(transaction, master).filter(stays).count();
+        // The master's count includes this server.
+        let own = usize::from(transaction.upstream_of(&self.node) == Some(master));
+        (staying > 0).then_some(staying + own)
+    }
+
+    /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment. A
+    /// chained replica has no effect on it.
+    pub(crate) async fn quorum_without_batch(
+        &self,
+        context: &StepContext,
+        master: &PeerName,
+    ) -> Result<Quorum, DriverError> {
+        let StepContext { driver, transaction, .. } = context;
+        if transaction.upstream_of(&self.node) != Some(master) {
+            return Ok(Quorum::default());
+        }
+        let quorum = driver.write_quorum(self.store_of(master).as_ref()).await?;
+        if quorum.needed == 0 {
+            return Ok(Quorum::default());
+        }
+        // A replica that is being stopped may have been counted just before it went silent.
+        let may_be_counted = async |node: &PeerName| match self.probe(&**driver, node).await {
+            Some(status) => status.link_up,
+            None => !transaction.keeps_down(node),
+        };
+        let batch: Vec<_> =
+            direct_replicas(transaction, master).filter(|node| transaction.is_changing(node)).collect();
+        let counted = join_all(batch.into_iter().map(&may_be_counted)).await;
+        Ok(Quorum::without(quorum, counted.into_iter().map(usize::from).sum()))
+    }
+
+    /// Makes the step wait if this node's server is down and the node recorded as master has become a replica. This node's server
+    /// may have been promoted before it crashed, in which case it holds the latest writes.
+    async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
+        let master = context.transaction.topology.master_of(&self.node);
+        let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
+        match self.probe(&*context.driver, master).await {
+            Some(status) if !status.is_master => Err(StepError::waits(
+                Code::StoreSilent,
+                format!(
+                    "the server is down and may have the latest writes, because {master} is no longer master"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn direct_replicas<'a>(
+    transaction: &'a Transaction,
+    master: &'a PeerName,
+) -> impl Iterator<Item = &'a PeerName> {
+    let shard = transaction.topology.shard_of(master);
+    let members = transaction.topology.members.iter().filter(move |(_, member)| member.shard == shard);
+    members
+        .map(|(node, _)| node)
+        .filter(move |node| *node != master && transaction.upstream_of(node) == Some(master))
+}

@@ -1,0 +1,400 @@
+//! The switchover step, which moves the master role from this node's server to another node's.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_config::StoreAddress;
+use segue_core::{PeerName, StreamPosition};
+use segue_store::{
+    carried::ClientImpact,
+    cause::{Cause, StepError},
+    driver::{Moved, StoreStatus, Switchover, SwitchoverControl},
+    switchover::{Agreement, Party, parking_address},
+};
+use segue_upgrade::{
+    format,
+    roles::{self, TIMERS},
+    state::{Entry, authority::RoleChange},
+    steps::Action,
+    transaction::Transaction,
+};
+
+use super::{StepContext, StepRun, room};
+use crate::{
+    Agent,
+    checks::preconditions::{self, Act, Promotion},
+    mesh::shards,
+    routes::fixed_address::ClientRoute,
+};
+
+/// Maximum number of unsuccessful cluster failover requests per step. Retries are needed because elections in two shards can
+/// collide once or twice.
+const FAILOVER_REQUESTS_MAX: u32 = 3;
+
+impl Agent {
+    pub(crate) async fn move_master(
+        &self,
+        context: &StepContext,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let (StepContext { driver, upgrade, transaction }, action) = (context, run.action);
+        let Some(target) = &action.new_master else {
+            return Err(StepError::failed(format!("action {} names no new master", action.id)));
+        };
+        let missing = Cause::MissingPeer { node: self.node.clone(), peer: target.clone() };
+        let (to, dial) = self.store_of(target).zip(self.dial(target)).ok_or(StepError::Failed(missing))?;
+        let own = match driver.status().await {
+            // The role has moved, and an old master that is down has no clients left to redirect.
+            Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
+            own => own?,
+        };
+        let route = if own.is_master { self.prepare_clients(transaction).await? } else { None };
+        let writing = self.role_file.lock.lock().await;
+        let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
+        let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
+        drop(writing);
+        let Attempt { mut pauses, impact, demotion, .. } = mover.attempt.into_inner();
+        if let Demotion::Unsaved(why) = demotion
+            && moved.is_ok()
+        {
+            run.output.push(format!(
+                "the server would restart as a second master, because its new role can't be saved: {why}"
+            ));
+        }
+        if let Some(impact) = impact {
+            let of_server = pauses.pop().unwrap_or_default();
+            pauses.push(of_server.max(impact.longest_wait));
+        }
+        if moved.is_ok() {
+            run.output.push(format!("handed the master role to {target}"));
+        }
+        run.failover_requests += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
+        for pause in pauses {
+            let tried = if moved.is_ok() { "" } else { ", but the switchover was not confirmed" };
+            run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
+            self.record_pause(pause).await;
+        }
+        run.output.extend(impact.and_then(|impact| impact.disconnections()));
+        if let Some(effect) = route.and_then(ClientRoute::effect)
+            && moved.is_ok()
+        {
+            run.output.push(format!("the role has left {}: {effect}", self.node));
+        }
+        match moved {
+            Err(error) if run.failover_requests >= FAILOVER_REQUESTS_MAX => Err(StepError::fails(
+                Code::MasterStays,
+                format!(
+                    "{error}; no more than {FAILOVER_REQUESTS_MAX} tries are made, because each may pause the writes of the shard for 5 s"
+                ),
+            )),
+            moved => moved.map(|moved| run.output.extend(moved.notes)),
+        }
+    }
+
+    /// Returns whether this sidecar may be blocking its server's writes. The switchover measures that pause itself.
+    pub(crate) fn is_switching_over(&self) -> bool {
+        self.switching_over.try_lock().is_err()
+    }
+
+    /// Checks that this node's server could reach `peer` at the `dial` address in order to replicate from it.
+    pub(crate) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
+        let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
+        let node = self.node.clone();
+        let peer = peer.clone();
+        let dial = dial.clone();
+        Err(match (segue_base::net::is_blocked(&error), error.to_string()) {
+            (true, error) => Cause::DialBlocked { node, peer, dial, error },
+            (false, error) => Cause::DialSilent { node, peer, dial, error },
+        })
+    }
+
+    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far. Does nothing if the agreed
+    /// state's format level is too old to store it.
+    pub(crate) async fn record_pause(&self, pause: Duration) {
+        let state = self.state();
+        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
+        if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
+            let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
+        }
+    }
+}
+
+/// The agent's side of one switchover attempt. The server driver calls it to check that it may still change roles, and to record
+/// its progress in the agreed state.
+struct Mover<'a> {
+    agent: &'a Agent,
+    context: &'a StepContext,
+    action: &'a Action,
+    target: &'a PeerName,
+    own: StoreStatus,
+    attempt: Mutex<Attempt>,
+}
+
+#[derive(Default)]
+struct Attempt {
+    /// Number of role changes that this attempt has committed to the agreed state. Each one increments the term.
+    terms: u64,
+    /// The host's uptime when the servers' roles were last observed and then confirmed with the mesh. Commands that change a role
+    /// may be sent only for a short time (the lease) after this.
+    observed_at: Option<Duration>,
+    /// Durations of the write pauses that the driver measured.
+    pauses: Vec<Duration>,
+    /// The impact of the most recent write pause on clients.
+    impact: Option<ClientImpact>,
+    demotion: Demotion,
+}
+
+/// Whether the old master's config files start it as a replica.
+#[derive(Default, PartialEq, Eq)]
+enum Demotion {
+    /// Nothing is left to do.
+    #[default]
+    Settled,
+    /// The sidecar can't edit the files, so the server rewrites them once it is demoted.
+    LeftToServer,
+    Unsaved(String),
+}
+
+/// The entry with which the mesh confirms that this sidecar is still in charge.
+enum Proof {
+    /// Records that the switchover to the server with this run ID has begun.
+    Begin { successor_run: Option<String> },
+    /// Claims the action again.
+    Claim,
+}
+
+impl Mover<'_> {
+    async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
+        let &Self { agent, ref own, .. } = self;
+        let StepContext { driver, transaction, .. } = self.context;
+        if transaction.topology.has_shards() {
+            // A role that has moved already may leave the cluster unsettled for a moment.
+            if own.is_master {
+                agent.check_shards(self.context, self.action.step).await?;
+                self.consult_guard(switchover).await?;
+            }
+            return Ok(shards::cluster(&**driver)?
+                .fail_over(&switchover.to, self)
+                .await
+                .map(|()| Moved::default())?);
+        }
+        if !self.are_roles_as_expected(switchover).await? {
+            return Err(StepError::waits(
+                CauseCode::ROLES_UNSETTLED,
+                "the sidecars are correcting the roles of the servers",
+            ));
+        }
+        if own.is_master {
+            self.consult_guard(switchover).await?;
+            // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
+            agent.yield_leadership().await;
+        }
+        let _switching_over = agent.switching_over.lock().await;
+        driver.switch_over(switchover, self).await
+    }
+
+    async fn consult_guard(&self, switchover: &Switchover) -> Result<(), StepError> {
+        let promotion = Act::Promotion(self.observe_successor(switchover).await?);
+        let waited = self.agent.time_waited(self.action, self.context);
+        preconditions::permit(promotion, &self.context.transaction, waited).map(drop)
+    }
+
+    async fn observe_successor(
+        &self,
+        Switchover { to, dial, .. }: &Switchover,
+    ) -> Result<Promotion, StepError> {
+        let &Self { agent, target, ref own, .. } = self;
+        let driver = &self.context.driver;
+        let lacks_rules = match agent.report_of(target).await.map_err(StepError::NotYet)? {
+            Some(report) => {
+                Some(report.problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()))
+            }
+            // Older sidecars never report this, and explicit links need no rules.
+            None if agent.state().format < format::FACTS || agent.config().intercept.is_none() => Some(false),
+            None => None,
+        };
+        // In a sharded cluster, the old master replicates from whatever address its successor announces.
+        let is_dialled = !self.context.transaction.topology.has_shards();
+        Ok(Promotion {
+            successor: target.clone(),
+            is_saving: driver.status_of(to).await?.is_saving,
+            lacks_rules,
+            unreachable: if is_dialled { agent.check_dial(target, dial).await.err() } else { None },
+            overflow: agent.overflow_of(self.context, target, to).await?,
+            quorum: preconditions::quorum_of_successor(&**driver, to, own).await,
+        })
+    }
+
+    /// Returns whether the servers' current roles allow the switchover to start or finish. If not, a sidecar is already
+    /// correcting the roles, and proceeding would interrupt that work by closing its connections to the servers.
+    async fn are_roles_as_expected(
+        &self,
+        Switchover { to, dial, .. }: &Switchover,
+    ) -> Result<bool, StepError> {
+        let &Self { agent, target, ref own, .. } = self;
+        let StepContext { driver, transaction, .. } = self.context;
+        let is_held = transaction.is_held(target) || transaction.is_held(&agent.node);
+        let is_parked = own.follows == Some(parking_address());
+        if is_held || is_parked {
+            return Ok(false);
+        }
+        if own.is_master {
+            // A new attempt must not begin while the successor is a second master.
+            return Ok(!transaction.topology.is_master(target) && !driver.status_of(to).await?.is_master);
+        }
+        if agent.followed_node(own).is_some_and(|source| source != *target) {
+            return Ok(false);
+        }
+        // An earlier attempt has demoted this server. Without a commit point, only this sidecar can promote the successor.
+        let must_finish =
+            !agent.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| source == dial);
+        Ok(must_finish || driver.status_of(to).await?.is_master)
+    }
+
+    /// Renews the lease, the short period in which this sidecar may change roles. Renewal fails if another server claims to be
+    /// master, or if the mesh has made a newer role decision.
+    async fn renew(&self, proof: Proof) -> bool {
+        let Self { agent, context, action, target, .. } = self;
+        let view = agent.observe(&*context.driver, None).await.ok();
+        let Some(view) = view.filter(|view| roles::is_undisputed(view, target)) else { return false };
+        let manager_epoch = view.manager.map(|manager| manager.epoch);
+        let term = context.transaction.term() + self.attempt.lock().terms;
+        let is_confirmed = match proof {
+            Proof::Begin { successor_run: run } => {
+                self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
+            }
+            Proof::Claim => {
+                // A later confirmation would be of no use, and clients may be waiting.
+                let is_claimed = agent.clock.timeout(TIMERS.lease, agent.claim(action)).await == Some(true);
+                is_claimed && agent.state().running().map(Transaction::term) == Some(term)
+            }
+        };
+        self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
+        is_confirmed && agent.check_lease(view.at).is_ok()
+    }
+
+    fn has_lease(&self) -> bool {
+        let observed_at = self.attempt.lock().observed_at;
+        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok())
+    }
+
+    /// Returns whether the servers themselves show that nobody has replaced the old master. Without a commit, another sidecar can
+    /// only promote a server after it has closed this one's sessions, and anybody else's promotion is visible.
+    async fn is_unreplaced(&self) -> bool {
+        let Self { agent, context, target, .. } = self;
+        let Ok(view) = agent.observe(&*context.driver, None).await else { return false };
+        view.servers.values().all(Option::is_some)
+            && view.transaction.topology.is_master(&agent.node)
+            && view.serving().all(|node| *node == agent.node)
+            && roles::is_undisputed(&view, target)
+            && agent.check_lease(view.at).is_ok()
+    }
+
+    async fn change(&self, change: RoleChange) -> bool {
+        let terms = self.attempt.lock().terms;
+        let is_done = self.agent.change_role(&self.context.transaction, terms, change).await.is_ok();
+        self.attempt.lock().terms += u64::from(is_done);
+        is_done
+    }
+}
+
+#[async_trait]
+impl Agreement for Mover<'_> {
+    async fn begin(&self, run: Option<String>) -> bool {
+        self.renew(Proof::Begin { successor_run: run }).await
+    }
+
+    fn can_commit(&self) -> bool {
+        self.agent.consensus.status().borrow().leader.is_some()
+    }
+
+    async fn commit(&self) -> bool {
+        self.change(RoleChange::Appoint(self.target.clone())).await
+    }
+
+    async fn end(&self, is_released: bool) {
+        let target = self.target.clone();
+        let own = self.agent.node.clone();
+        self.change(if is_released { RoleChange::Release(target) } else { RoleChange::Appoint(own) }).await;
+    }
+}
+
+#[async_trait]
+impl SwitchoverControl for Mover<'_> {
+    /// Returns whether an unfenced switchover may proceed. Such a switchover is recorded in the agreed state only once the role
+    /// has moved. Outside a sharded cluster, the successor's name is therefore saved to disk first, since it may become master at
+    /// any time from now on.
+    async fn still_wanted(&self) -> bool {
+        let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
+        if transaction.topology.has_shards() {
+            return agent.claim(self.action).await;
+        }
+        let log =
+            |error: &_| tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
+        self.renew(Proof::Claim).await
+            && agent.switchovers.record(transaction, target, own).inspect_err(log).is_ok()
+    }
+
+    async fn may_act(&self) -> bool {
+        self.has_lease() || self.renew(Proof::Claim).await
+    }
+
+    async fn may_undo(&self) -> bool {
+        let is_fenced = self.agent.is_fenced(&self.context.transaction);
+        self.has_lease() || is_fenced && self.is_unreplaced().await || self.renew(Proof::Claim).await
+    }
+
+    fn agreement(&self) -> Option<&dyn Agreement> {
+        self.agent.is_fenced(&self.context.transaction).then_some(self)
+    }
+
+    async fn save_demotion(&self) {
+        let Self { agent, context: StepContext { driver, transaction, .. }, target, own, .. } = self;
+        let demotion = match agent.save_demotion(&**driver, transaction, target).await {
+            Ok(()) => Demotion::Settled,
+            Err(_) if agent.may_rewrite_config(own, transaction) => Demotion::LeftToServer,
+            Err(why) => Demotion::Unsaved(why),
+        };
+        self.attempt.lock().demotion = demotion;
+    }
+
+    fn needs_rewrite(&self, party: Party) -> bool {
+        party == Party::OldMaster && self.attempt.lock().demotion == Demotion::LeftToServer
+    }
+
+    fn writes_paused(&self, time: Duration) {
+        self.attempt.lock().pauses.push(time);
+    }
+
+    fn clients_resumed(&self, impact: ClientImpact) {
+        self.attempt.lock().impact = Some(impact);
+    }
+
+    fn ignored_settings(&self) -> Vec<String> {
+        self.context.upgrade.ignore_settings.clone()
+    }
+
+    fn waived(&self) -> Vec<CauseCode> {
+        let transaction = &self.context.transaction;
+        let mut waived =
+            Vec::from_iter(transaction.facts().into_iter().flat_map(|facts| facts.waived.clone()));
+        // A driver doesn't know whether it is rolling back.
+        waived.extend(transaction.waives(room::memory_code(transaction)).then_some(CauseCode::MEMORY));
+        waived
+    }
+
+    fn secondary_position(&self) -> Option<StreamPosition> {
+        self.agent.environment.position_of(self.target)
+    }
+
+    fn carries_secondary(&self) -> Option<bool> {
+        self.agent.environment.carries(self.target)
+    }
+
+    fn corrects_bus(&self) -> bool {
+        self.agent.environment.carries_bus_to(self.target)
+    }
+}

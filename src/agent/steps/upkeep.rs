@@ -1,0 +1,212 @@
+//! Enlarges the server's replication backlog while other nodes restart, and cleans up after the upgrade.
+
+use std::{sync::Arc, time::Instant};
+
+use segue_config::Config;
+use segue_core::PeerName;
+use segue_hosts::helper::{Event, Request, Task};
+use segue_store::{cause::DriverError, upkeep::Upkeep};
+use segue_upgrade::transaction::{Phase, Transaction};
+
+use super::old_store::OldStore;
+use crate::{
+    Agent, PERIOD,
+    mesh::report::{NodeReport, StoreReport},
+    roles::role_file::RETRY_PERIOD,
+};
+
+/// Estimates the recent peak growth rate of the replication stream.
+#[derive(Default)]
+struct WriteRate {
+    bytes_per_s: u64,
+    /// The rate in the previous sample. A peak must last for two samples to count, because a replica's offset jumps while it
+    /// catches up.
+    last_bytes_per_s: Option<u64>,
+    /// The time, replication ID and offset of the last sample.
+    last: Option<(Instant, String, u64)>,
+}
+
+impl WriteRate {
+    fn sample(&mut self, report: &NodeReport, now: Instant) {
+        let Some(store) =
+            report.store.as_ref().filter(|store| store.error.is_none() && (store.is_master || store.link_up))
+        else {
+            self.last = None;
+            return;
+        };
+        if let Some((at, _, offset)) = self.last.as_ref().filter(|(_, id, _)| *id == store.replication_id) {
+            let seconds = now.duration_since(*at).as_secs();
+            if seconds == 0 {
+                return;
+            }
+            let rate = store.offset.saturating_sub(*offset) / seconds;
+            let lasting = self.last_bytes_per_s.replace(rate).map_or(rate, |last| last.min(rate));
+            self.bytes_per_s = lasting.max(self.bytes_per_s - self.bytes_per_s / 64);
+        }
+        self.last = Some((now, store.replication_id.clone(), store.offset));
+    }
+}
+
+/// State of the background task that sizes the replication backlog and cleans up after an upgrade.
+struct Keeper<'a> {
+    agent: &'a Agent,
+    upkeep: &'a dyn Upkeep,
+    rate: WriteRate,
+    /// The time of the last failed attempt to write the server's role to its config files.
+    failed_at: Option<Instant>,
+    /// The ID of the last upgrade whose cleanup is complete.
+    completed: Option<u64>,
+}
+
+pub async fn run(agent: Arc<Agent>) {
+    let Some(upkeep) = agent.upkeep() else { return };
+    let mut states = agent.consensus.state();
+    let mut keeper =
+        Keeper { agent: &agent, upkeep, rate: WriteRate::default(), failed_at: None, completed: None };
+    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
+        keeper.poll().await;
+    }
+}
+
+impl Keeper<'_> {
+    async fn poll(&mut self) {
+        let agent = self.agent;
+        let state = agent.state();
+        let Some(report) = agent.own_report.borrow().clone() else { return };
+        self.rate.sample(&report, agent.clock.now());
+        let Some(transaction) = &state.transaction else { return };
+        let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
+        if self.upkeep.end_tolerance().await == Ok(true) && transaction.phase.is_over() {
+            self.correct_files().await;
+        }
+        if !agent.is_current()
+            || transaction.is_changing(&agent.node)
+            || self.completed == Some(transaction.id)
+        {
+            return;
+        }
+
+        if let Err(error) =
+            agent.size_backlog(self.upkeep, transaction, store.is_master, self.rate.bytes_per_s).await
+            && let Some(unsaid) = agent.log_allowed("backlog")
+        {
+            tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
+        }
+        if matches!(transaction.phase, Phase::Failed { .. }) {
+            OldStore::remove(&agent.config().state.dir, transaction.id);
+            self.completed = Some(transaction.id);
+        } else if transaction.phase.is_over() && is_role_stable(transaction, &agent.node, store) {
+            self.complete(transaction).await;
+        }
+    }
+
+    /// Removes a temporary setting that a `CONFIG REWRITE` may have saved. In an upgrade, its cleanup does that.
+    async fn correct_files(&self) {
+        let config = self.agent.config();
+        let corrected = match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
+            Some(host) => Request::outside_upgrade(Task::PersistRole, None).send(host, drop).await,
+            None => self.upkeep.persist_role().await.map_err(|error| error.to_string()),
+        };
+        if let Err(error) = corrected {
+            tracing::warn!(error, "check that the server's config file still stops writes when a save fails");
+        }
+    }
+
+    async fn complete(&mut self, transaction: &Transaction) {
+        let agent = self.agent;
+        if self.failed_at.is_some_and(|at| agent.clock.since(at) < RETRY_PERIOD) {
+            return;
+        }
+        match agent.clean_up(transaction).await {
+            Ok(()) => self.completed = Some(transaction.id),
+            Err(error) => {
+                tracing::warn!(error, "the server may come back in another role when it restarts");
+                self.failed_at = Some(agent.clock.now());
+            }
+        }
+    }
+}
+
+/// Returns whether the server is a master or a connected replica, and no switchover or role correction is about to change that.
+fn is_role_stable(transaction: &Transaction, node: &PeerName, store: &StoreReport) -> bool {
+    let is_switching = transaction.is_moving_master() || transaction.is_held(node);
+    let is_working = store.is_master || store.link_up;
+    !is_switching && is_working
+}
+
+/// Cleans up after an upgrade: persists the server's role to its config files, and deletes the data that was kept for a rollback.
+/// `transaction` is the upgrade's ID, or 0 to match any upgrade.
+///
+/// # Errors
+/// A message for the operator.
+pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> Result<(), String> {
+    upkeep.release_backlog().await.map_err(|error| error.to_string())?;
+    match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
+        Some(host) => {
+            let log = |event| {
+                if let Event::Note(note) = event {
+                    tracing::info!(note, "the upgrade is being completed on this host");
+                }
+            };
+            Request { transaction, ..Request::outside_upgrade(Task::Finish, None) }.send(host, log).await
+        }
+        None => upkeep.persist_role().await.map_err(|error| error.to_string()),
+    }
+}
+
+impl Agent {
+    pub(crate) fn upkeep(&self) -> Option<&dyn Upkeep> {
+        self.driver.as_ref()?.setup().upkeep()
+    }
+
+    /// Awaits `work`, which may have this node's server save. The server keeps serving if that save fails.
+    pub(crate) async fn while_saving<T>(&self, work: impl Future<Output = T>) -> T {
+        let Some(upkeep) = self.upkeep() else { return work.await };
+        let tolerance = upkeep.tolerate_failed_save().await;
+        let done = work.await;
+        drop(tolerance);
+        let _retried_at_the_next_poll = upkeep.end_tolerance().await;
+        done
+    }
+
+    /// Enlarges the replication backlog while nodes are being restarted, and restores its size once they are done. Every node
+    /// does this, because any of them may become master.
+    async fn size_backlog(
+        &self,
+        upkeep: &dyn Upkeep,
+        transaction: &Transaction,
+        is_master: bool,
+        bytes_per_s: u64,
+    ) -> Result<(), DriverError> {
+        if !matches!(transaction.phase, Phase::Rolling { .. } | Phase::RollingBack { .. }) {
+            return upkeep.release_backlog().await;
+        }
+        let is_calm = !is_master || !transaction.nodes.keys().any(|node| transaction.keeps_down(node));
+        let is_ignored = self
+            .config()
+            .upgrade
+            .iter()
+            .flat_map(|upgrade| &upgrade.ignore_settings)
+            .any(|name| name == "repl-backlog-size");
+        if !is_ignored && let Some(bytes) = upkeep.reserve_backlog(bytes_per_s, is_calm).await? {
+            tracing::info!(
+                bytes,
+                bytes_per_s,
+                "the replication backlog is enlarged until all nodes have restarted"
+            );
+        }
+        Ok(())
+    }
+
+    /// Runs [`finish`], unless it has already run for this transaction.
+    pub(crate) async fn clean_up(&self, transaction: &Transaction) -> Result<(), String> {
+        let config = self.config();
+        let is_open =
+            OldStore::read(&config.state.dir, transaction.id).is_some_and(|old| old.version.is_some());
+        if is_open && let Some(upkeep) = self.upkeep() {
+            finish(&config, upkeep, transaction.id).await?;
+            OldStore::remove(&config.state.dir, transaction.id);
+        }
+        Ok(())
+    }
+}

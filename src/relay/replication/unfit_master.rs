@@ -1,0 +1,72 @@
+//! During an upgrade, refuses a full sync that would wipe a replica.
+//!
+//! An upgrade moves data files and changes systemd units, so a server that starts at the wrong moment may come up as an empty
+//! master. An old master whose role couldn't be saved comes up as an outdated one. The replicas then hold the only copies of the data.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+use segue_core::PeerName;
+use segue_store::dataset::Dataset;
+
+use crate::{context::RelayContext, link::Link};
+
+/// The `reason` labels of the refused links.
+pub const EMPTY: &str = "empty-master";
+pub const DEPOSED: &str = "deposed-master";
+
+#[derive(Debug, Default)]
+pub struct UnfitMasters {
+    /// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused
+    /// even after clients have written to it, until it restarts or syncs from another server.
+    empty: Mutex<HashMap<PeerName, Dataset>>,
+    deposed: Mutex<Option<PeerName>>,
+}
+
+impl RelayContext {
+    /// Sets the node that has lost the master role in the last switchover.
+    #[doc(hidden)]
+    pub fn set_deposed_master(&self, node: Option<PeerName>) {
+        *self.unfit_masters.deposed.lock() = node;
+    }
+}
+
+/// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
+pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
+    let directory = &context.directory;
+    let UnfitMasters { empty, deposed } = &context.unfit_masters;
+    let peer = link.peer(directory.own_name());
+    let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
+        empty.lock().clear();
+        return None;
+    };
+    let [Some(replica), Some(master)] = link.names() else { return None };
+    let (Some(own), Some(offered)) = tokio::join!(directory.dataset(&replica), directory.dataset(&master))
+    else {
+        return None;
+    };
+
+    // It may share an earlier history with the replica, but has none of the writes since its last snapshot.
+    let is_deposed =
+        deposed.lock().as_ref() == Some(&master) && own.keys > 0 && own.history != offered.history;
+    if is_deposed && directory.is_master(&master).await && directory.origin(&master).await.has_configured_role
+    {
+        let detail = format!(
+            "{master} has restarted as a master after handing that role over, and a sync would replace the newer data of {replica}"
+        );
+        return Some((DEPOSED, detail));
+    }
+
+    let was_empty = empty.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
+    if !(own.is_wiped_by(&offered) || was_empty && own.would_be_replaced_by(&offered)) {
+        return None;
+    }
+    if directory.store_of(&master).is_some() {
+        empty.lock().insert(master.clone(), offered);
+    }
+    let detail = format!(
+        "{master} has come up without the data of {replica}, which a full sync would delete; to accept that, run segue translate \
+         {release} --loss refuse --all --for 1m"
+    );
+    Some((EMPTY, detail))
+}

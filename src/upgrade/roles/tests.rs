@@ -1,0 +1,283 @@
+//! Tests of individual role decisions. Their combined behavior is covered by `tests/sim`.
+
+use super::{
+    super::{
+        plan::Event,
+        steps::Outcome,
+        strategy::{Order, UpgradeStrategy},
+        topology::Topology,
+        transaction::Phase,
+    },
+    Action::{Appoint, Follow, Promote},
+    Situation::*,
+    outage::Outage,
+    *,
+};
+use crate::state::authority::{Authority, RoleChange};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn n(number: usize) -> PeerName {
+    format!("n{number}").into()
+}
+
+/// One sidecar in a cluster whose agreed master is n1.
+struct Sidecar {
+    node: PeerName,
+    transaction: Transaction,
+    manager: Option<Manager>,
+    memory: Memory,
+    outage: Outage,
+    outages: Vec<Duration>,
+    now: Duration,
+}
+
+impl Sidecar {
+    fn of(node: usize, nodes: u32) -> Self {
+        let releases = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
+        let strategy = UpgradeStrategy { order: Order::MasterFirst, ..UpgradeStrategy::default() };
+        let begun = Transaction::begin(1, releases, strategy, Topology::of_nodes(nodes), Timestamp(0));
+        let transaction = Transaction { authority: Some(Authority::default()), ..begun.unwrap().0 };
+        let (memory, outage, outages, now) = Default::default();
+        Self { node: n(node), transaction, manager: None, memory, outage, outages, now }
+    }
+
+    fn managed(self, master: usize, epoch: u64) -> Self {
+        Self { manager: Some(Manager { master: Some(n(master)), epoch, is_busy: false }), ..self }
+    }
+
+    /// Begins a switchover from n1 to n2, with the manager at epoch 0.
+    fn switching(mut self) -> Self {
+        while self.transaction.move_action().is_none() {
+            let id = self.transaction.unfinished().next().unwrap().id;
+            self.transaction.handle(Event::Ended(id, Outcome::Done), Timestamp(0));
+        }
+        let action = self.transaction.move_action().unwrap().id;
+        self.changed(RoleChange::Begin { action, run: Some(1.to_string()), manager_epoch: Some(0) })
+    }
+
+    fn changed(mut self, change: RoleChange) -> Self {
+        assert!(self.transaction.change_role(self.transaction.term(), change));
+        self
+    }
+
+    /// Advances the clock by one second and makes a decision. `servers` has one word per server: `M` for a master, `P` for a
+    /// parked master, `L` for a replica that is loading, `-` for an unreachable server, or the number of the node that a replica
+    /// replicates from. A word may be followed by a replication history and an offset. History `b` began with a promotion at
+    /// offset 50.
+    fn poll(&mut self, servers: &str) -> (Situation, Option<Action>) {
+        let server = |(at, word): (usize, &str)| {
+            let (role, data) = word.split_at(1);
+            let (history, offset) = if data.is_empty() { ("h", "0") } else { data.split_at(1) };
+            (role != "-").then(|| Server {
+                is_master: role == "M",
+                is_parked: role == "P",
+                is_linked: false,
+                is_loading: role == "L",
+                follows: role.parse().ok().map(n),
+                history: history.to_owned(),
+                offset: offset.parse().unwrap(),
+                branch_offset: (history == "b").then_some(50),
+                run: Some(at.to_string()),
+            })
+        };
+        let servers: BTreeMap<_, _> = (1..).map(n).zip(servers.split(' ').enumerate().map(server)).collect();
+        let source = servers[&self.node].as_ref().and_then(|own| own.follows.as_ref());
+        self.now += SECOND;
+        let view = View {
+            node: self.node.clone(),
+            transaction: self.transaction.clone(),
+            is_routed: source == self.transaction.topology.master(),
+            servers,
+            is_complete: true,
+            manager: self.manager.clone(),
+            is_fenced: true,
+            possible_successor: None,
+            pause_time_max: 5 * SECOND,
+            at: self.now,
+        };
+        self.outages.extend(self.outage.observe(&view, self.now));
+        decide(&view, &mut self.memory, self.now)
+    }
+
+    /// Polls for up to a minute. Returns the resulting situation, and the first action along with the seconds that elapsed before
+    /// it.
+    fn outcome(&mut self, servers: &str) -> (Situation, Option<(Action, u32)>) {
+        let action = (0..60).find_map(|seconds| Some((self.poll(servers).1?, seconds)));
+        (self.poll(servers).0, action)
+    }
+
+    /// Marks the upgrade as finished, `minutes` after this sidecar last saw it running.
+    fn ended(mut self, minutes: u32) -> Self {
+        self.poll("M 1 1");
+        self.now += 60 * minutes * SECOND;
+        self.transaction.phase = Phase::Done;
+        self
+    }
+}
+
+#[test]
+fn the_timers_are_consistent() {
+    let Timers { poll, probe, lease, takeover, grace, adoption, aftercare } = TIMERS;
+    assert!(probe < lease, "one silent server must not use up the lease");
+    assert!(lease <= takeover, "a sidecar is not fenced while its lease lasts");
+    assert!(poll + takeover + 2 * probe <= 5 * SECOND, "an abandoned switchover is undone within 5 s");
+    assert!(poll + takeover < grace, "a stalled switchover is repaired before anybody is elected");
+    assert!(poll + 2 * probe < grace, "a slow round is not mistaken for a frozen sidecar");
+    assert!(grace + poll + probe < adoption, "a second master is demoted before it could be adopted");
+    assert!(adoption < aftercare);
+}
+
+#[test]
+fn a_switchover_is_undone_before_its_commit_and_finished_after_it() {
+    let begun = || Sidecar::of(3, 3).switching();
+    assert_eq!(begun().outcome("M 1 1"), (Switching, Some((Appoint(n(1)), 7))));
+    for servers in ["P 1 1", "P M 1", "P - 1"] {
+        assert_eq!(begun().outcome(servers), (Abandoned, Some((Promote(n(1)), 2))), "{servers}");
+    }
+    let committed = || begun().changed(RoleChange::Appoint(n(2)));
+    for servers in ["P M 2", "P 1 1", "- M 2"] {
+        assert_eq!(committed().outcome(servers), (Unfinished, Some((Promote(n(2)), 2))), "{servers}");
+    }
+    assert_eq!(committed().outcome("P M 1"), (Misdirected, Some((Follow(n(2)), 0))));
+    assert_eq!(committed().outcome("P - 1"), (MasterSilent, None), "n2 may have accepted writes");
+}
+
+#[test]
+fn a_commit_that_arrives_after_the_abort_changes_nothing() {
+    let mut transaction = Sidecar::of(1, 3).switching().transaction;
+    let term = transaction.term();
+    assert!(transaction.change_role(term, RoleChange::Appoint(n(1))));
+    assert!(!transaction.change_role(term, RoleChange::Appoint(n(2))));
+    assert!(transaction.topology.is_master(&n(1)) && transaction.is_held(&n(2)));
+}
+
+#[test]
+fn a_retry_keeps_its_target() {
+    let mut transaction = Sidecar::of(1, 3).switching().transaction;
+    let mut topology = transaction.topology.clone();
+    topology.members.get_mut("n3").unwrap().offset += 1;
+    transaction.handle(Event::Seen(topology), Timestamp(0));
+    let first = transaction.move_action().unwrap().id;
+    transaction.handle(Event::Ended(first, Outcome::Failed(String::new())), Timestamp(0));
+    let retry = transaction.move_action().unwrap();
+    assert_eq!((retry.id.attempt, &retry.new_master), (2, &Some(n(2))));
+}
+
+#[test]
+fn a_second_master_is_demoted_unless_a_manager_may_have_promoted_it() {
+    assert_eq!(Sidecar::of(2, 3).outcome("M M 1"), (TwoMasters, Some((Follow(n(1)), 0))));
+    assert_eq!(Sidecar::of(2, 3).managed(1, 0).outcome("M M 1"), (TwoMasters, Some((Follow(n(1)), 5))));
+    assert_eq!(Sidecar::of(2, 3).managed(2, 1).outcome("M M 1"), (ManagerDecided, Some((Appoint(n(2)), 5))));
+    assert_eq!(Sidecar::of(3, 3).managed(2, 1).outcome("- M 1"), (ManagerDecided, Some((Appoint(n(2)), 0))));
+}
+
+#[test]
+fn a_former_successor_is_not_demoted_before_its_manager_could_be_heard() {
+    let mut sidecar = Sidecar::of(2, 3).switching().changed(RoleChange::Appoint(n(1)));
+    sidecar.manager = Some(Manager { is_busy: true, ..Manager::default() });
+    assert_eq!(sidecar.outcome("M M 1"), (Misdirected, Some((Follow(n(1)), 5))));
+}
+
+#[test]
+fn a_manager_that_has_missed_a_switchover_does_not_reverse_it() {
+    let moved = |node| Sidecar::of(node, 3).switching().changed(RoleChange::Appoint(n(2)));
+    let released = |node| moved(node).changed(RoleChange::Release(n(2)));
+    assert_eq!(released(1).managed(1, 0).outcome("M M 2"), (TwoMasters, Some((Follow(n(2)), 0))));
+    assert_eq!(released(3).managed(1, 0).outcome("M M 2"), (TwoMasters, Some((Promote(n(2)), 2))));
+    assert_eq!(released(3).managed(1, 0).outcome("2 M 2"), (ManagerBehind, Some((Promote(n(2)), 5))));
+    assert_eq!(released(3).managed(1, 1).outcome("M M 2"), (ManagerDecided, Some((Appoint(n(1)), 5))));
+}
+
+#[test]
+fn an_operators_choice_is_adopted_but_not_a_master_that_may_have_restarted() {
+    assert_eq!(Sidecar::of(3, 3).outcome("2 M 1"), (Replaced, Some((Appoint(n(2)), 10))));
+    let mut sidecar = Sidecar::of(2, 3);
+    sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
+    assert_eq!(sidecar.outcome("- M 1"), (MasterSilent, None));
+    sidecar.poll("- 1 1");
+    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 10))));
+}
+
+#[test]
+fn the_server_with_the_newest_data_is_elected_once_all_answer() {
+    let outcome = |servers| Sidecar::of(2, 3).outcome(servers);
+    let unrelated = [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)];
+    for (servers, newest) in unrelated.into_iter().chain([("2h40 1h50 1b90", 3), ("2h40 1h51 1b90", 2)]) {
+        assert_eq!(outcome(servers), (NoMaster(None), Some((Promote(n(newest)), 5))), "{servers}");
+    }
+    assert_eq!(outcome("- 1 1"), (MasterSilent, None), "its host may be starting");
+    assert_eq!(outcome("2 1 -"), (NoMaster(Some(n(3))), None));
+    assert_eq!(outcome("2 1 L"), (NoMaster(Some(n(3))), None));
+    let mut sidecar = Sidecar::of(2, 3).managed(1, 0);
+    sidecar.manager.as_mut().unwrap().is_busy = true;
+    assert_eq!(sidecar.outcome("2 1 1"), (ManagerBusy, None));
+}
+
+#[test]
+fn a_server_that_the_upgrade_keeps_down_is_needed_only_without_another_replica() {
+    let outcome = |nodes, servers| {
+        let mut sidecar = Sidecar::of(1, nodes);
+        sidecar.transaction.keep_down(&n(2));
+        sidecar.outcome(servers)
+    };
+    assert_eq!(outcome(3, "3 - 1"), (NoMaster(None), Some((Promote(n(1)), 5))));
+    assert_eq!(outcome(3, "3 1 -"), (NoMaster(Some(n(3))), None));
+    assert_eq!(outcome(2, "2 -"), (NoMaster(Some(n(2))), None), "n1 may have lost what n2 has");
+}
+
+#[test]
+fn after_an_upgrade_only_rings_and_recent_chains_are_corrected() {
+    let outcome = |minutes, servers| Sidecar::of(3, 3).ended(minutes).outcome(servers);
+    assert_eq!(outcome(9, "2 M 1"), (Misdirected, Some((Follow(n(2)), 0))));
+    assert_eq!(outcome(10, "2 M 1"), (Steady, None), "the operator may have arranged that");
+    assert_eq!(outcome(0, "M 1 M"), (Steady, None));
+    for ring in ["2 1 1", "3 1 2", "1 1 1"] {
+        assert_eq!(outcome(60, ring), (Ring(None), Some((Promote(n(1)), 5))), "{ring}");
+    }
+    assert_eq!(outcome(60, "2 9 1"), (Steady, None), "n2 replicates from a server elsewhere");
+}
+
+#[test]
+fn time_that_a_sidecar_spent_frozen_is_no_evidence() {
+    let mut sidecar = Sidecar::of(2, 3);
+    sidecar.poll("2 1 1");
+    sidecar.now += 60 * SECOND;
+    assert_eq!(sidecar.outcome("2 1 1").1, Some((Promote(n(1)), 5)));
+}
+
+#[test]
+fn an_outage_is_the_time_without_a_serving_master() {
+    let outages = |mut sidecar: Sidecar, polls: &[&str]| {
+        polls.iter().for_each(|servers| drop(sidecar.poll(servers)));
+        sidecar.outages
+    };
+    let plain = |polls| outages(Sidecar::of(3, 3), polls);
+    assert_eq!(plain(&["M 1 1", "2 1 1", "2 1 1", "2 1 1", "M 1 1"]), [3 * SECOND]);
+    assert_eq!(plain(&["M 1 1", "- 1 1", "- 1 1", "- M 1"]), [2 * SECOND]);
+    assert!(plain(&["M 1 1", "- 1 1", "- 1 1", "M 1 1"]).is_empty(), "it may have served all along");
+    let committed = |polls| outages(Sidecar::of(3, 3).switching().changed(RoleChange::Appoint(n(2))), polls);
+    assert_eq!(committed(&["P Mh5 1", "P Mh5 1", "P Mh6 1", "P Mh7 1"]), [2 * SECOND]);
+}
+
+/// Returns the first action that the sidecar of `node` takes within half a minute, given this evidence of restarts.
+fn action_after_restarts(node: usize, servers: &str, restarts: Restarts) -> Option<Action> {
+    let mut sidecar = Sidecar::of(node, 3);
+    sidecar.memory.set_restarts(restarts);
+    (0..30).find_map(|_| sidecar.poll(servers).1)
+}
+
+#[test]
+fn a_deposed_master_that_has_restarted_is_demoted_instead_of_adopted() {
+    let deposed = || Restarts { deposed: Some(n(2)), ..Restarts::default() };
+    assert_eq!(action_after_restarts(3, "2 M 2", Restarts::default()), Some(Appoint(n(2))));
+    assert_eq!(action_after_restarts(3, "2 M 2", deposed()), None);
+    assert_eq!(action_after_restarts(2, "2 M 2", deposed()), Some(Follow(n(1))));
+}
+
+#[test]
+fn only_the_master_wins_an_election_by_its_log() {
+    let from_log = |node| Restarts { from_log: [n(node)].into(), ..Restarts::default() };
+    assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(1)), Some(Promote(n(1))));
+    assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(3)), Some(Promote(n(2))));
+}

@@ -1,0 +1,139 @@
+//! Log entries that were added after the [`Entry`] enum was released.
+//!
+//! `Entry` can't gain a variant, because library users match on it exhaustively and it is the entry type of every
+//! `Consensus<State>`. New entries are therefore variants of [`AddedEntry`], and are tunneled inside an [`Entry::Progressed`]
+//! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
+//! no older sidecar is still a member.
+
+use segue_api::{
+    cause_code::CauseCode,
+    facts::Evidence,
+    routes::{Probed, Route, Way},
+};
+use segue_core::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::{Entry, EntryResponse, State};
+use crate::{
+    journal::{Line, Measurement},
+    plan::hand_over::Stage,
+    rollback::consent::{Terms, Verdict},
+    steps::{ActionId, Outcome, Timestamp},
+};
+
+/// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`AddedEntry`]. No real action has this ID,
+/// because transactions are numbered from 1.
+const NO_ACTION: ActionId = ActionId { transaction: 0, step: 0, attempt: 0 };
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AddedEntry {
+    /// Removes a permanently lost node. Requires format level 10.
+    Forget { who: String, node: PeerName },
+    /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
+    Clock { time_of_day: Timestamp },
+    /// Cancels a pending stop step that has not affected the server yet, so that the node repeats its pre-upgrade health gate.
+    /// Requires format level 10.
+    RepeatGate { stop: ActionId },
+    /// Like [`Entry::Obstructed`], but with any cause code. Requires format level 11.
+    Obstructed { id: ActionId, outcome: Outcome, output: Vec<String>, code: CauseCode },
+    /// Waives checks for the running transaction, or for the one that `start` begins. Requires format level 11.
+    Waive { who: String, checks: Vec<CauseCode>, start: Option<Box<Entry>> },
+    /// Adds a node's measurement to the journal of the running transaction. Requires format level 11.
+    Measured { node: PeerName, measurement: Measurement },
+    /// Requests a full assessment of a rollback. Requires format level 11.
+    Inquire { precedes_rollback: bool },
+    /// Replaces a node's evidence on a rollback, possibly in answer to the inquiry with that number. Requires format level 11.
+    Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
+    /// Like the command, but subject to the assessment. Requires format level 11, and from level 12 on carries the verdict.
+    RollBack {
+        who: String,
+        terms: Terms,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        verdict: Option<Verdict>,
+    },
+    /// Adds routes of a node that are to be probed. Requires format level 11.
+    Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
+    /// Replaces what is known about one of them. Requires format level 11.
+    Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
+    /// Announces that a pending stop has passed its checks, and is about to change the node. Requires format level 12.
+    Touch { stop: ActionId },
+    /// Reports that a pending stop has undone its changes, and has left the server running. Requires format level 12.
+    Untouch { stop: ActionId },
+    /// Reports on an operator's `segue hand-over`. Requires format level 12.
+    HandOver { from: PeerName, stage: Stage },
+}
+
+impl AddedEntry {
+    /// Wraps this entry in an [`Entry`] so that it can be proposed.
+    ///
+    /// # Errors
+    /// The entry can't be serialized to JSON.
+    pub fn wrap(&self, at: Timestamp) -> serde_json::Result<Entry> {
+        Ok(Entry::Progressed { at, id: NO_ACTION, text: serde_json::to_string(self)? })
+    }
+
+    /// Extracts the entry that [`Self::wrap`] wrapped, along with its timestamp. Returns `None` for an ordinary entry.
+    #[must_use]
+    pub fn inside(entry: &Entry) -> Option<(Self, Timestamp)> {
+        match entry {
+            Entry::Progressed { at, id: NO_ACTION, text } => Some((serde_json::from_str(text).ok()?, *at)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn apply(self, state: &mut State, at: Timestamp) -> EntryResponse {
+        match self {
+            Self::Forget { who, node } => state.forget(&who, &node, at),
+            Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
+            Self::Measured { .. } if state.running().is_none() => EntryResponse::Stale,
+            Self::Measured { node, measurement } => {
+                state.journal(at, Some(node), None, Line::Measured(measurement));
+                EntryResponse::Done
+            }
+            Self::Inquire { precedes_rollback } => {
+                state.change(at, |running| running.inquire(precedes_rollback, at))
+            }
+            Self::Evidence { transaction, .. }
+                if state.running().is_none_or(|running| running.id != transaction) =>
+            {
+                EntryResponse::Stale
+            }
+            Self::Evidence { node, answers, evidence, .. } => {
+                state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
+            }
+            Self::RollBack { who, terms, verdict } => state.roll_back(&who, &terms, verdict, at),
+            Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),
+            Self::Probed { transaction, node, way, probed } => {
+                state.note_probe(transaction, &node, &way, probed)
+            }
+            Self::Clock { time_of_day } => state.set_clock(time_of_day, at),
+            Self::RepeatGate { stop } => state.repeat_gate(stop, at),
+            Self::Touch { stop } => state.change(at, |running| running.touch(stop, at)),
+            Self::Untouch { stop } => state.change(at, |running| running.untouch(stop)),
+            Self::HandOver { from, stage } => {
+                state.change(at, |running| running.note_hand_over(from, stage, at))
+            }
+            Self::Obstructed { id, outcome, output, code } => {
+                state.end_action(id, outcome, Some(code), output, at)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_added_entry_survives_the_log_and_no_real_action_is_taken_for_one() {
+        let (added, at) =
+            (AddedEntry::Forget { who: "operator".to_owned(), node: "n3".into() }, Timestamp(7));
+        let text = r#"{"forget":{"who":"operator","node":"n3"}}"#.to_owned();
+        assert_eq!(added.wrap(at).unwrap(), Entry::Progressed { at, id: NO_ACTION, text: text.clone() });
+        let stored = serde_json::to_string(&added.wrap(at).unwrap()).unwrap();
+        assert_eq!(AddedEntry::inside(&serde_json::from_str(&stored).unwrap()), Some((added, at)));
+        let progress = Entry::Progressed { at, id: ActionId { transaction: 1, ..NO_ACTION }, text };
+        assert_eq!(AddedEntry::inside(&progress), None);
+    }
+}
