@@ -120,7 +120,7 @@ pub mod hands {
     #[deprecated = "use `Agent`"]
     pub type Hands = segue_agent::Agent;
     #[deprecated = "use `AgentOptions`"]
-    pub type Settings = segue_agent::AgentOptions;
+    pub type Settings = segue_agent::legacy::AgentOptions;
 
     pub mod hooks {
         pub use crate::process::*;

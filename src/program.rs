@@ -115,7 +115,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
             };
             match target {
                 Some(target) => cli::deployed::on_hosts::hand_over(&args, &target, &operator(), &variable),
-                None => wait(cli::container::move_role(&args, &known, &variable)),
+                None => wait(cli::hand_over::move_role(&args, &known, &variable)),
             }
         }
         Command::SetUpPod(args) => cli::container::set_up_pod(&args, &own_program()?),

@@ -41,7 +41,6 @@ mod hidden_keys;
 mod http;
 mod page;
 mod remarks;
-mod rollback;
 mod routes;
 mod server;
 mod tap;

@@ -9,7 +9,7 @@ use super::{
     access::{Client, author},
     backend::{AdminBackend, ChangeRefused, ChangeRefusedKind},
     http::{Answer, ApiError, json, parse},
-    upgrade::require_reports,
+    upgrade::commands,
 };
 
 /// Handles `PUT /v1/translation`.
@@ -52,7 +52,7 @@ pub(super) async fn complete_first_change(
     if is_complete || state.translations.iter().any(|earlier| earlier.for_s.is_none()) {
         return Ok(change);
     }
-    require_reports(control).await?;
+    commands(control).require_reports().await?;
     let reported = control.node_settings();
     let servers = state.nodes.values().filter(|record| record.store.is_some());
     let lasting = servers.map(|record| Some(&reported.get(&record.node)?.lasting));

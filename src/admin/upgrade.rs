@@ -7,7 +7,14 @@ use std::{
 };
 
 use hyper::StatusCode;
-use segue_agent::{checks, control::UpgradeControl};
+use segue_agent::{
+    checks,
+    control::{
+        UpgradeControl,
+        commands::{CommandError, Commands},
+    },
+    environment::clock::SystemClock,
+};
 use segue_api::{
     INHERIT, TranslationChange,
     cause_code::CauseCode,
@@ -23,6 +30,7 @@ use segue_upgrade::{
     journal,
     plan::Command,
     request::{RequestError, UpgradeRequest, ValidatedRequest},
+    rollback::consent::Terms,
     state::{Entry, EntryResponse, State},
     status,
     steps::Step,
@@ -36,15 +44,9 @@ use super::{
     audit::BY_FORCE,
     backend::{AdminBackend, UpgradeUnavailable},
     http::{Answer, ApiError, json, parse},
-    rollback,
     translation::{complete_first_change, read_change},
 };
 use crate::{diagnosis::diagnose, registry};
-
-/// How long to keep retrying a rejected request to plan or start an upgrade. Each retry uses fresh status reports from the nodes,
-/// in case a replica has only just caught up.
-const REPORTED_TIME_MAX: Duration = Duration::from_secs(4);
-const REPORTED_CHECK_PERIOD: Duration = Duration::from_millis(200);
 
 /// The action selected by the last path segment of `/v1/upgrade/…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,7 @@ pub(super) enum UpgradeAction {
 /// The request body of an upgrade command. An empty body selects the defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a JSON object")]
-pub(super) struct CommandBody {
+struct CommandBody {
     /// The author to record.
     pub who: Option<String>,
     /// Lets a rollback lose the content that the old release can't hold.
@@ -128,25 +130,6 @@ impl UpgradeAction {
             _ => return None,
         })
     }
-
-    /// Converts the action to a command. Returns `None` for those that have their own handlers.
-    fn command(self) -> Option<Command> {
-        Some(match self {
-            Self::Plan
-            | Self::Start
-            | Self::Forget
-            | Self::HandOver
-            | Self::Waive
-            | Self::Assess
-            | Self::Rollback => {
-                return None;
-            }
-            Self::Pause => Command::Pause,
-            Self::Resume => Command::Resume,
-            Self::Abort => Command::Abort,
-            Self::Finalize => Command::Finalize,
-        })
-    }
 }
 
 /// Handles `GET /v1/upgrade`.
@@ -196,71 +179,52 @@ pub(super) async fn run_action(
     client: &Client,
     sidecar: &dyn AdminBackend,
 ) -> Result<Answer, ApiError> {
-    let control = control(sidecar)?;
-    if matches!(action, UpgradeAction::Plan | UpgradeAction::Start) {
-        let (request, terms) = read_request(body)?;
-        let waivers = waivers(&terms.waive)?;
-        check_target(&request, &sidecar.status().node.protocol)?;
-        let until = Instant::now() + REPORTED_TIME_MAX;
-        let (validated, options, transaction) = loop {
-            require_reports(&*control).await?;
-            let validated = validate(&request, &terms, &*control)?;
-            // The nodes of a cluster with shards choose their master's address themselves.
-            if !validated.topology.has_shards() {
-                check_dials(&request, &*control)?;
+    let control = &*control(sidecar)?;
+    let commands = commands(control);
+    let simple = async |command| -> Result<_, ApiError> {
+        let who = author(CommandBody::parse(body)?.who, client);
+        Ok(control.propose(Entry::Command { at: control.now(), who, command }).await?)
+    };
+    answer(match action {
+        UpgradeAction::Plan | UpgradeAction::Start => {
+            let (request, StartTerms { waive, restart_master }) = read_request(body)?;
+            let waivers = waivers(&waive)?;
+            check_target(&request, &sidecar.status().node.protocol)?;
+            if action == UpgradeAction::Plan {
+                let transaction = commands.plan(&request, restart_master).await?;
+                return Ok(json(StatusCode::OK, &plan(control, &transaction, &waivers).await));
             }
-            let options = control.options(&request.rules, &validated.topology).await.map(Box::new);
-            match validated.begin_in(&control.state(), options.clone(), control.now()) {
-                Err(RequestError::Rejected(_))
-                    if action == UpgradeAction::Start && Instant::now() < until =>
-                {
-                    tokio::time::sleep(REPORTED_CHECK_PERIOD).await;
-                }
-                transaction => break (validated, options, transaction?),
-            }
-        };
-        return match action {
-            UpgradeAction::Plan => Ok(json(StatusCode::OK, &plan(&*control, &transaction, &waivers).await)),
-            _ => {
-                let mut who = author(request.who, client);
-                if request.force {
-                    who += BY_FORCE;
-                }
-                let entry = match (validated.entry(who.clone(), control.now()), options) {
-                    (start, Some(options)) => Entry::StartWith { start: Box::new(start), options },
-                    (start, None) => start,
-                };
-                if waivers.is_empty() {
-                    return propose(&*control, entry).await;
-                }
-                answer(control.waive(who, waivers, Some(entry)).await)
-            }
-        };
-    }
-    if action == UpgradeAction::Waive {
-        let WaiveBody { who, waive } = parse(body, "a list of checks")?;
-        return answer(control.waive(author(who, client), waivers(&waive)?, None).await);
-    }
-    if action == UpgradeAction::Assess {
-        return rollback::assess(&*control, body).await;
-    }
-    if action == UpgradeAction::Rollback {
-        return rollback::begin(&*control, body, client).await;
-    }
-    if action == UpgradeAction::HandOver {
-        let HandOverBody { is_over } = parse(body, "the stage of a hand-over")?;
-        return answer(control.note_hand_over(is_over).await);
-    }
-    if action == UpgradeAction::Forget {
-        let ForgetBody { who, node } = parse(body, "the name of a node")?;
-        return answer(control.forget(author(who, client), node.into()).await);
-    }
-    let who = CommandBody::parse(body)?.who;
-    let at = control.now();
-    match action.command() {
-        Some(command) => propose(&*control, Entry::Command { at, who: author(who, client), command }).await,
-        None => Err(ApiError(StatusCode::NOT_FOUND, "no such command".to_owned())),
-    }
+            let who = author(request.who.clone(), client) + if request.force { BY_FORCE } else { "" };
+            commands.start(who, &request, restart_master, waivers).await?
+        }
+        UpgradeAction::Pause => simple(Command::Pause).await?,
+        UpgradeAction::Resume => simple(Command::Resume).await?,
+        UpgradeAction::Abort => simple(Command::Abort).await?,
+        UpgradeAction::Finalize => simple(Command::Finalize).await?,
+        UpgradeAction::Assess => commands.assess(CommandBody::parse(body)?.precedes_rollback).await?,
+        UpgradeAction::Rollback => {
+            let CommandBody { who, accept_losses, waive, force, assessed, .. } = CommandBody::parse(body)?;
+            let terms = Terms { accept_losses, waive: waivers(&waive)?, force };
+            let who = author(who, client) + if force { " (by force)" } else { "" };
+            commands.roll_back(who, terms, assessed).await?
+        }
+        UpgradeAction::Waive => {
+            let WaiveBody { who, waive } = parse(body, "a list of checks")?;
+            control.waive(author(who, client), waivers(&waive)?, None).await?
+        }
+        UpgradeAction::HandOver => {
+            let HandOverBody { is_over } = parse(body, "the stage of a hand-over")?;
+            control.note_hand_over(is_over).await?
+        }
+        UpgradeAction::Forget => {
+            let ForgetBody { who, node } = parse(body, "the name of a node")?;
+            control.forget(author(who, client), node.into()).await?
+        }
+    })
+}
+
+pub(super) fn commands(control: &dyn UpgradeControl) -> Commands<'_> {
+    Commands { control, clock: &SystemClock }
 }
 
 async fn plan(
@@ -309,7 +273,7 @@ fn read_request(body: &[u8]) -> Result<(UpgradeRequest, StartTerms), ApiError> {
     Ok((parse(fields.to_string().as_bytes(), what)?, parse(body, what)?))
 }
 
-pub(super) fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
+fn waivers(labels: &[String]) -> Result<Vec<CauseCode>, ApiError> {
     let checks: Result<BTreeSet<_>, _> = labels.iter().map(|label| checks::waiver(label)).collect();
     checks.map(Vec::from_iter).map_err(|why| ApiError(StatusCode::BAD_REQUEST, why))
 }
@@ -327,42 +291,14 @@ pub(super) async fn change_translation(
             "a change of all nodes can't concern a single peer; send it to /v1/translation of a node";
         return Err(ApiError(StatusCode::BAD_REQUEST, message.to_owned()));
     }
-    if change.mode.as_deref().is_some_and(|mode| mode.parse() == Ok(Mode::Off)) && !change.force {
-        check_readable(&control.state(), &sidecar.status().node.protocol)?;
-    }
-    if change.loss.as_deref().and_then(LossPolicy::named) == Some(LossPolicy::Refuse) && !change.force {
-        require_reports(&*control).await?;
-        let lacking = control.lacking();
-        if !lacking.is_empty() {
-            let refused = ChangeError::refuses_links_of(&lacking);
-            return Err(ApiError(StatusCode::CONFLICT, refused.to_string()));
-        }
-    }
+    let protocol = registry::protocol(&sidecar.status().node.protocol);
+    commands(&*control).check_translation(&change, protocol.as_deref()).await?;
     let entry = Entry::Translate {
         at: control.now(),
         who: author(change.who.clone(), client),
         change: TranslationChange { who: None, ..complete_first_change(change, &*control).await? },
     };
-    propose(&*control, entry).await
-}
-
-/// Refuses to turn translation off while any registered server needs it to read another server's replication stream.
-fn check_readable(state: &State, protocol: &str) -> Result<(), ApiError> {
-    let Some(protocol) = registry::protocol(protocol) else { return Ok(()) };
-    let releases: Vec<(&PeerName, Release)> = state
-        .nodes
-        .values()
-        .filter_map(|node| Some((&node.node, node.release.as_ref()?.parse().ok()?)))
-        .collect();
-    let needs_translation = |(_, to): &&(&PeerName, Release)| {
-        releases.iter().any(|(_, from)| protocol.verdict(from, to) == Verdict::Rewrite)
-    };
-    let dependants: Vec<_> =
-        releases.iter().filter(needs_translation).map(|(name, _)| (*name).clone()).collect();
-    if dependants.is_empty() {
-        return Ok(());
-    }
-    Err(ApiError(StatusCode::CONFLICT, ChangeError::breaks_links_of(&dependants).to_string()))
+    answer(control.propose(entry).await?)
 }
 
 fn control(sidecar: &dyn AdminBackend) -> Result<Arc<dyn UpgradeControl>, ApiError> {
@@ -390,73 +326,34 @@ fn check_target(request: &UpgradeRequest, protocol: &str) -> Result<(), ApiError
     Err(ApiError(StatusCode::BAD_REQUEST, message))
 }
 
-/// Refuses an upgrade in which a server's replication would bypass the sidecars. `segue check --live` makes the same check.
-fn check_dials(request: &UpgradeRequest, control: &dyn UpgradeControl) -> Result<(), ApiError> {
-    let mut nodes =
-        status::status(&control.node(), &control.state(), &control.consensus_status(), control.now()).nodes;
-    control.add_reported(&mut nodes);
-    let mut problems =
-        nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (&node.id, problem)));
-    match problems.find(|(_, problem)| problem.reason == NodeProblem::MISSING_DIAL) {
-        Some((node, NodeProblem { detail, .. })) if !request.force => Err(ApiError(
-            StatusCode::CONFLICT,
-            format!(
-                "in the config of {node}, {detail}: set it to the link of that peer's sidecar, or add --force"
-            ),
-        )),
-        _ => Ok(()),
-    }
-}
-
-pub(super) async fn require_reports(control: &dyn UpgradeControl) -> Result<(), ApiError> {
-    if control.fetch_reports().await {
-        return Ok(());
-    }
-    let message = "the reports of the other sidecars can't be read from etcd; try again once it answers";
-    Err(ApiError(StatusCode::SERVICE_UNAVAILABLE, message.to_owned()))
-}
-
-fn validate(
-    request: &UpgradeRequest,
-    terms: &StartTerms,
-    control: &dyn UpgradeControl,
-) -> Result<ValidatedRequest, ApiError> {
-    let topology = control.topology().map_err(|reason| ApiError(StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    let mut strategy = control.strategy();
-    if terms.restart_master && strategy.master_restart.is_none() {
-        if let Some(manager) = control.managers().first() {
-            let refusal = format!(
-                "--restart-master is unsafe here, because {manager} could promote a replica meanwhile: point local applications at a link to the master instead"
-            );
-            return Err(ApiError(StatusCode::CONFLICT, refusal));
-        }
-        let refusal = "--restart-master needs a node whose [upgrade.host] adapts the data files, and no Redis Cluster; if your \
-            hooks keep the master's data in both directions, set restart_master_within in [upgrade] instead";
-        let restart = control.master_restart().filter(|_| !topology.has_shards());
-        strategy.master_restart =
-            Some(restart.ok_or_else(|| ApiError(StatusCode::CONFLICT, refusal.to_owned()))?);
-    }
-    Ok(request.validate(&control.state(), strategy, topology)?)
-}
-
-pub(super) async fn propose(control: &dyn UpgradeControl, entry: Entry) -> Result<Answer, ApiError> {
-    answer(control.propose(entry).await)
-}
-
-fn answer(response: Result<EntryResponse, ProposeError>) -> Result<Answer, ApiError> {
+fn answer(response: EntryResponse) -> Result<Answer, ApiError> {
     match response {
-        Ok(EntryResponse::Done) => Ok(json(StatusCode::OK, &json!({ "done": true }))),
-        Ok(EntryResponse::Stale) => {
+        EntryResponse::Done => Ok(json(StatusCode::OK, &json!({ "done": true }))),
+        EntryResponse::Stale => {
             let message = "the upgrade has moved on meanwhile; see `segue upgrade status`, then try again";
             Err(ApiError(StatusCode::CONFLICT, message.to_owned()))
         }
-        Ok(EntryResponse::Rejected(reason)) => Err(ApiError(StatusCode::CONFLICT, reason)),
-        Err(error @ ProposeError::Failed(_)) => {
-            Err(ApiError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+        EntryResponse::Rejected(reason) => Err(ApiError(StatusCode::CONFLICT, reason)),
+    }
+}
+
+impl From<ProposeError> for ApiError {
+    fn from(error: ProposeError) -> Self {
+        if let ProposeError::Failed(_) = error {
+            return Self(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
         }
-        Err(error) => {
-            let message = format!("{error}; the command may still take effect: see `segue upgrade status`");
-            Err(ApiError(StatusCode::SERVICE_UNAVAILABLE, message))
+        let message = format!("{error}; the command may still take effect: see `segue upgrade status`");
+        Self(StatusCode::SERVICE_UNAVAILABLE, message)
+    }
+}
+
+impl From<CommandError> for ApiError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Request(error) => error.into(),
+            CommandError::Refused(why) => Self(StatusCode::CONFLICT, why),
+            CommandError::Unavailable(why) => Self(StatusCode::SERVICE_UNAVAILABLE, why),
+            CommandError::Unconfirmed(error) => error.into(),
         }
     }
 }

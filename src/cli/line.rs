@@ -62,7 +62,7 @@ pub enum Command {
     /// Fail while the server is a replica that is not in sync although its master answers.
     Ready(container::ReadyArgs),
     /// Move the master role to a replica without losing a write.
-    HandOver(Placed<container::HandOver>),
+    HandOver(Placed<super::hand_over::HandOver>),
     /// Compare releases: what passes unchanged, what is rewritten, and what can be lost.
     Verdicts(VerdictsArgs),
     /// Check and inspect a protocol description.

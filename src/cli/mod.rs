@@ -9,6 +9,7 @@
 //! | `node` | commands on a node's host that need no sidecar, such as `check`, `rehearse` and `rescue` |
 //! | `sidecar` | commands that call a sidecar's admin API, such as `status`, `translate` and `tap` |
 //! | [`upgrade`] | `segue upgrade` |
+//! | `hand_over` | `segue hand-over` |
 //! | [`container`] | `segue prepare`, `inject`, `pods` and `ready` |
 //! | [`init`], [`convert`], [`protocol`], [`sample`], [`verdicts`] | the commands of those names |
 //! | [`manual`] | `segue completions` and `segue man` |
@@ -21,6 +22,7 @@
 //! values in.
 
 pub(crate) mod deployed;
+pub(crate) mod hand_over;
 mod help;
 pub(crate) mod line;
 pub(crate) mod node;

@@ -19,6 +19,20 @@ pub struct Settings {
 pub struct Additions {
     /// `[admin] hide_keys`: clients must authenticate to see key names.
     pub hide_keys: bool,
+    /// `[upgrade] save_roles`.
+    pub save_roles: SaveRoles,
+}
+
+/// How a server's new role gets into its config files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SaveRoles {
+    /// Segue edits the files. Where it can't, the server runs `CONFIG REWRITE` if that is known to be safe.
+    #[default]
+    Auto,
+    /// Like [`Self::Auto`], but a hand-over runs that command without checking that it is safe.
+    Rewrite,
+    /// No file is changed for a role.
+    Off,
 }
 
 impl Settings {
@@ -55,6 +69,9 @@ impl Additions {
     }
 
     fn of(raw: &raw::RawConfig) -> Self {
-        Self { hide_keys: raw.admin.hide_keys.as_ref().is_some_and(|flag| flag.value) }
+        Self {
+            hide_keys: raw.admin.hide_keys.as_ref().is_some_and(|flag| flag.value),
+            save_roles: raw.upgrade.as_ref().map(|upgrade| upgrade.save_roles).unwrap_or_default(),
+        }
     }
 }

@@ -50,7 +50,7 @@ use std::{
 use segue_base::tls::{AuthClients, Keys};
 use segue_core::{LossPolicy, Mode, PeerName, Protocol, Release, SecondConnection};
 
-pub use additions::{Additions, Settings};
+pub use additions::{Additions, SaveRoles, Settings};
 pub use address::StoreAddress;
 pub use admin::{Admin, AdminClient};
 pub use etcd::{Endpoint, Etcd};

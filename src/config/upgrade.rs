@@ -8,6 +8,7 @@ use std::{
 use segue_core::PeerName;
 
 use super::{
+    SaveRoles,
     document::{Located, Section},
     exec::{self, ExecCommands},
     hook::{Hook, HookArg, Placeholder, parse_argument},
@@ -117,6 +118,7 @@ pub(super) struct RawUpgrade {
     host: Option<RawHost>,
     ignore_settings: Vec<String>,
     return_master: bool,
+    pub save_roles: SaveRoles,
     fixed_limits: FixedLimits,
     losses_max: u64,
     lag_bytes_max: u64,
@@ -178,6 +180,12 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     if has_host && is_exec {
         problems.add(line, "[upgrade.host]", "driver = \"exec\" needs [upgrade.hooks] instead");
     }
+    let save_roles = section.text("save_roles", SAVE_ROLES_EXPECTED, save_roles, problems);
+    let save_roles = save_roles.map(|setting| setting.value).unwrap_or_default();
+    if has_host && save_roles == SaveRoles::Off {
+        let message = "it edits the server's config for each restart, so save_roles = \"off\" needs [upgrade.hooks] instead";
+        problems.add(line, "[upgrade.host]", message);
+    }
     let hooks = match section.inner_table("hooks", problems) {
         Some(hooks) => {
             fixed_limits.hook = hooks.has("time_max");
@@ -216,6 +224,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
         host,
         ignore_settings: ignore_settings.unwrap_or_default(),
         return_master,
+        save_roles,
         fixed_limits,
         losses_max,
         lag_bytes_max,
@@ -407,6 +416,7 @@ pub(super) fn check<'a>(
 const ORDER_EXPECTED: &str = "\"secondaries-first\" or \"master-first\"";
 const FINALIZE_EXPECTED: &str = "\"manual\" or \"after\" and a time, such as \"after 24h\"";
 const ON_FAILURE_EXPECTED: &str = "\"pause\" or \"rollback\"";
+const SAVE_ROLES_EXPECTED: &str = "\"auto\", \"rewrite\" or \"off\"";
 const DRIVER_EXPECTED: &str = "\"redis\" or \"exec\"";
 
 fn order(text: &str) -> Result<Order, String> {
@@ -438,6 +448,15 @@ fn is_exec(text: &str) -> Result<bool, String> {
         "redis" => Ok(false),
         "exec" => Ok(true),
         _ => Err(format!("expected {DRIVER_EXPECTED}")),
+    }
+}
+
+fn save_roles(text: &str) -> Result<SaveRoles, String> {
+    match text {
+        "auto" => Ok(SaveRoles::Auto),
+        "rewrite" => Ok(SaveRoles::Rewrite),
+        "off" => Ok(SaveRoles::Off),
+        _ => Err(format!("expected {SAVE_ROLES_EXPECTED}")),
     }
 }
 

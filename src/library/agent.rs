@@ -1,28 +1,30 @@
 //! Runs a node's upgrade steps and determines its replication role.
 
 #[doc(hidden)]
-pub use segue_agent::AgentParts;
-pub use segue_agent::{Agent, AgentOptions, Metrics};
+pub use segue_agent::legacy::AgentParts;
+pub use segue_agent::{Agent, Metrics, legacy::AgentOptions};
 
 pub mod clock {
     pub use segue_agent::environment::clock::{Clock, SystemClock, UpgradeClock};
 }
 
 pub mod control {
-    pub use segue_agent::control::{
-        NodeReport, Observer, ReceivedReport, Round, StoreReport, UpgradeControl, would_tick,
+    pub use segue_agent::{
+        control::UpgradeControl,
+        leader::{Observer, Round, would_tick},
+        mesh::report::{NodeReport, ReceivedReport, StoreReport},
     };
 }
 
 pub mod environment {
-    pub use segue_agent::environment::{Environment, Limit, Placeholders, Sidecar};
+    pub use segue_agent::environment::relay::{Limit, Placeholders, Relay as Environment, Sidecar};
 }
 
 pub mod gates {
-    pub use segue_agent::steps::gates::space_obstacle;
+    pub use segue_agent::legacy::space_obstacle;
     #[doc(hidden)]
     #[allow(deprecated, reason = "released names")]
-    pub use segue_agent::steps::gates::{check_cluster, check_disk, check_keys, check_store, full_disk};
+    pub use segue_agent::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
 }
 
 pub mod loss_counter {
@@ -34,10 +36,12 @@ pub mod metrics {
 }
 
 pub mod preflight {
-    pub use segue_agent::steps::preflight::{check_address, roles};
+    pub use segue_agent::checks::{check_address, roles};
     #[doc(hidden)]
     #[allow(deprecated, reason = "released names")]
-    pub use segue_agent::steps::preflight::{check_announced, check_hook, check_program};
+    pub use segue_agent::legacy::check_announced;
+    #[doc(hidden)]
+    pub use segue_hosts::hooks::{check_hook, check_program};
 }
 
 pub mod rehearsal {
@@ -45,5 +49,5 @@ pub mod rehearsal {
 }
 
 pub mod upkeep {
-    pub use segue_agent::steps::upkeep::{finish, run};
+    pub use segue_agent::legacy::{finish, run_upkeep as run};
 }

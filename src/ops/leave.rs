@@ -10,6 +10,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 
+use segue_agent::environment::host::LocalHost;
 use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
@@ -64,7 +65,8 @@ pub async fn run(
         }
         if let Some(upkeep) =
             driver.setup().upkeep().filter(|_| config.upgrade.is_some() || report.left.is_some())
-            && let Err(why) = segue_agent::steps::upkeep::finish(config, upkeep, 0).await
+            && let Err(why) =
+                segue_agent::steps::upkeep::finish(&LocalHost::default(), config, upkeep, 0).await
         {
             progress(Event::Step(format!(
                 "the server may come back in another role when it restarts: {why}"

@@ -124,6 +124,7 @@ const TABLES: &[Table] = &[
         ("gate_time_max", Like("10 minutes without progress"), "Time after which a closed gate pauses the upgrade."),
         ("return_master", Is("false"), "Finally moves the master role back to the node that had it, [whose address keeps working](clients.md#a-fixed-address) meanwhile."),
         ("ignore_settings", Unset, "Settings, `\"user NAME\"` and `\"module NAME\"` that may [differ](hosts.md#what-the-preflight-proves) between nodes and after a restart, and each `\"server PORT\"` that may share the package."),
+        ("save_roles", Is("\"auto\""), "How a server's new role gets into its [config files](switchover.md#saving-the-roles): `\"auto\"`, `\"rewrite\"` or `\"off\"`. For `hand-over`, `SEGUE_SAVE_ROLES` overrides it."),
         ("losses_max", Is("0"), "Omitted items at which gates still open."),
         ("lag_bytes_max", Is("1048576"), "Lag at which a replica still counts as in sync."),
         ("sample_keys", Is("100"), "Keys to compare with the master at a gate. The Redis driver compares at most 10,000."),

@@ -27,7 +27,7 @@ const OVERRIDES: &[Variable] = &[
     (&["SEGUE_FILES_CHECK"], "`prepare`", "`off` starts the server on its files as they are."),
     (&["SEGUE_IMAGE_CHECK"], "`prepare` in a pod", "`off` converts although the init container's image may be outdated."),
     (&["SEGUE_READY_CHECK"], "`ready`", "`off` passes with a warning instead of failing."),
-    (&["SEGUE_SAVE_ROLES"], "`hand-over`", "`rewrite` runs a `CONFIG REWRITE` that [isn't known to be safe](switchover.md#saving-the-roles), and `off` saves no roles."),
+    (&["SEGUE_SAVE_ROLES"], "`hand-over`", "Overrides the config key `save_roles`. `rewrite` runs a `CONFIG REWRITE` that [isn't known to be safe](switchover.md#saving-the-roles), and `off` saves no roles."),
 ];
 
 #[rustfmt::skip]

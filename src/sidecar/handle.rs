@@ -36,7 +36,7 @@ pub struct SidecarHandle {
     pub accepting: AtomicBool,
     pub config_file: PathBuf,
     /// The active settings that are stored outside `Config`, because adding fields to that type would break its public API.
-    pub additions: ArcSwap<Additions>,
+    pub additions: Arc<ArcSwap<Additions>>,
     pub set_log_level: SetLogLevel,
     /// Serializes config reloads, which both signals and the admin API can trigger.
     pub reloading: Mutex<()>,

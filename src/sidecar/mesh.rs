@@ -13,8 +13,8 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 use segue_agent::{
-    self as agent, Agent, AgentParts,
-    environment::{self, clock::SystemClock},
+    self as agent,
+    environment::{Environment, clock::SystemClock, host::LocalHost, relay::Sidecar},
     reports::loss_counter::LossCounters,
 };
 use segue_base::{log_throttle::LogThrottle, net::Acceptor};
@@ -57,8 +57,7 @@ impl MeshSupervisor {
         let Some(_lock) = stop.run_until_cancelled(lock_node(&state_dir)).await else { return };
         let losses = handle.losses.get_or_init(|| Arc::new(LossCounters::open(&state_dir)));
         while let Some(consensus) = stop.run_until_cancelled(self.join(&handle)).await {
-            let agent = Agent::with(AgentParts {
-                environment: Arc::new(environment::Sidecar(handle.relay.clone())),
+            let environment = Environment {
                 clock: Arc::new(SystemClock),
                 consensus: consensus.clone(),
                 driver: registry::store(
@@ -66,10 +65,11 @@ impl MeshSupervisor {
                     handle.relay.directory(),
                     Some(self.program.clone()),
                 ),
-                search_path: self.search_path.clone(),
-                losses: losses.clone(),
-                metrics: self.agent_metrics.clone(),
-            });
+                relay: Arc::new(Sidecar(handle.relay.clone())),
+                host: Arc::new(LocalHost { search_path: self.search_path.clone() }),
+                additions: handle.additions.clone(),
+            };
+            let agent = agent::assemble(&environment, losses.clone(), self.agent_metrics.clone());
             // Stays in place after a failure, so that the last known state can be read until the next agent starts.
             handle.set_joined(agent.clone());
             let agent_stop = stop.child_token();

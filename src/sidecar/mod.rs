@@ -194,7 +194,7 @@ async fn serve(options: SidecarOptions, additions: Additions, origin: Origin) ->
         relay: relay.context(),
         accepting: AtomicBool::new(true),
         config_file: options.config_file,
-        additions: ArcSwap::from_pointee(additions),
+        additions: Arc::new(ArcSwap::from_pointee(additions)),
         set_log_level: options.set_log_level,
         reloading: Mutex::default(),
         mesh: ArcSwap::from_pointee(mesh_state),

@@ -1,23 +1,21 @@
 //! The checks that need only the config and the local host.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use segue_api::{cause_code::CauseCode, code::Code};
-use segue_config::{Config, ReleaseSetting, upgrade::DriverKind};
-use segue_hosts::hooks::{check_hook, check_program};
-use segue_intercept::{Plan, watch};
+use segue_config::{ReleaseSetting, Upgrade, upgrade::DriverKind};
 use segue_store::{
     cause::Cause,
     finding::{Finding, Severity},
 };
 
 use super::Subject;
-use crate::steps::gates::space_obstacle;
+use crate::environment::host::{Host, Rules};
 
 pub fn hooks(subject: &Subject<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (key, hook) in subject.upgrade.hooks.all() {
-        findings.push(match check_hook(hook, subject.config, subject.search_path) {
+        findings.push(match subject.host.check_hook(hook, subject.config) {
             Ok(()) => Finding::passed(format!("{key} can run")),
             Err(why) => Finding::of_cause(Severity::Harm, &Cause::HookUnusable { key, why })
                 .with_remedy("correct it under [upgrade.hooks], or install the binary"),
@@ -46,7 +44,7 @@ pub fn driver_commands(subject: &Subject<'_>) -> Vec<Finding> {
     for (key, command) in commands {
         // A binary with a placeholder in its path depends on the server.
         let Some(program) = command.first().filter(|program| !program.contains('{')) else { continue };
-        findings.push(match check_program(program, subject.search_path) {
+        findings.push(match subject.host.check_program(program) {
             Ok(()) => Finding::passed(format!("{key} can run")),
             Err(why) => Finding::of_cause(
                 Severity::Harm,
@@ -61,7 +59,7 @@ pub fn driver_commands(subject: &Subject<'_>) -> Vec<Finding> {
 pub fn disk(subject: &Subject<'_>) -> Vec<Finding> {
     // The state directory doesn't exist until the sidecar has started.
     let state_dir = subject.config.state.dir.ancestors().find(|directory| directory.exists());
-    vec![match space_obstacle(state_dir.unwrap_or(Path::new(".")), subject.upgrade) {
+    vec![match space_obstacle(subject.host, state_dir.unwrap_or(Path::new(".")), subject.upgrade) {
         Some(cause) => Finding::harm(Code::DiskFull, cause.message()).with_remedy("make room"),
         None => Finding::passed("state directory and data directory have room"),
     }]
@@ -73,7 +71,7 @@ pub fn auto_release(subject: &Subject<'_>) -> Vec<Finding> {
 }
 
 pub fn rules(subject: &Subject<'_>) -> Vec<Finding> {
-    if !lacks_rules(subject.config) {
+    if subject.host.rules(subject.config) != Rules::Missing {
         return Vec::new();
     }
     let problem = "the interception rules are not installed, so replication would bypass Segue";
@@ -82,8 +80,7 @@ pub fn rules(subject: &Subject<'_>) -> Vec<Finding> {
 }
 
 pub fn tracking(subject: &Subject<'_>) -> Vec<Finding> {
-    let has_rules = Plan::of(subject.config).is_some() && !lacks_rules(subject.config);
-    if !has_rules || !segue_intercept::may_burden_clients() {
+    if subject.host.rules(subject.config) != Rules::Installed || !subject.host.may_track_clients() {
         return Vec::new();
     }
     let problem = "the rules turn on connection tracking, whose table many short connections can fill, and no exemption for the \
@@ -93,8 +90,23 @@ pub fn tracking(subject: &Subject<'_>) -> Vec<Finding> {
     vec![Finding::note(problem).with_remedy(remedy)]
 }
 
-/// Returns whether a node is configured for interception, but its nftables rules are not installed.
-#[must_use]
-pub fn lacks_rules(config: &Config) -> bool {
-    Plan::of(config).is_some() && watch::wanted(&config.state.dir).is_none()
+/// Returns the reason to hold up the upgrade if `state_dir` or the server's data directory has less free space than
+/// `disk_free_bytes_min`.
+pub fn space_obstacle(host: &dyn Host, state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
+    let mut directories = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
+    directories.find_map(|directory| {
+        disk_obstacle(
+            &directory.display().to_string(),
+            host.free_bytes(directory),
+            upgrade.disk_free_bytes_min,
+        )
+    })
+}
+
+/// Checks that `directory` has at least `min` bytes free.
+pub fn disk_obstacle(directory: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
+    match free {
+        Err(error) => Some(Cause::Other(format!("{directory}: {error}"))),
+        Ok(free) => (free < min).then(|| Cause::DiskFull { directory: directory.to_owned(), free, min }),
+    }
 }

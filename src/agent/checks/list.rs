@@ -2,7 +2,7 @@
 
 use segue_api::{cause_code::CauseCode, code::Code};
 
-use super::{Check, Method, Stage, host, server};
+use super::{Check, Method, SidecarCheck, Stage, host, server};
 
 const EVERY_STAGE: &[Stage] = &[Stage::Live, Stage::Plan, Stage::Preflight];
 /// For checks that take too long for `plan`.
@@ -11,12 +11,6 @@ const THOROUGH: &[Stage] = &[Stage::Live, Stage::Preflight];
 macro_rules! on_server {
     ($check:ident) => {
         Method::Server(|subject, own| Box::pin(server::$check(subject, own)))
-    };
-}
-
-macro_rules! by_sidecar {
-    ($check:ident) => {
-        Method::Sidecar(|agent, context, own, run| Box::pin(agent.$check(context, own, run)))
     };
 }
 
@@ -32,11 +26,11 @@ macro_rules! checks {
 
 checks! { Method;
     MASTER = Check::new("master", EVERY_STAGE, "There is exactly one master.")
-        => by_sidecar!(check_master);
+        => Method::Sidecar(SidecarCheck::Master);
     SHARDS = Check::new("shards", THOROUGH, "A Redis Cluster is healthy, and every node belongs to a shard.")
-        => by_sidecar!(check_all_shards);
+        => Method::Sidecar(SidecarCheck::Shards);
     DIAL = Check::new("dial", THOROUGH, "The server can reach every peer through a sidecar.")
-        => by_sidecar!(check_dials);
+        => Method::Sidecar(SidecarCheck::Dials);
     HOOKS = Check::new("hook", EVERY_STAGE, "Every hook can be executed.")
         => Method::Host(host::hooks);
     SNAPSHOT_HOOK = Check::live("snapshot-hook", "A snapshot from before the upgrade will be kept. Only warns.").in_json("hook")
@@ -86,7 +80,7 @@ checks! { Method;
         .waivable("You vouch that the address follows the role. The upgrade pauses if it doesn't.")
         => on_server!(floating_address);
     START = Check::new("start", THOROUGH, "Both releases are available, and start with the server's settings.")
-        => by_sidecar!(check_start);
+        => Method::Sidecar(SidecarCheck::Start);
     CONTENT = Check::new("content", THOROUGH, "The new release can hold every key. Only the preflight reads the data. Only warns if it can't, or with `loss = \"degrade\"`.")
         .waivable("A single server loses that content, and keeps its original snapshot. Links still follow `loss`.")
         => on_server!(content);

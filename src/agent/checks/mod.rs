@@ -2,6 +2,8 @@
 
 mod host;
 pub mod list;
+pub(crate) mod only_copy;
+pub(crate) mod plan;
 pub mod preconditions;
 mod server;
 mod subject;
@@ -10,15 +12,10 @@ use futures_util::future::BoxFuture;
 use segue_api::cause_code::CauseCode;
 use segue_store::{
     cause::{Cause, StepError},
-    driver::StoreStatus,
     finding::{Finding, Severity},
 };
 
-use crate::{
-    Agent,
-    steps::{StepContext, StepRun},
-};
-pub use host::lacks_rules;
+pub(crate) use host::{disk_obstacle, space_obstacle};
 pub use server::{check_address, comparison_obstacle, roles};
 pub use subject::{Outline, Server, Subject};
 
@@ -47,17 +44,20 @@ pub struct Check {
 }
 
 type Checked = Result<Vec<Finding>, StepError>;
-type SidecarCheck = for<'a, 'b> fn(
-    &'a Agent,
-    &'a StepContext,
-    &'a StoreStatus,
-    &'a mut StepRun<'b>,
-) -> BoxFuture<'a, Result<(), StepError>>;
+
+/// The checks that need the running sidecar and its plan.
+#[derive(Clone, Copy)]
+pub enum SidecarCheck {
+    Master,
+    Shards,
+    Dials,
+    Start,
+}
 
 pub enum Method {
     Host(fn(&Subject<'_>) -> Vec<Finding>),
     Server(for<'a> fn(&'a Subject<'a>, &'a Server<'a>) -> BoxFuture<'a, Checked>),
-    /// Needs the running sidecar and its plan. `check --live` has neither, and has a method of its own for each of these.
+    /// `check --live` has a method of its own for each of these.
     Sidecar(SidecarCheck),
 }
 
@@ -93,6 +93,20 @@ impl Check {
     pub fn waiver(&self) -> Option<(CauseCode, &'static str)> {
         let accepts = self.accepts?;
         Some((CauseCode::table().into_iter().find(|row| row.code.label() == self.name)?.code, accepts))
+    }
+
+    /// Lets the waiver of a check also cover the failure to make it.
+    pub(crate) fn with_waiver(
+        &self,
+        mut findings: Vec<Finding>,
+        is_waived: impl Fn(&CauseCode) -> bool,
+    ) -> Vec<Finding> {
+        if let Some((waiver, _)) = self.waiver().filter(|(waiver, _)| is_waived(waiver)) {
+            for finding in &mut findings {
+                finding.waiver.get_or_insert_with(|| waiver.clone());
+            }
+        }
+        findings
     }
 
     /// Makes the check. It has no finding if it doesn't apply to this node, or needs the sidecar.

@@ -12,11 +12,13 @@ use segue_store::{
 };
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
-use super::{Checked, Server, Stage, Subject};
+use super::{
+    Checked, Server, Stage, Subject, only_copy,
+    preconditions::{self, Quorum},
+};
 use crate::{
-    checks::preconditions::{self, Quorum},
-    routes::{self, Survey},
-    steps::only_copy,
+    mesh::supplement::HostReport,
+    routes::{Circumstances, Survey, Surveyor, client_route::ClientRoute, observe_host},
 };
 
 pub(super) async fn control(_: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -59,11 +61,32 @@ pub(super) async fn floating_address(subject: &Subject<'_>, server: &Server<'_>)
 /// Returns `None` if the driver can't see clients, and for a plan, which surveys all nodes at once.
 async fn survey<'a>(subject: &'a Subject<'_>, server: &Server<'_>) -> Result<Option<&'a Survey>, StepError> {
     let survey = async || match (subject.sidecar, subject.stage) {
-        (Some((agent, transaction)), _) => agent.survey_own(transaction).await,
-        (None, Stage::Live) => routes::survey_live(subject, server).await,
+        (Some((routes, transaction)), _) => routes.survey_own(transaction).await,
+        (None, Stage::Live) => survey_live(subject, server).await,
         (None, _) => Ok(None),
     };
     Ok(subject.routes.get_or_try_init(survey).await?.as_ref())
+}
+
+/// Surveys the local server for `segue check --live`, which has no running sidecar to ask.
+async fn survey_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Option<Survey>, DriverError> {
+    let Some(clients) = server.driver.setup().clients() else { return Ok(None) };
+    let config = subject.config;
+    let &Server { has_shards, is_watched: has_managers, .. } = server;
+    let loses_role = server.status.is_master && !server.master_keeps_role;
+    let route = ClientRoute::of(config, has_shards || has_managers, subject.upgrade.return_master);
+    let change = Circumstances { loses_role, has_shards, has_managers, route }.role_change();
+    // Any client of the host's own address might be one that the sidecar carries.
+    let own = HostReport { carried: usize::MAX, ..observe_host(subject.host, config, clients).await };
+    let hosts = [(config.node.id.clone(), own)].into();
+    let surveyor = Surveyor {
+        host: subject.host,
+        config,
+        clients,
+        hosts,
+        is_master_restarted: server.master_keeps_role,
+    };
+    surveyor.survey(&config.node.id, change).await.map(Some)
 }
 
 pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
@@ -119,7 +142,7 @@ fn describe_roles(Roles { peers, replaces, .. }: &Roles<'_>) -> String {
     }
 }
 
-/// Applies the guard's rule for a stop to the largest batch of the plan.
+/// Applies the precondition of a stop to the largest batch of the plan.
 pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let &Server { driver, status, replicas, leaving, .. } = server;
     let may_succeed = server.replaces().is_some() && !status.is_reserve;
@@ -140,10 +163,10 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
 pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let &Subject { upgrade, to, .. } = subject;
     let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
-    let Some(upkeep) = server.driver.setup().upkeep().filter(|_| is_only_copy) else { return Ok(Vec::new()) };
+    let (Some(upkeep), true) = (server.driver.setup().upkeep(), is_only_copy) else { return Ok(Vec::new()) };
     let adapter = hooks::adapter(&upgrade.hooks.set_aside);
     let restart = Restart { to, adapter, accepts_losses: false, is_waived: false };
-    let mut findings = Vec::from_iter(only_copy::judge(upgrade, upkeep, &restart).await);
+    let mut findings = Vec::from_iter(only_copy::judge(subject.host, upgrade, upkeep, &restart).await);
     if adapter == Adapter::OtherHook {
         let text =
             "the hook set_aside gets the only copy of the data, and a rollback may be refused for that";

@@ -1,6 +1,6 @@
 //! What the checks examine.
 
-use std::{collections::BTreeSet, ffi::OsStr};
+use std::collections::BTreeSet;
 
 use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
@@ -9,20 +9,22 @@ use segue_upgrade::{topology::Topology, transaction::Transaction};
 use tokio::sync::OnceCell;
 
 use super::Stage;
-use crate::{Agent, routes::Survey};
+use crate::{
+    environment::host::Host,
+    routes::{Routes, Survey},
+};
 
 /// A node that has a server.
 pub struct Subject<'a> {
     pub stage: Stage,
     pub config: &'a Config,
     pub upgrade: &'a Upgrade,
-    /// Where the binaries of hooks are looked up.
-    pub search_path: Option<&'a OsStr>,
+    pub host: &'a dyn Host,
     /// The target release, if an upgrade is planned.
     pub to: Option<&'a Release>,
     pub server: Result<Server<'a>, DriverError>,
-    /// The sidecar and its transaction, in the preflight.
-    pub(crate) sidecar: Option<(&'a Agent, &'a Transaction)>,
+    /// The sidecar's routes and its transaction, in the preflight.
+    pub(crate) sidecar: Option<(&'a Routes, &'a Transaction)>,
     /// The server's routes, which are surveyed once for all checks.
     pub(crate) routes: OnceCell<Option<Survey>>,
 }
@@ -32,11 +34,11 @@ impl<'a> Subject<'a> {
     pub const fn new(
         stage: Stage,
         (config, upgrade): (&'a Config, &'a Upgrade),
-        search_path: Option<&'a OsStr>,
+        host: &'a dyn Host,
         to: Option<&'a Release>,
         server: Result<Server<'a>, DriverError>,
     ) -> Self {
-        Self { stage, config, upgrade, search_path, to, server, sidecar: None, routes: OnceCell::const_new() }
+        Self { stage, config, upgrade, host, to, server, sidecar: None, routes: OnceCell::const_new() }
     }
 }
 

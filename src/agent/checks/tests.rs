@@ -3,6 +3,7 @@ use segue_config::{Config, KnownProtocol};
 use segue_store::cause::DriverError;
 
 use super::*;
+use crate::environment::host::LocalHost;
 
 /// Returns the findings of a stage for a node whose server is down, and whose `start` hook is missing.
 async fn findings(stage: Stage) -> Vec<(&'static str, Finding)> {
@@ -18,7 +19,7 @@ async fn findings(stage: Stage) -> Vec<(&'static str, Finding)> {
     let config = Config::parse("segue.toml".as_ref(), text, &protocols).unwrap();
     let upgrade = config.upgrade.as_ref().unwrap();
     let server = Err(DriverError::NotYet("refused".to_owned()));
-    let subject = Subject::new(stage, (&config, upgrade), None, None, server);
+    let subject = Subject::new(stage, (&config, upgrade), &LocalHost { search_path: None }, None, server);
     let mut found = Vec::new();
     for (check, method) in Check::of(stage) {
         found.extend(check.run(method, &subject).await.into_iter().map(|finding| (check.name, finding)));

@@ -7,28 +7,25 @@ use segue_upgrade::{
     state::{EntryResponse, added::AddedEntry},
 };
 
-use crate::Agent;
+use crate::{mesh::Mesh, node::Node};
 
-impl Agent {
-    pub(crate) async fn record_hand_over(&self, is_over: bool) -> Result<EntryResponse, ProposeError> {
-        let state = self.state();
-        if state.running().is_none() || state.format < format::HAND_OVERS {
-            return Ok(EntryResponse::Stale);
-        }
-        let stage = if is_over { self.outcome_of_hand_over().await } else { Some(Stage::Begins) };
-        let Some(stage) = stage else { return Ok(EntryResponse::Stale) };
-        let entry = AddedEntry::HandOver { from: self.node.clone(), stage }.wrap(self.now());
-        self.propose(entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
+pub(crate) async fn record(node: &Node, mesh: &Mesh, is_over: bool) -> Result<EntryResponse, ProposeError> {
+    let state = mesh.state();
+    if state.running().is_none() || state.format < format::HAND_OVERS {
+        return Ok(EntryResponse::Stale);
     }
+    let stage = if is_over { outcome(node).await } else { Some(Stage::Begins) };
+    let Some(stage) = stage else { return Ok(EntryResponse::Stale) };
+    mesh.add(AddedEntry::HandOver { from: node.name.clone(), stage }).await
+}
 
-    /// Returns `None` if the outcome isn't certain. The sidecars then notice any new master by themselves.
-    async fn outcome_of_hand_over(&self) -> Option<Stage> {
-        let driver = self.driver.as_deref()?;
-        let own = self.probe(driver, &self.node).await?;
-        if own.is_master {
-            return Some(Stage::Failed);
-        }
-        let successor = self.followed_node(&own)?;
-        self.probe(driver, &successor).await?.is_master.then_some(Stage::MovedTo(successor))
+/// Returns `None` if the outcome isn't certain. The sidecars then notice any new master by themselves.
+async fn outcome(node: &Node) -> Option<Stage> {
+    let driver = node.driver.as_deref()?;
+    let own = node.query_status(driver, &node.name).await?;
+    if own.is_master {
+        return Some(Stage::Failed);
     }
+    let successor = node.followed_node(&own)?;
+    node.query_status(driver, &successor).await?.is_master.then_some(Stage::MovedTo(successor))
 }

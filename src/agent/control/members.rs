@@ -8,59 +8,57 @@ use segue_upgrade::{
     state::{EntryResponse, State, added::AddedEntry},
 };
 
-use crate::Agent;
+use crate::{mesh::Mesh, node::Node};
 
-impl Agent {
-    pub(crate) async fn forget_node(
-        &self,
-        who: String,
-        node: PeerName,
-    ) -> Result<EntryResponse, ProposeError> {
-        if let Err(why) = self.check_gone(&node).await {
-            return Ok(EntryResponse::Rejected(why));
-        }
-        if self.raise_format(Some(&node)).await < format::OBSERVED {
-            let why = "a sidecar of the mesh is too old to drop a node: install this release of Segue on the others first";
-            return Ok(EntryResponse::Rejected(why.to_owned()));
-        }
-        let entry = AddedEntry::Forget { who, node }.wrap(self.now());
-        self.propose(entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
+pub(crate) async fn forget(
+    node: &Node,
+    mesh: &Mesh,
+    who: String,
+    lost: PeerName,
+) -> Result<EntryResponse, ProposeError> {
+    if let Err(why) = check_gone(node, mesh, &lost).await {
+        return Ok(EntryResponse::Rejected(why));
     }
+    if mesh.raise_format(Some(&lost)).await < format::OBSERVED {
+        let why = "a sidecar of the mesh is too old to drop a node: install this release of Segue on the others first";
+        return Ok(EntryResponse::Rejected(why.to_owned()));
+    }
+    mesh.add(AddedEntry::Forget { who, node: lost }).await
+}
 
-    /// Checks that `node` is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.
-    async fn check_gone(&self, node: &PeerName) -> Result<(), String> {
-        self.consensus.fetch_reports(None).await;
-        let state = self.state();
-        let mesh = self.consensus.status().borrow().clone();
-        let member = mesh.members.iter().find(|member| member.name == *node);
-        if member.is_none() && !state.nodes.contains_key(node) {
-            let known: Vec<_> = state.nodes.keys().map(|name| &**name).collect();
-            return Err(format!("there is no node {node}, only {}", known.join(", ")));
-        }
-        if *node == self.node || member.is_some_and(|member| member.reachable) {
-            return Err(format!(
-                "the sidecar of {node} still answers: if the node is to leave the cluster, stop its server and its sidecar first"
-            ));
-        }
-        if let Some(driver) = self.driver.as_deref().filter(|_| self.store_of(node).is_some())
-            && self.probe(driver, node).await.is_some()
-        {
-            return Err(format!(
-                "the server of {node} still answers: start its sidecar, or stop the server if it is to leave the cluster"
-            ));
-        }
-        // During an upgrade, the agreed state decides this.
-        if state.running().is_none() && self.was_last_master(&state, node) {
-            return Err(master_is_needed(node));
-        }
-        Ok(())
+/// Checks that the `lost` node is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.
+async fn check_gone(node: &Node, mesh: &Mesh, lost: &PeerName) -> Result<(), String> {
+    mesh.consensus.fetch_reports(None).await;
+    let state = mesh.state();
+    let mesh = mesh.status();
+    let member = mesh.members.iter().find(|member| member.name == *lost);
+    if member.is_none() && !state.nodes.contains_key(lost) {
+        let known: Vec<_> = state.nodes.keys().map(|name| &**name).collect();
+        return Err(format!("there is no node {lost}, only {}", known.join(", ")));
     }
+    if *lost == node.name || member.is_some_and(|member| member.reachable) {
+        return Err(format!(
+            "the sidecar of {lost} still answers: if the node is to leave the cluster, stop its server and its sidecar first"
+        ));
+    }
+    if let Some(driver) = node.driver.as_deref().filter(|_| node.store_of(lost).is_some())
+        && node.query_status(driver, lost).await.is_some()
+    {
+        return Err(format!(
+            "the server of {lost} still answers: start its sidecar, or stop the server if it is to leave the cluster"
+        ));
+    }
+    // During an upgrade, the agreed state decides this.
+    if state.running().is_none() && was_last_master(node, &state, lost) {
+        return Err(master_is_needed(lost));
+    }
+    Ok(())
+}
 
-    fn was_last_master(&self, state: &State, node: &PeerName) -> bool {
-        if let Some((_, master)) = self.shards.of(node) {
-            return master == *node;
-        }
-        let mut masters = state.nodes.values().filter(|record| record.master == Some(true)).peekable();
-        masters.peek().is_some() && masters.all(|record| record.node == *node)
+fn was_last_master(node: &Node, state: &State, lost: &PeerName) -> bool {
+    if let Some((_, master)) = node.shards.of(lost) {
+        return master == *lost;
     }
+    let mut masters = state.nodes.values().filter(|record| record.master == Some(true)).peekable();
+    masters.peek().is_some() && masters.all(|record| record.node == *lost)
 }

@@ -5,24 +5,12 @@
 //! such as while no sidecar was running, can only lengthen a wait. The agreed state also stores the offset from wall-clock time,
 //! which is what operators are shown.
 
-use std::{
-    sync::atomic::Ordering::Relaxed,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_base::boot_time;
-use segue_upgrade::{
-    state::{State, added::AddedEntry},
-    steps::Timestamp,
-    transaction::Transaction,
-};
-
-use crate::Agent;
-
-/// How far the wall-clock time in the agreed state may drift from this host's clock before a correction is proposed.
-const DRIFT_MS_MAX: u64 = 2000;
+use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
 
 #[async_trait]
 pub trait Clock: Send + Sync {
@@ -45,6 +33,22 @@ impl dyn Clock {
             biased;
             done = task => Some(done),
             () = self.sleep(time_max) => None,
+        }
+    }
+
+    /// Like [`Self::timeout`], with a limit that may grow while the task runs.
+    pub(crate) async fn within<T>(
+        &self,
+        limit: impl Fn() -> Duration,
+        task: impl Future<Output = T>,
+    ) -> Option<T> {
+        let started_at = self.now();
+        let mut task = std::pin::pin!(task);
+        loop {
+            let left = limit().checked_sub(self.since(started_at)).filter(|left| !left.is_zero())?;
+            if let Some(done) = self.timeout(left, &mut task).await {
+                return Some(done);
+            }
         }
     }
 
@@ -113,26 +117,6 @@ impl UpgradeClock {
                 *base = Some(Base { transaction: transaction.id, agreed, at: now });
                 agreed
             }
-        }
-    }
-}
-
-impl Agent {
-    /// Proposes a correction if the wall-clock time in the agreed state has drifted from this host's clock. Because host clocks
-    /// differ, only the leader does this regularly. Other sidecars do it once, before proposing their first log entry.
-    pub(crate) async fn report_clock(&self) {
-        let state = self.state();
-        let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };
-        let is_first = !self.has_compared_clock.swap(true, Relaxed);
-        let at = self.now();
-        let time_of_day = self.clock.time_of_day();
-        let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
-        if has_drifted
-            && (is_first || self.leads())
-            && let Ok(entry) = (AddedEntry::Clock { time_of_day }).wrap(at)
-            && self.consensus.propose(entry).await.is_err()
-        {
-            self.has_compared_clock.store(false, Relaxed);
         }
     }
 }

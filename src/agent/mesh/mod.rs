@@ -1,5 +1,228 @@
-//! This sidecar's part in the mesh.
+//! [`Mesh`], through which every part of the agent reads the agreed state and the nodes' reports, and proposes changes.
 
-pub(crate) mod report;
-pub(crate) mod shards;
-pub(crate) mod supplement;
+mod actions;
+pub mod report;
+mod reports;
+pub mod supplement;
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use segue_consensus::{Consensus, ConsensusStatus, ProposeError};
+use segue_core::PeerName;
+use segue_upgrade::{
+    format,
+    journal::Measurement,
+    state::{Entry, EntryResponse, State, added::AddedEntry},
+    steps::Timestamp,
+    topology::Topology,
+};
+use tokio::sync::watch;
+
+use crate::{PERIOD, environment::clock::UpgradeClock, mesh::report::NodeReport, node::Node};
+
+/// How far the wall-clock time in the agreed state may drift from this host's clock before a correction is proposed.
+const DRIFT_MS_MAX: u64 = 2000;
+
+/// Timeout for a leadership transfer. It can be short because no upgrade step depends on the transfer.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct Mesh {
+    node: Arc<Node>,
+    pub consensus: Arc<dyn Consensus<State>>,
+    /// This node's latest status report.
+    pub own_report: watch::Sender<Option<Arc<NodeReport>>>,
+    upgrade_clock: UpgradeClock,
+    is_current: AtomicBool,
+    /// Set once this process has checked the agreed time against its own wall clock.
+    has_compared_clock: AtomicBool,
+}
+
+impl Mesh {
+    pub fn new(node: Arc<Node>, consensus: Arc<dyn Consensus<State>>) -> Self {
+        Self {
+            node,
+            consensus,
+            own_report: watch::Sender::new(None),
+            upgrade_clock: UpgradeClock::default(),
+            is_current: AtomicBool::new(false),
+            has_compared_clock: AtomicBool::new(false),
+        }
+    }
+
+    pub fn states(&self) -> watch::Receiver<Arc<State>> {
+        self.consensus.state()
+    }
+
+    pub fn status(&self) -> Arc<ConsensusStatus> {
+        self.consensus.status().borrow().clone()
+    }
+
+    /// Waits until the local copy of the state meets a condition. Returns false after `time_max`, or if the mesh has stopped.
+    pub async fn await_state(&self, time_max: Duration, holds: impl Fn(&State) -> bool) -> bool {
+        let mut states = self.states();
+        let met = async { states.wait_for(|state| holds(state)).await.is_ok() };
+        self.node.clock.timeout(time_max, met).await == Some(true)
+    }
+
+    /// Waits for the next change of the state, but no longer than [`PERIOD`]. Returns false once the mesh has stopped.
+    pub async fn next_round(&self, states: &mut watch::Receiver<Arc<State>>) -> bool {
+        !matches!(self.node.clock.timeout(PERIOD, states.changed()).await, Some(Err(_)))
+    }
+
+    /// Notes that the state includes an entry of this process. Returns false if that was known.
+    pub fn set_current(&self) -> bool {
+        !self.is_current.swap(true, Relaxed)
+    }
+
+    /// Returns the local copy of the agreed state, which may lag behind.
+    pub fn state(&self) -> Arc<State> {
+        self.states().borrow().clone()
+    }
+
+    /// Returns the current time on the upgrade's clock. See [`UpgradeClock`].
+    pub fn now(&self) -> Timestamp {
+        self.upgrade_clock.now(&self.state(), &*self.node.clock)
+    }
+
+    /// Returns whether the local copy of the agreed state includes everything that was committed before this process started.
+    pub fn is_current(&self) -> bool {
+        self.is_current.load(Relaxed)
+    }
+
+    pub async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        if !matches!(entry, Entry::Register(_)) {
+            self.report_clock().await;
+        }
+        let response = self.consensus.propose(entry).await;
+        if let Err(error) = &response
+            && let Some(unsaid) = self.node.log_allowed("not agreed")
+        {
+            tracing::warn!(%error, unsaid, "the sidecars did not agree on an entry of the upgrade; trying again");
+        }
+        response
+    }
+
+    /// Proposes one of the entries that were added to the released ones.
+    pub async fn add(&self, entry: AddedEntry) -> Result<EntryResponse, ProposeError> {
+        self.propose(entry.wrap(self.now()).map_err(|error| ProposeError::Failed(error.to_string()))?).await
+    }
+
+    /// Journals a measurement, if the mesh's format level can store it.
+    pub async fn journal(&self, measurement: Measurement) {
+        if self.state().format >= format::FACTS {
+            let _logged = self.add(AddedEntry::Measured { node: self.node.name.clone(), measurement }).await;
+        }
+    }
+
+    /// Proposes a correction if the wall-clock time in the agreed state has drifted from this host's clock. Because host clocks
+    /// differ, only the leader does this regularly. Other sidecars do it once, before proposing their first log entry.
+    pub async fn report_clock(&self) {
+        let state = self.state();
+        let Some(running) = state.running().filter(|running| running.follows_servers()) else { return };
+        let is_first = !self.has_compared_clock.swap(true, Relaxed);
+        let at = self.now();
+        let time_of_day = self.node.clock.time_of_day();
+        let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
+        if has_drifted
+            && (is_first || self.leads())
+            && let Ok(entry) = (AddedEntry::Clock { time_of_day }).wrap(at)
+            && self.consensus.propose(entry).await.is_err()
+        {
+            self.has_compared_clock.store(false, Relaxed);
+        }
+    }
+
+    pub fn leads(&self) -> bool {
+        self.status().leads
+    }
+
+    /// Transfers mesh leadership to another node before this node is upgraded.
+    pub async fn yield_leadership(&self) {
+        if !self.leads() {
+            return;
+        }
+        let transferred =
+            self.node.clock.timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await;
+        match transferred.unwrap_or(Err(ProposeError::TimedOut(TRANSFER_TIME_MAX))) {
+            Ok(()) => tracing::info!("leadership of the mesh transferred to another node"),
+            Err(error) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
+        }
+    }
+
+    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far. Does nothing if the agreed
+    /// state's format level is too old to store it.
+    pub async fn record_pause(&self, pause: Duration) {
+        let state = self.state();
+        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
+        if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
+            let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
+        }
+    }
+
+    /// Raises the agreed state's format level to the highest one that all mesh members except `leaving` support, and returns the
+    /// resulting level. This is called only when an upgrade starts or a log entry requires a higher level, so that until then an
+    /// operator can still downgrade Segue.
+    pub async fn raise_format(&self, leaving: Option<&PeerName>) -> u32 {
+        let state = self.state();
+        if state.format >= format::NEWEST {
+            return state.format;
+        }
+        let mut members = self.members(&state);
+        members.retain(|member| Some(member) != leaving);
+        let level = state.common_format(&members);
+        if let Some(member) = state.too_old_for(state.format.max(level) + 1, &members) {
+            tracing::info!(
+                member = &**member,
+                level,
+                "this member's sidecar does not know higher format levels"
+            );
+        }
+        if level <= state.format {
+            return state.format;
+        }
+        let at = self.now();
+        let raise = match level {
+            ..format::REQUIRED => Entry::RaiseFormat { at, format: level, members },
+            _ => Entry::RequireFormat { at, format: level, members },
+        };
+        match self.consensus.propose(raise).await {
+            Ok(EntryResponse::Done) => {
+                tracing::info!(level, "the format level was raised");
+                return level;
+            }
+            Ok(EntryResponse::Rejected(why)) => tracing::info!(why, "the format level stays"),
+            Ok(EntryResponse::Stale) => tracing::info!("the format level stays: it was raised already"),
+            Err(error) => tracing::warn!(%error, "the format level stays"),
+        }
+        state.format
+    }
+
+    /// Returns the participating sidecars: all mesh members, plus registered nodes that are listed in this node's config.
+    pub fn members(&self, state: &State) -> BTreeSet<PeerName> {
+        let config = self.node.config();
+        let peers: BTreeSet<_> = config.peers.iter().map(|peer| &peer.id).collect();
+        let is_configured = |node: &&PeerName| **node == self.node.name || peers.contains(node);
+        let registered = state.nodes.keys().filter(is_configured).cloned();
+        let status = self.status();
+        registered.chain(status.members.iter().map(|member| member.name.clone())).collect()
+    }
+}
+
+/// Builds the log entry that publishes `topology`, in a format that every sidecar in the mesh can read.
+pub fn observation(state: &State, topology: Topology) -> Entry {
+    let at = topology.seen_at;
+    match state.running() {
+        Some(running) if state.format >= format::OBSERVE => {
+            Entry::Observe { at, changes: topology.changes_since(&running.topology) }
+        }
+        _ => Entry::Seen { at, topology },
+    }
+}

@@ -1,17 +1,16 @@
 //! What a sidecar publishes beside its status report, which can't gain a field. Sidecars before 0.5 send none of it.
 
-use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use segue_api::settings::NodeSettings;
-use segue_core::PeerName;
+use segue_api::{routes::Port, settings::NodeSettings};
 use serde::{Deserialize, Serialize};
 
-use crate::{Agent, mesh::report::NodeReport, routes::host::Host};
+use super::report::NodeReport;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Supplement {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub host: Option<Host>,
+    pub host: Option<HostReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<NodeSettings>,
 }
@@ -24,13 +23,18 @@ pub struct Supplemented<'a> {
     pub supplement: Supplement,
 }
 
-impl Agent {
-    pub(crate) fn own_supplement(&self) -> Supplement {
-        Supplement { host: self.host.lock().clone(), settings: self.environment.settings() }
-    }
-
-    pub(crate) fn supplements(&self) -> BTreeMap<PeerName, Supplement> {
-        let reports = self.consensus.reports().into_iter();
-        reports.filter_map(|raw| Some((raw.node, serde_json::from_slice(&raw.body).ok()?))).collect()
-    }
+/// What only a node's own sidecar can see of its routes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostReport {
+    pub addresses: Vec<IpAddr>,
+    pub floating: Vec<IpAddr>,
+    /// The services that stop with the server, and that are meant to run all the time.
+    pub dependents: Vec<String>,
+    /// The sidecar's links to the master.
+    pub links: Vec<Port>,
+    /// Number of clients that the sidecar carries. To its server, they look like clients on its own host.
+    pub carried: usize,
+    /// Number of floating addresses and services that didn't fit into the report.
+    pub omitted: usize,
 }

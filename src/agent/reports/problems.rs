@@ -11,19 +11,13 @@ use segue_api::{
     cause_code::CauseCode,
     upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode},
 };
-use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
-use segue_store::{
-    cause::Cause,
-    driver::{RoleListener, StoreStatus},
-};
+use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
 
-use crate::{
-    Agent, PERIOD, checks,
-    mesh::report::{NodeReport, ReceivedReport},
-};
+use super::Reporter;
+use crate::{PERIOD, environment::host::Rules, mesh::report::ReceivedReport};
 
 /// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
@@ -84,47 +78,46 @@ impl RecentChanges {
     }
 }
 
-impl Agent {
+impl Reporter {
     pub(crate) fn note_changes(&self) {
-        let leader = self.consensus.status().borrow().leader.clone();
-        self.recent.note(&self.state(), leader.as_ref(), self.clock.now());
+        let leader = self.mesh.status().leader.clone();
+        self.recent.note(&self.mesh.state(), leader.as_ref(), self.node.clock.now());
     }
 
     /// Returns the mesh status to show to operators. During a brief leaderless period, it still shows the previous leader.
     pub(crate) fn steady_status(&self, status: ConsensusStatus) -> ConsensusStatus {
-        let leader = status.leader.clone().or_else(|| self.recent.last_leader(self.clock.now()));
+        let leader = status.leader.clone().or_else(|| self.recent.last_leader(self.node.clock.now()));
         ConsensusStatus { leader, ..status }
     }
 
     /// Returns the problems that only this sidecar can see. `own` is the status of this node's server, or `None` if the server is
     /// unreachable.
     pub(crate) fn problems(&self, own: Option<&StoreStatus>) -> Vec<NodeProblem> {
-        let obstacle = own.filter(|_| self.is_interested()).and_then(|own| self.new_master.obstacle(own));
+        let obstacle = own.and_then(|own| self.sources.master_moved.obstacle(own));
         let misled = obstacle.map(|why| NodeProblem {
             reason: NodeProblem::CLIENTS_MISLED.to_owned(),
             peer: None,
             detail: why.chars().take(DETAIL_CHARS_MAX).collect(),
         });
-        let foreign_orders = self.driver.as_ref().and_then(|driver| driver.managers().foreign_orders());
+        let foreign_orders = self.node.driver.as_ref().and_then(|driver| driver.managers().foreign_orders());
         let foreign_orders = foreign_orders.map(|detail| NodeProblem {
             reason: NodeProblem::FOREIGN_ORDERS.to_owned(),
             peer: None,
             detail,
         });
-        let refused =
-            self.environment.refused_peers(REFUSAL_AGE_MAX).into_iter().map(|refusal| NodeProblem {
-                reason: refusal.reason,
-                peer: refusal.peer,
-                detail: refusal.detail.chars().take(DETAIL_CHARS_MAX).collect(),
-            });
-        let config = self.config();
+        let refused = self.node.relay.refused_peers(REFUSAL_AGE_MAX).into_iter().map(|refusal| NodeProblem {
+            reason: refusal.reason,
+            peer: refusal.peer,
+            detail: refusal.detail.chars().take(DETAIL_CHARS_MAX).collect(),
+        });
+        let config = self.node.config();
         let undialled = config.peers_without_dial().map(|peer| NodeProblem {
             reason: NodeProblem::MISSING_DIAL.to_owned(),
             peer: Some(peer.id.to_string()),
             detail: format!("[[peer]] {} has no dial", peer.id),
         });
-        let no_master = self.role_report.lock().problem.clone();
-        let login_rejected = self.environment.rejects_login(&self.node).then(|| NodeProblem {
+        let no_master = self.sources.roles.report.lock().problem.clone();
+        let login_rejected = self.node.relay.rejects_login(&self.node.name).then(|| NodeProblem {
             reason: NodeProblem::LOGIN_REJECTED.to_owned(),
             peer: None,
             detail: "the server rejects the sidecar's password".to_owned(),
@@ -142,45 +135,28 @@ impl Agent {
             .chain(foreign_orders)
             .chain(refused)
             .chain(undialled)
-            .chain(self.outside_replica_notices())
+            .chain(self.sources.outside_replicas.notices())
             .take(PROBLEMS_MAX)
             .collect()
     }
 
     /// Returns whether this node takes part in an upgrade without its interception rules, as one that has just joined does.
     pub(crate) fn lacks_rules(&self) -> bool {
-        self.state().running().is_some() && checks::lacks_rules(&self.config())
-    }
-
-    /// Returns another node's latest report, if there is one.
-    pub(crate) async fn report_of(&self, node: &PeerName) -> Result<Option<NodeReport>, Cause> {
-        if !self.consensus.fetch_reports(Some(node)).await {
-            return Err(Cause::Coded(
-                CauseCode::AWAITING_MESH,
-                format!("the report of {node} can't be read from etcd"),
-            ));
-        }
-        let received = self.idle_reports().into_iter().find(|received| received.node == *node);
-        Ok(received.map(|received| received.report))
-    }
-
-    /// Returns the node that this node's server replicates from.
-    pub(crate) fn followed_node(&self, own: &StoreStatus) -> Option<PeerName> {
-        node_at(&self.config(), own.follows.as_ref().filter(|_| !own.is_master)?)
+        self.mesh.state().running().is_some() && self.node.host.rules(&self.node.config()) == Rules::Missing
     }
 
     /// Fills in `nodes` with the details from each node's latest report. The replication source is omitted if the report predates
     /// the last master change, because mixing old and new reports could show servers replicating from each other.
     pub(crate) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
-        let lacks_offsets = self.state().running().is_some_and(|running| running.topology.is_large());
+        let lacks_offsets = self.mesh.state().running().is_some_and(|running| running.topology.is_large());
         let mut nodes: BTreeMap<_, _> = nodes.iter_mut().map(|node| (node.id.clone(), node)).collect();
-        for raw in self.consensus.reports() {
+        for raw in self.mesh.consensus.reports() {
             let received = ReceivedReport::parse(&raw, REPORT_AGE_MAX).filter(|received| received.is_fresh);
             let Some(received) = received else { continue };
             if let Some(node) = nodes.get_mut(&*received.node) {
-                let is_outdated = self.recent.is_outdated(raw.age, self.clock.now());
-                let follows = received.report.follows.filter(|_| !is_outdated);
+                let is_outdated = self.recent.is_outdated(raw.age, self.node.clock.now());
+                let follows = if is_outdated { None } else { received.report.follows };
                 node.follows = follows.map(|follows| follows.to_string());
                 if let Some(store) =
                     received.report.store.filter(|store| lacks_offsets && store.error.is_none())
@@ -195,24 +171,10 @@ impl Agent {
     }
 }
 
-/// Returns the node that `address` belongs to, either as its server's address or as a link to that server.
-pub fn node_at(config: &Config, address: &StoreAddress) -> Option<PeerName> {
-    if let Some(peer) = config.peer_at(address) {
-        return Some(peer.id.clone());
-    }
-    let mut inbound = config.links.iter().filter(|link| !link.bus && link.to == LinkTarget::Store);
-    let is_own = config.node.store.as_ref() == Some(address)
-        || inbound.any(|link| StoreAddress::from(link.listen) == *address);
-    is_own.then(|| config.node.id.clone())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
 
     use segue_consensus::StateMachine;
-    use segue_core::Protocol;
-    use segue_redis::Redis;
     use segue_upgrade::state::{Entry, NodeRecord};
 
     use super::*;
@@ -245,22 +207,5 @@ mod tests {
 
         assert_eq!(recent.last_leader(after(3)), Some("n1".into()));
         assert_eq!(recent.last_leader(after(5)), None);
-    }
-
-    #[test]
-    fn a_followed_address_is_that_of_a_store_or_of_a_link_to_it() {
-        let text = "[node]\nid = \"n1\"\nprotocol = \"redis\"\nstore = \"127.0.0.1:6401\"\n\
-            [[peer]]\nid = \"n2\"\nstore = \"127.0.0.1:6402\"\ndial = \"127.0.0.1:7402\"\n\
-            [[link]]\nlisten = \"127.0.0.1:7401\"\nto = \"store\"\n";
-        let redis: &dyn Protocol = &Redis;
-        let config = Config::parse(Path::new("segue.toml"), text, &[redis.into()]).unwrap();
-        let found = [6402, 7402, 6401, 7401, 6403].map(|port: u16| {
-            let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-            node_at(&config, &address.into()).map(|node| node.to_string())
-        });
-        assert_eq!(
-            found.each_ref().map(Option::as_deref),
-            [Some("n2"), Some("n2"), Some("n1"), Some("n1"), None]
-        );
     }
 }

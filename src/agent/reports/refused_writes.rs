@@ -1,31 +1,27 @@
 //! Measures for how long this node's server refuses writes as the master. To its clients, that is a pause like any other.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use segue_upgrade::{journal::Measurement, roles::outage};
+use tokio::sync::watch;
 
-use crate::Agent;
+use crate::{mesh::Mesh, node::Node};
 
-/// Records refusals in the running upgrade. This has its own task, because a proposal must not delay the polls.
-pub async fn run(agent: Arc<Agent>) {
-    let mut polls = agent.refuses_writes.subscribe();
+pub async fn record(node: &Node, mesh: &Mesh, mut polls: watch::Receiver<bool>) {
     let mut refusal = None;
     while polls.changed().await.is_ok() {
         let refuses = *polls.borrow_and_update();
-        if agent.state().running().is_none() {
+        if mesh.state().running().is_none() {
             refusal = None;
         } else if refuses {
-            let now = agent.clock.now();
+            let now = node.clock.now();
             if let Some(length) = refusal.get_or_insert_with(|| Refusal::new(now)).extend(now) {
-                agent.record_pause(length).await;
+                mesh.record_pause(length).await;
             }
         } else if let Some(length) = refusal.take().and_then(|ended| ended.length()) {
-            agent.record_pause(length).await;
+            mesh.record_pause(length).await;
             let ms = length.as_millis().try_into().unwrap_or(u64::MAX);
-            agent.journal(Measurement::RefusedWrites { ms }).await;
+            mesh.journal(Measurement::RefusedWrites { ms }).await;
         }
     }
 }

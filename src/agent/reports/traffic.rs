@@ -16,10 +16,8 @@ use segue_core::Verdict;
 use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
 
-use crate::{
-    Agent,
-    mesh::report::{ReceivedReport, Traffic},
-};
+use super::Reporter;
+use crate::mesh::report::{ReceivedReport, Traffic};
 
 const FILE: &str = "tally.json";
 /// The map key for replicas that the sidecar can't identify.
@@ -63,18 +61,19 @@ impl TallyRecord {
     }
 }
 
-impl Agent {
+impl Reporter {
     pub(crate) fn traffic(&self, state: &State, own: Option<&StoreStatus>) -> Option<Traffic> {
-        let totals = self.environment.carried_and_closed()?;
+        let totals = self.node.relay.carried_and_closed()?;
         let mut replicas = BTreeMap::new();
-        for link in self.environment.replication_status().links {
+        for link in self.node.relay.replication_status().links {
             *replicas.entry(link.replica.as_deref().unwrap_or(UNNAMED).to_owned()).or_default() |=
                 link.verdict == Verdict::Rewrite;
         }
         let version = own.map(|own| format!("{}-{}", own.store, own.version));
-        let running = state.running().filter(|_| self.is_current()).map(|running| (running.id, version));
+        let running =
+            if self.mesh.is_current() { state.running().map(|running| (running.id, version)) } else { None };
         Some(Traffic {
-            at_ms: self.clock.time_of_day().0,
+            at_ms: self.node.clock.time_of_day().0,
             replicas,
             tally: self.tally.update(running, totals),
         })

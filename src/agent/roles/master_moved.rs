@@ -12,28 +12,26 @@ use std::{
 };
 
 use async_trait::async_trait;
-use segue_api::upgrade::NodeProblem;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
-    cause::Cause,
     driver::{RoleListener, StoreStatus},
     switchover::reachable_from,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::{Agent, PERIOD, steps::StepContext};
+use crate::{PERIOD, environment::host::Host, mesh::Mesh, node::Node};
 
 const FILE: &str = "master-moved.json";
 /// Delay before retrying the hook after a failure.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
 
 /// Tracks the latest promotion of this node's server, in memory and in the state directory.
-pub struct NewMasterRecord {
+struct NewMasterRecord {
     dir: Arc<Path>,
     /// Lock held while the `master_moved` hook runs, so that it runs only once per promotion.
-    turn: Arc<Mutex<()>>,
+    saving: Arc<Mutex<()>>,
     newest: parking_lot::Mutex<Option<Promotion>>,
 }
 
@@ -54,11 +52,10 @@ impl NewMasterRecord {
         let advice = "it is not known whether the hook master_moved has run for the last promotion: check that clients are led \
                       to the master";
         let newest = atomic_file::read_json_or_log(&dir.join(FILE), advice);
-        Self { dir: dir.into(), turn: Arc::default(), newest: newest.into() }
+        Self { dir: dir.into(), saving: Arc::default(), newest: newest.into() }
     }
 
-    /// Returns an explanation if this node's server has become master but the `master_moved` hook has not succeeded yet.
-    pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
+    fn obstacle(&self, own: &StoreStatus) -> Option<String> {
         let pending = self
             .newest
             .lock()
@@ -68,57 +65,56 @@ impl NewMasterRecord {
         Some(format!("the hook master_moved {}", failed.as_deref().unwrap_or("has not ended yet")))
     }
 
-    /// Updates the record and writes it to disk in the background. The `turn` lock is held until the write completes, which keeps
+    /// Updates the record and writes it to disk in the background. The lock is held until the write completes, which keeps
     /// updates in order.
-    fn save(&self, turn: OwnedMutexGuard<()>, new: Promotion) {
+    fn save(&self, host: &dyn Host, lock: OwnedMutexGuard<()>, new: Promotion) {
         if self.newest.lock().replace(new.clone()).as_ref() == Some(&new) {
             return;
         }
         let dir = self.dir.clone();
-        tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+        host.run_in_background(Box::new(move || {
+            let _held = lock;
             if let Err(error) = atomic_file::write_json(&dir, &dir.join(FILE), &new) {
                 tracing::error!(%error, "cannot save that the hook master_moved has run; it runs again after a restart");
             }
-        });
+        }));
     }
 }
 
-/// Background task that periodically checks whether this node's server has been promoted, and if so runs the `master_moved` hook.
-/// This catches promotions that no other sidecar announced, or that happened before this sidecar restarted.
-pub async fn run(agent: Arc<Agent>) {
-    loop {
-        agent.clock.sleep(PERIOD).await;
-        agent.promoted(None).await;
-    }
+pub(crate) struct MasterMoved {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
+    record: NewMasterRecord,
 }
 
 #[async_trait]
-impl RoleListener for Agent {
+impl RoleListener for MasterMoved {
     fn is_interested(&self) -> bool {
-        self.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
+        self.node.config().upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
     }
 
     /// Runs the `master_moved` hook if this node's server has been promoted since the hook last succeeded.
     async fn promoted(&self, known_as: Option<StoreAddress>) {
-        let Some(driver) = self.driver.as_ref().filter(|_| self.is_interested()) else { return };
+        let (Some(driver), true) = (&self.node.driver, self.is_interested()) else { return };
         let Ok(own) = driver.status().await else { return };
-        let record = &self.new_master;
-        let turn = self.new_master.turn.clone().lock_owned().await;
+        let record = &self.record;
+        let lock = record.saving.clone().lock_owned().await;
         if !own.is_master {
             let follows = own.follows.map(|source| source.to_string());
-            return record.save(turn, Promotion { follows, ..Promotion::default() });
+            return record.save(&*self.node.host, lock, Promotion { follows, ..Promotion::default() });
         }
-        let state = self.state();
+        let state = self.mesh.state();
         let replication_id = own.replication_id;
         let newest = record.newest.lock().clone();
         let held_in = state
             .transaction
             .as_ref()
-            .filter(|transaction| transaction.is_held(&self.node) && known_as.is_none());
+            .filter(|transaction| transaction.is_held(&self.node.name) && known_as.is_none());
         let is_new = match newest.as_ref().map(|newest| &newest.replication_id) {
             // The switchover can still be undone. Its notice comes only after the commit.
-            _ if held_in.is_some_and(|transaction| !transaction.topology.is_master(&self.node)) => return,
+            _ if held_in.is_some_and(|transaction| !transaction.topology.is_master(&self.node.name)) => {
+                return;
+            }
             // Without a record, the sidecar is new here, and clients find the master already.
             None => false,
             Some(None) => true,
@@ -127,27 +123,59 @@ impl RoleListener for Agent {
         };
         let Promotion { follows, failure, .. } = newest.unwrap_or_default();
         let pending = |failure| Some(Promotion { replication_id: None, follows: follows.clone(), failure });
-        if failure.as_ref().is_some_and(|(_, at)| self.clock.since(*at) < RETRY_PERIOD) {
+        if failure.as_ref().is_some_and(|(_, at)| self.node.clock.since(*at) < RETRY_PERIOD) {
             return;
         } else if is_new {
             *record.newest.lock() = pending(failure);
             if let Some(why) = self.run_master_moved(follows.as_deref(), known_as).await {
-                *record.newest.lock() = pending(Some((why, self.clock.now())));
+                *record.newest.lock() = pending(Some((why, self.node.clock.now())));
                 return;
             }
         }
-        record.save(turn, Promotion { replication_id: Some(replication_id), follows, failure: None });
+        record.save(
+            &*self.node.host,
+            lock,
+            Promotion { replication_id: Some(replication_id), follows, failure: None },
+        );
     }
 }
 
-impl Agent {
+impl MasterMoved {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>) -> Self {
+        Self {
+            node: node.clone(),
+            mesh: mesh.clone(),
+            record: NewMasterRecord::open(&node.config().state.dir),
+        }
+    }
+
+    /// Checks periodically for a promotion that no other sidecar has announced, or that happened before this sidecar restarted.
+    pub async fn run(&self) {
+        loop {
+            self.node.clock.sleep(PERIOD).await;
+            self.promoted(None).await;
+        }
+    }
+
+    /// Has the driver follow the managers, and report the promotions that are announced.
+    pub async fn watch_managers(&self) {
+        if let Some(driver) = &self.node.driver {
+            driver.managers().watch(self).await;
+        }
+    }
+
+    /// Returns an explanation if this node's server has become master but the hook has not succeeded yet.
+    pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
+        if self.is_interested() { self.record.obstacle(own) } else { None }
+    }
+
     /// Runs the `master_moved` hook. Returns the error message if it fails.
     async fn run_master_moved(
         &self,
         followed: Option<&str>,
         known_as: Option<StoreAddress>,
     ) -> Option<String> {
-        let config = self.config();
+        let config = self.node.config();
         let hooks = &config.upgrade.as_ref()?.hooks;
         let hook = hooks.master_moved.as_ref()?;
         let followed = followed.and_then(|followed| followed.parse::<StoreAddress>().ok());
@@ -165,7 +193,7 @@ impl Agent {
         };
         let value = |placeholder| value(placeholder).unwrap_or_default();
         let (output, ended) =
-            self.environment.run_hook("master-moved", hook, &value, &|| hooks.time_max).await;
+            self.node.relay.run_hook("master-moved", hook, &value, &|| hooks.time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
         let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
         match &failure {
@@ -174,35 +202,12 @@ impl Agent {
         }
         failure
     }
-
-    /// Checks the master's status report to see whether its `master_moved` hook has succeeded. If it hasn't, returns the reason
-    /// to keep waiting.
-    pub(crate) async fn master_hook_obstacle(&self, context: &StepContext) -> Option<Cause> {
-        let StepContext { driver, upgrade, transaction } = context;
-        let master = transaction.topology.master_of(&self.node).filter(|master| **master != self.node)?;
-        let report = match self.report_of(master).await {
-            Ok(report) => report.unwrap_or_default(),
-            Err(cause) => return Some(cause),
-        };
-        let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
-            Some(problem) => problem.detail.clone(),
-            // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.
-            None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
-                let now = driver.status_of(&self.store_of(master)?).await.ok();
-                let reported = report.store.as_ref().filter(|store| store.is_master).zip(now);
-                let is_old = reported
-                    .is_none_or(|(reported, now)| !reported.position().shares_history(&now.position()));
-                is_old.then(|| "its sidecar has not reported yet on the hook master_moved".to_owned())?
-            }
-            None => return None,
-        };
-        Some(Cause::ClientsMisled { master: master.clone(), why })
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::environment::host::LocalHost;
 
     #[test]
     fn a_new_master_has_an_obstacle_until_the_hook_has_succeeded() {
@@ -241,8 +246,8 @@ mod tests {
                 (replication_id, follows)
             );
             std::fs::remove_file(&file).unwrap();
-            record.save(record.turn.clone().lock_owned().await, promotion);
-            let _written = record.turn.lock().await;
+            record.save(&LocalHost::default(), record.saving.clone().lock_owned().await, promotion);
+            let _written = record.saving.lock().await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
         }
     }

@@ -17,14 +17,18 @@ use segue_store::{
 };
 use segue_upgrade::transaction::{Phase, Transaction};
 
-use crate::{Agent, PERIOD, is_release};
+use crate::{
+    mesh::Mesh,
+    node::{Node, is_release},
+};
 
 /// Delay before retrying after the server's config files could not be written.
 pub const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
 /// What this process knows about the role in the config files.
-#[derive(Default)]
-pub struct RoleFile {
+pub(crate) struct RoleFile {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
     /// Serializes the writes. A switchover holds it throughout, so that its write isn't reverted while the server is still master.
     pub lock: tokio::sync::Mutex<()>,
     last: Mutex<Option<SavedRole>>,
@@ -40,6 +44,25 @@ struct SavedRole {
 }
 
 impl RoleFile {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>) -> Self {
+        Self {
+            node: node.clone(),
+            mesh: mesh.clone(),
+            lock: tokio::sync::Mutex::default(),
+            last: Mutex::default(),
+        }
+    }
+
+    pub async fn run(&self) {
+        let Some(driver) = self.node.driver.as_deref() else { return };
+        let mut states = self.mesh.states();
+        while self.mesh.next_round(&mut states).await {
+            if self.node.saves_roles() {
+                self.save_agreed_role(driver).await;
+            }
+        }
+    }
+
     fn last(&self, transaction: &Transaction) -> Option<SavedRole> {
         self.last.lock().clone().filter(|last| last.transaction == transaction.id)
     }
@@ -48,33 +71,26 @@ impl RoleFile {
         *self.last.lock() =
             Some(SavedRole { transaction: transaction.id, source: source.cloned(), failed_at });
     }
-}
 
-pub async fn run(agent: Arc<Agent>) {
-    let Some(driver) = agent.driver.as_deref() else { return };
-    let mut states = agent.consensus.state();
-    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
-        agent.save_agreed_role(driver).await;
-    }
-}
-
-impl Agent {
     async fn save_agreed_role(&self, driver: &dyn Store) {
-        let _writing = self.role_file.lock.lock().await;
-        let state = self.state();
+        let _writing = self.lock.lock().await;
+        let state = self.mesh.state();
         // A sharded cluster saves its roles itself.
         let Some(transaction) = state.running().filter(|running| !running.topology.has_shards()) else {
             return;
         };
-        if !self.is_current() || transaction.keeps_down(&self.node) || transaction.is_held(&self.node) {
+        if !self.mesh.is_current()
+            || transaction.keeps_down(&self.node.name)
+            || transaction.is_held(&self.node.name)
+        {
             return;
         }
-        let is_master = transaction.topology.is_master(&self.node);
-        let source = if is_master { None } else { transaction.upstream_of(&self.node) };
-        let saved = self.role_file.last(transaction);
+        let is_master = transaction.topology.is_master(&self.node.name);
+        let source = if is_master { None } else { transaction.upstream_of(&self.node.name) };
+        let saved = self.last(transaction);
         if is_master && transaction.phase == Phase::Preflight && transaction.topology.master_moves == 0 {
             // The upgrade hasn't touched the files yet.
-            return self.role_file.record(transaction, None, None);
+            return self.record(transaction, None, None);
         }
         if !self.is_save_due(saved.as_ref(), transaction, source) {
             return;
@@ -102,13 +118,13 @@ impl Agent {
                 "the server's role can't be saved, so it may come back in another one when it restarts"
             );
         }
-        self.role_file.record(transaction, source, written.is_err().then(|| self.clock.now()));
+        self.record(transaction, source, written.is_err().then(|| self.node.clock.now()));
     }
 
     /// Returns the server's status if it replicates from `source`, or is a master if that is `None`.
     async fn status_in_role(&self, driver: &dyn Store, source: Option<&PeerName>) -> Option<StoreStatus> {
-        let own = self.probe(driver, &self.node).await?;
-        (own.is_master == source.is_none() && self.followed_node(&own).as_ref() == source).then_some(own)
+        let own = self.node.query_status(driver, &self.node.name).await?;
+        (own.is_master == source.is_none() && self.node.followed_node(&own).as_ref() == source).then_some(own)
     }
 
     fn is_save_due(
@@ -119,11 +135,11 @@ impl Agent {
     ) -> bool {
         let Some(saved) = saved else {
             // An earlier process may have written the file for a switchover that was then undone.
-            let may_be_ahead = source.is_none() && !transaction.keeps_role(&self.node);
+            let may_be_ahead = source.is_none() && !transaction.keeps_role(&self.node.name);
             return may_be_ahead || transaction.topology.master_moves > 0;
         };
         saved.source.as_ref() != source
-            || saved.failed_at.is_some_and(|at| self.clock.since(at) >= RETRY_PERIOD)
+            || saved.failed_at.is_some_and(|at| self.node.clock.since(at) >= RETRY_PERIOD)
     }
 
     /// Makes the config files of a master start it as a replica of `successor`. The caller holds [`RoleFile::lock`].
@@ -133,16 +149,16 @@ impl Agent {
         transaction: &Transaction,
         successor: &PeerName,
     ) -> Result<(), String> {
-        let dial = self.dial(successor).ok_or("the successor is not a peer")?;
+        let dial = self.node.dial(successor).ok_or("the successor is not a peer")?;
         // A write that fails or is cancelled may still have changed a file.
-        self.role_file.record(transaction, Some(successor), Some(self.clock.now()));
+        self.record(transaction, Some(successor), Some(self.node.clock.now()));
         self.write_role(driver, StartRole::Demoted(&dial)).await?;
-        self.role_file.record(transaction, Some(successor), None);
+        self.record(transaction, Some(successor), None);
         Ok(())
     }
 
     async fn write_role(&self, driver: &dyn Store, role: StartRole<'_>) -> Result<(), String> {
-        let config = self.config();
+        let config = self.node.config();
         let Some(host) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
             return driver.write_role(role).await.map_err(|error| error.to_string());
         };
@@ -151,12 +167,15 @@ impl Agent {
             StartRole::Demoted(_) => Task::WriteDemotion,
         };
         let master = role.master().map(ToString::to_string);
-        Request { master, ..Request::outside_upgrade(task, None) }.send(host, drop).await
+        self.node
+            .host
+            .run_task(host, Request { master, ..Request::outside_upgrade(task, None) }, &mut drop)
+            .await
     }
 
     /// Returns whether the server may rewrite its own config file. The new release would add lines that stop the old one from
     /// starting, which the operator's hooks may not remove in a rollback.
     pub(crate) fn may_rewrite_config(&self, own: &StoreStatus, transaction: &Transaction) -> bool {
-        self.release_of(own).is_some_and(|release| is_release(&release, &transaction.from))
+        self.node.release_of(own).is_some_and(|release| is_release(&release, &transaction.from))
     }
 }

@@ -4,122 +4,65 @@
 //! The sidecar starts intercepting new connections before the switchover. The switchover then disconnects the existing clients,
 //! which reconnect through the sidecar and are proxied from then on.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use segue_api::code::Code;
-use segue_base::net::listening::ClientPort;
-use segue_config::{Config, InterceptMode, LinkTarget};
-use segue_hosts::addresses;
-use segue_intercept::{fixed_address, replicas};
 use segue_store::cause::StepError;
 use segue_upgrade::{steps::Step, transaction::Transaction};
-use tokio::task::spawn_blocking;
+use tokio::sync::Mutex;
 
-use super::{Survey, keys};
-use crate::{Agent, PERIOD};
+use super::{Routes, Survey, client_route::ClientRoute};
+use crate::{PERIOD, environment::host::Rules, mesh::Mesh, node::Node};
 
 /// If a sleep between two polls lasts longer than this, the sidecar assumes that it was frozen and that clients may have reached
 /// the server directly. The interception guard process lets them bypass a sidecar that has been unresponsive for 1.5 s.
 const HUNG_AFTER: Duration = Duration::from_millis(1400);
 
-/// Returns whether the config directs clients to a new master, through either a link to the master or a `master_moved` hook.
-/// Managers such as Sentinel are not considered here.
-#[must_use]
-pub fn leads_clients(config: &Config) -> bool {
-    let has_link = config.links.iter().any(|link| link.to == LinkTarget::Master);
-    has_link || config.upgrade.as_ref().is_some_and(|upgrade| upgrade.hooks.master_moved.is_some())
+pub(crate) struct FixedAddress {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
+    routes: Arc<Routes>,
+    /// Serializes starting and stopping the interception of the server's clients.
+    changing: Mutex<()>,
 }
 
-/// Returns whether a sidecar with this config can intercept its server's clients. This requires the `tproxy` interception mode,
-/// because `redirect` mode sends them to another port, which a firewall may block.
-#[must_use]
-pub fn can_serve(config: &Config) -> bool {
-    config.intercept.as_ref().is_some_and(|intercept| intercept.mode == InterceptMode::Tproxy)
-}
-
-/// What happens after a switchover to clients that are configured with only the master's address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientRoute {
-    /// A manager, the cluster protocol, a hook or a link directs clients to the new master.
-    Led,
-    FixedAddress,
-    /// Segue is not aware of any mechanism that directs clients to the new master.
-    Unknown,
-}
-
-impl ClientRoute {
-    /// `leads_itself` is set under a manager and in a sharded cluster.
-    pub(crate) fn of(config: &Config, leads_itself: bool, returns_master: bool) -> Self {
-        if leads_itself || leads_clients(config) {
-            Self::Led
-        } else if returns_master && can_serve(config) {
-            Self::FixedAddress
-        } else {
-            Self::Unknown
-        }
+impl FixedAddress {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>, routes: &Arc<Routes>) -> Self {
+        Self { node: node.clone(), mesh: mesh.clone(), routes: routes.clone(), changing: Mutex::default() }
     }
 
-    /// Describes the effect of a switchover on clients, as a clause for an operator message. Returns `None` if no warning is
-    /// needed.
-    #[must_use]
-    pub const fn effect(self) -> Option<&'static str> {
-        match self {
-            Self::Led => None,
-            Self::FixedAddress => {
-                Some("its address keeps working, and clients on other hosts reconnect once")
+    /// Supervises the forwarding of this node's clients to a master on another node. It disconnects clients that
+    /// bypassed the sidecar, and stops forwarding once this node is master again.
+    pub async fn run(&self) {
+        // While no sidecar ran, or while it hung, clients have reached the server itself.
+        let mut may_have_strays = true;
+        let mut had_bridge = false;
+        loop {
+            let slept_at = self.node.clock.now();
+            self.node.clock.sleep(PERIOD).await;
+            if self.node.clock.since(slept_at) > HUNG_AFTER {
+                // The guard needs a moment to restore the rules.
+                may_have_strays = true;
+                continue;
             }
-            Self::Unknown => Some("clients that know only its address can't write while it is a replica"),
+            if !self.node.relay.serves_fixed_address() {
+                may_have_strays = false;
+                continue;
+            }
+            let _changing = self.changing.lock().await;
+            let has_bridge = self.node.host.has_filtered_bridge();
+            // After a boot, the host's first bridge may have come after the rules.
+            if has_bridge && !had_bridge {
+                self.node.host.reinstall_fixed_address(self.node.config()).await;
+                may_have_strays = true;
+            }
+            had_bridge = has_bridge;
+            if self.is_role_back().await {
+                self.end().await;
+            } else if may_have_strays {
+                may_have_strays = !self.disconnect_strays().await;
+            }
         }
-    }
-}
-
-/// Background task that supervises the forwarding of this node's clients to a master on another node. It disconnects clients that
-/// bypassed the sidecar, and stops forwarding once this node is master again.
-pub async fn run(agent: Arc<Agent>) {
-    // While no sidecar ran, or while it hung, clients have reached the server itself.
-    let mut may_have_strays = true;
-    let mut had_bridge = false;
-    loop {
-        let slept_at = agent.clock.now();
-        agent.clock.sleep(PERIOD).await;
-        if agent.clock.since(slept_at) > HUNG_AFTER {
-            // The guard needs a moment to restore the rules.
-            may_have_strays = true;
-            continue;
-        }
-        if !agent.environment.serves_fixed_address() {
-            may_have_strays = false;
-            continue;
-        }
-        let _changing = agent.fixed_address.lock().await;
-        let has_bridge = addresses::has_filtered_bridge();
-        // After a boot, the host's first bridge may have come after the rules.
-        if has_bridge && !had_bridge {
-            let config = agent.config();
-            let _stay_as_they_are = spawn_blocking(move || fixed_address::reinstall(&config)).await;
-            may_have_strays = true;
-        }
-        had_bridge = has_bridge;
-        if agent.is_role_back().await {
-            agent.end_fixed_address().await;
-        } else if may_have_strays {
-            may_have_strays = !agent.disconnect_strays().await;
-        }
-    }
-}
-
-impl Agent {
-    pub(crate) fn client_route(&self, transaction: &Transaction) -> ClientRoute {
-        let returns = transaction.options().is_some_and(|options| !options.return_to.is_empty());
-        ClientRoute::of(&self.config(), self.has_managers() || transaction.topology.has_shards(), returns)
-    }
-
-    pub(crate) fn has_managers(&self) -> bool {
-        self.driver.as_ref().is_some_and(|driver| !driver.managers().known().is_empty())
     }
 
     /// Starts intercepting new clients of this node's server if the master role is about to move away and will return later.
@@ -128,22 +71,22 @@ impl Agent {
         &self,
         transaction: &Transaction,
     ) -> Result<Option<ClientRoute>, StepError> {
-        let _changing = self.fixed_address.lock().await;
-        let route = self.client_route(transaction);
+        let _changing = self.changing.lock().await;
+        let route = self.routes.client_route(transaction);
         let is_temporary = route == ClientRoute::FixedAddress && !self.is_home(transaction);
         if is_temporary {
             return Ok(None);
         }
-        let is_surveyed = self.environment.serves_fixed_address() || transaction.topology.has_shards();
-        let survey = if is_surveyed { None } else { self.survey_own(transaction).await? };
+        let is_surveyed = self.node.relay.serves_fixed_address() || transaction.topology.has_shards();
+        let survey = if is_surveyed { None } else { self.routes.survey_own(transaction).await? };
         if let Some(survey) = &survey {
-            self.check_new_clients(survey, transaction).await?;
+            self.routes.check_new_clients(survey, transaction).await?;
         }
-        self.await_probes().await;
+        self.routes.await_probes().await;
         if route != ClientRoute::FixedAddress {
             return Ok((transaction.topology.master_moves == 0).then_some(route));
         }
-        let is_served = self.begin_fixed_address(survey).await.map_err(|error| {
+        let is_served = self.begin(survey).await.map_err(|error| {
             StepError::waits(
                 Code::MasterStays,
                 format!("the sidecar can't take over the clients of this node's address: {error}"),
@@ -153,36 +96,21 @@ impl Agent {
     }
 
     /// Returns false if there is no address to serve. Without a survey, the ports of an earlier call apply.
-    async fn begin_fixed_address(&self, survey: Option<Survey>) -> io::Result<bool> {
+    async fn begin(&self, survey: Option<Survey>) -> io::Result<bool> {
         if let Some(Survey { listeners, served_ports, peer_hosts, .. }) = survey {
-            let config = self.config();
-            let mut ports = Vec::new();
-            for number in served_ports {
-                let mut tls = None;
-                if listeners.tls_port == Some(number) {
-                    let keys = keys::of_server(&config, &listeners, &fixed_address::directory(&config)).await;
-                    tls = Some(
-                        keys.ok_or_else(|| io::Error::other("the server's TLS files can't be read"))?
-                            .options()
-                            .clone(),
-                    );
-                }
-                ports.push(ClientPort { number, tls });
-            }
-            fixed_address::record_ports(&config, &ports)?;
-            spawn_blocking(move || replicas::include(&config, &peer_hosts))
-                .await?
-                .map_err(io::Error::other)?;
+            let config = self.node.config();
+            self.node.host.record_client_ports(&config, &listeners, served_ports).await?;
+            self.node.host.intercept_replicas(config, peer_hosts).await?;
         }
-        self.environment.begin_fixed_address().await
+        self.node.relay.begin_fixed_address().await
     }
 
-    async fn end_fixed_address(&self) {
-        match self.environment.end_fixed_address().await {
+    async fn end(&self) {
+        match self.node.relay.end_fixed_address().await {
             Ok(()) => {
                 tracing::info!("the master role is back, so new clients reach this node's server directly")
             }
-            Err(error) if self.log_allowed("fixed address").is_some() => {
+            Err(error) if self.node.log_allowed("fixed address").is_some() => {
                 tracing::warn!(%error, "new clients still reach this node's server through the sidecar");
             }
             Err(_) => {}
@@ -192,14 +120,14 @@ impl Agent {
     /// Disconnects clients that reached this node's server directly while it is a replica, so that they reconnect through the
     /// sidecar. Returns false if this isn't possible yet and should be retried.
     async fn disconnect_strays(&self) -> bool {
-        let (Some(driver), Some(upkeep)) = (&self.driver, self.upkeep()) else { return true };
-        let has_rules = segue_intercept::watch::wanted(&self.config().state.dir).is_some();
+        let (Some(driver), Some(upkeep)) = (&self.node.driver, self.node.upkeep()) else { return true };
+        let has_rules = self.node.host.rules(&self.node.config()) == Rules::Installed;
         match driver.status().await {
             Ok(own) if own.is_master => return true,
             Ok(_) if has_rules => {}
             _ => return false,
         }
-        let disconnected = upkeep.disconnect_clients(&|from| self.environment.would_divert(from)).await;
+        let disconnected = upkeep.disconnect_clients(&|from| self.node.relay.would_divert(from)).await;
         if let Ok(clients @ 1..) = disconnected {
             tracing::warn!(
                 clients,
@@ -210,17 +138,17 @@ impl Agent {
     }
 
     fn is_home(&self, transaction: &Transaction) -> bool {
-        transaction.options().is_some_and(|options| options.return_to.contains(&self.node))
+        transaction.options().is_some_and(|options| options.return_to.contains(&self.node.name))
     }
 
     async fn is_role_back(&self) -> bool {
-        let Some(driver) = &self.driver else { return false };
+        let Some(driver) = &self.node.driver else { return false };
         let is_master = driver.status().await.is_ok_and(|own| own.is_master);
-        let state = self.state();
+        let state = self.mesh.state();
         let may_leave = |running: &Transaction| {
             let is_leaving = running.unfinished().any(|action| action.step == Step::MoveMaster);
-            is_leaving || !self.is_home(running) || !running.topology.is_master(&self.node)
+            is_leaving || !self.is_home(running) || !running.topology.is_master(&self.node.name)
         };
-        is_master && self.is_current.load(Relaxed) && !state.running().is_some_and(may_leave)
+        is_master && self.mesh.is_current() && !state.running().is_some_and(may_leave)
     }
 }

@@ -9,12 +9,12 @@ use segue_api::routes::{Outlook, Port, Probed, Route, Way};
 use segue_core::PeerName;
 use segue_store::clients::{Census, Client, Ends, Listeners};
 
-use super::host::Host;
-use crate::routes::fixed_address::ClientRoute;
+use super::client_route::ClientRoute;
+use crate::mesh::supplement::HostReport;
 
 /// What an upgrade does with a server's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum RoleChange {
     /// It is restarted in the role that it has.
     Stays,
     /// It stops being master for a while, and its sidecar serves its address.
@@ -26,10 +26,10 @@ pub enum Part {
     /// It stops being master, and a hook or a link leads its clients on.
     Leaves,
     /// It stops being master, and nothing is known to lead its clients on.
-    Abandons,
+    LeavesClientsBehind,
 }
 
-/// The facts that decide a server's [`Part`].
+/// The facts that decide a server's [`RoleChange`].
 pub struct Circumstances {
     pub loses_role: bool,
     pub has_shards: bool,
@@ -38,14 +38,14 @@ pub struct Circumstances {
 }
 
 impl Circumstances {
-    pub const fn part(&self) -> Part {
+    pub const fn role_change(&self) -> RoleChange {
         match self.route {
-            _ if !self.loses_role => Part::Stays,
-            _ if self.has_shards => Part::Redirects,
-            _ if self.has_managers => Part::Managed,
-            ClientRoute::FixedAddress => Part::FixedAddress,
-            ClientRoute::Led => Part::Leaves,
-            ClientRoute::Unknown => Part::Abandons,
+            _ if !self.loses_role => RoleChange::Stays,
+            _ if self.has_shards => RoleChange::Redirects,
+            _ if self.has_managers => RoleChange::Managed,
+            ClientRoute::FixedAddress => RoleChange::FixedAddress,
+            ClientRoute::Led => RoleChange::Leaves,
+            ClientRoute::Unknown => RoleChange::LeavesClientsBehind,
         }
     }
 }
@@ -56,8 +56,8 @@ pub struct Site<'a> {
     pub main: SocketAddr,
     pub listeners: &'a Listeners,
     pub census: Option<&'a Census>,
-    pub host: &'a Host,
-    pub part: Part,
+    pub host: &'a HostReport,
+    pub change: RoleChange,
     /// The ports that the fixed address can serve.
     pub served_ports: &'a BTreeSet<u16>,
     /// Whether the fixed address would let a client at this address through to the server itself, when it dials that port.
@@ -123,7 +123,9 @@ impl Site<'_> {
         let likely = if from.is_loopback() { SocketAddr::new(from, self.main.port()) } else { self.main };
         let bypasses = |port: &Port| self.is_own(from) || (self.bypasses)(from, port.address.port());
         Some(match self.way_to(to.unwrap_or(likely)) {
-            Way::Address(port) if self.part == Part::FixedAddress && bypasses(&port) => Way::Nearby(port),
+            Way::Address(port) if self.change == RoleChange::FixedAddress && bypasses(&port) => {
+                Way::Nearby(port)
+            }
             way => way,
         })
     }
@@ -150,7 +152,8 @@ impl Site<'_> {
         let outlook = self.outlook(&way);
         let is_counted = !matches!(way, Way::Link(_) | Way::Unit(_));
         // Under a manager, a client that only reads from its local server is used to finding a replica there.
-        let is_harmless = self.part == Part::Managed && outlook == Outlook::Stranded && !found.has_writer;
+        let is_harmless =
+            self.change == RoleChange::Managed && outlook == Outlook::Stranded && !found.has_writer;
         Route {
             node: self.node.clone(),
             way,
@@ -162,18 +165,22 @@ impl Site<'_> {
     }
 
     fn outlook(&self, way: &Way) -> Outlook {
-        match (way, self.part) {
+        match (way, self.change) {
             (Way::Unit(_), _) if self.starts_dependents => Outlook::Restarted,
             (Way::Unit(_), _) => Outlook::LeftToHooks,
             (Way::Link(_), _) if !self.is_master_restarted => Outlook::Carried,
-            (Way::Link(_), _) | (_, Part::Stays) => Outlook::Downtime,
-            (Way::Master, _) | (_, Part::Redirects) => Outlook::Led,
+            (Way::Link(_), _) | (_, RoleChange::Stays) => Outlook::Downtime,
+            (Way::Master, _) | (_, RoleChange::Redirects) => Outlook::Led,
             (Way::Floating(_), _) => Outlook::Floats,
-            (Way::Address(port), Part::FixedAddress) if self.served_ports.contains(&port.address.port()) => {
+            (Way::Address(port), RoleChange::FixedAddress)
+                if self.served_ports.contains(&port.address.port()) =>
+            {
                 Outlook::Carried
             }
-            (Way::Address(_), Part::FixedAddress) | (Way::Nearby(_) | Way::Socket(_), _) => Outlook::Stranded,
-            (Way::Address(_), Part::Abandons) => Outlook::Unled,
+            (Way::Address(_), RoleChange::FixedAddress) | (Way::Nearby(_) | Way::Socket(_), _) => {
+                Outlook::Stranded
+            }
+            (Way::Address(_), RoleChange::LeavesClientsBehind) => Outlook::Unled,
             (Way::Address(_), _) => Outlook::Led,
         }
     }
@@ -183,10 +190,10 @@ impl Site<'_> {
 mod tests {
     use segue_store::clients::Group;
 
-    use super::{Outlook::*, Part::*, *};
+    use super::{Outlook::*, RoleChange::*, *};
 
     /// Returns the routes in use of 10.0.0.1, which has one reading client and carries `carried` others. 10.0.0.2 is its replica.
-    fn in_use(part: Part, from: &str, to: &str, carried: usize) -> Vec<(String, Outlook)> {
+    fn in_use(change: RoleChange, from: &str, to: &str, carried: usize) -> Vec<(String, Outlook)> {
         let ends = Ends::Tcp { from: from.parse().unwrap(), to: to.parse().ok() };
         let addresses = vec![Ipv4Addr::UNSPECIFIED.into()];
         let site = Site {
@@ -202,11 +209,11 @@ mod tests {
                 groups: [(ends, Group { peak: 1, steady: 1, ..Group::default() })].into(),
                 ..Census::default()
             }),
-            host: &Host { floating: vec![[10, 0, 0, 100].into()], carried, ..Host::default() },
-            part,
+            host: &HostReport { floating: vec![[10, 0, 0, 100].into()], carried, ..HostReport::default() },
+            change,
             served_ports: &[6379].into(),
             bypasses: &|ip, _| ip == IpAddr::from([10, 0, 0, 2]),
-            is_master_restarted: part == Stays,
+            is_master_restarted: change == Stays,
             starts_dependents: true,
         };
         let routes = site.routes();
@@ -220,7 +227,7 @@ mod tests {
 
     #[test]
     fn each_client_gets_its_route_and_outlook() {
-        for (part, from, to, way, outlook) in [
+        for (change, from, to, way, outlook) in [
             (FixedAddress, "10.0.0.9", "10.0.0.1:6379", "10.0.0.1:6379", Carried),
             (FixedAddress, "10.0.0.9", "unreported", "10.0.0.1:6379", Carried),
             (FixedAddress, "10.0.0.9", "10.0.0.1:6380", "10.0.0.1:6380 (TLS)", Stranded),
@@ -233,7 +240,11 @@ mod tests {
             (Redirects, "127.0.0.1", "127.0.0.1:6379", "127.0.0.1:6379", Led),
             (Stays, "127.0.0.1", "unreported", "127.0.0.1:6379", Downtime),
         ] {
-            assert_eq!(in_use(part, from, to, 0), [(way.to_owned(), outlook)], "{part:?}: {from} to {to}");
+            assert_eq!(
+                in_use(change, from, to, 0),
+                [(way.to_owned(), outlook)],
+                "{change:?}: {from} to {to}"
+            );
         }
     }
 

@@ -6,69 +6,79 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
+use parking_lot::Mutex;
 use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
 use segue_store::upkeep::Upkeep;
 
-use crate::{Agent, PERIOD};
+use crate::{PERIOD, mesh::Mesh, node::Node};
 
-pub async fn run(agent: Arc<Agent>) {
-    let Some(upkeep) = agent.upkeep() else { return };
-    loop {
-        agent.clock.sleep(PERIOD).await;
-        let state = agent.state();
-        let Some(running) = state.running() else {
-            agent.outside_replicas.lock().clear();
-            continue;
-        };
-        let master = running.topology.master_of(&agent.node).filter(|master| **master != agent.node);
-        agent.find_outside_replicas(upkeep, master).await;
-    }
+pub(crate) struct OutsideReplicas {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
+    /// The addresses of those that replicate from this node's server.
+    addresses: Mutex<BTreeSet<String>>,
 }
 
-impl Agent {
-    async fn find_outside_replicas(&self, upkeep: &dyn Upkeep, master: Option<&PeerName>) {
+impl OutsideReplicas {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>) -> Self {
+        Self { node: node.clone(), mesh: mesh.clone(), addresses: Mutex::default() }
+    }
+
+    pub async fn run(&self) {
+        let Some(upkeep) = self.node.upkeep() else { return };
+        loop {
+            self.node.clock.sleep(PERIOD).await;
+            let state = self.mesh.state();
+            let Some(running) = state.running() else {
+                self.addresses.lock().clear();
+                continue;
+            };
+            let master =
+                running.topology.master_of(&self.node.name).filter(|master| **master != self.node.name);
+            self.find(upkeep, master).await;
+        }
+    }
+
+    async fn find(&self, upkeep: &dyn Upkeep, master: Option<&PeerName>) {
         let own = upkeep.outside_replicas(None).await;
-        let of_master = match master.and_then(|master| self.store_of(master)) {
+        let of_master = match master.and_then(|master| self.node.store_of(master)) {
             Some(master) => upkeep.outside_replicas(Some(&master)).await,
             None => Vec::new(),
         };
         // Behind a sidecar that hides their addresses, only the relay knows the replicas. It names one that is no peer by its address.
-        let links = self.environment.replication_status().links.into_iter();
+        let links = self.node.relay.replication_status().links.into_iter();
         let relayed = links.filter_map(|link| link.replica?.parse::<SocketAddr>().ok());
-        *self.outside_replicas.lock() =
+        *self.addresses.lock() =
             own.iter().copied().chain(relayed).map(|address| address.to_string()).collect();
 
         let hosts: BTreeSet<_> = own.iter().chain(&of_master).map(SocketAddr::ip).collect();
         if hosts.is_empty() {
             return;
         }
-        let config = self.config();
-        let included =
-            tokio::task::spawn_blocking(move || segue_intercept::replicas::include(&config, &hosts));
-        match included.await {
-            Ok(Ok(added)) if !added.is_empty() => {
+        match self.node.host.intercept_replicas(self.node.config(), hosts).await {
+            Ok(added) if !added.is_empty() => {
                 tracing::info!(
                     ?added,
                     "connections from these hosts are intercepted too, because they have a replica"
                 );
             }
-            Ok(Err(error)) if self.log_allowed("outside replicas").is_some() => {
+            Err(error) if self.node.log_allowed("outside replicas").is_some() => {
                 tracing::warn!(%error, "a replica outside the deployment can't be intercepted, and gets no translation");
             }
             _ => {}
         }
     }
 
-    pub(crate) fn outside_replica_notices(&self) -> Vec<NodeProblem> {
+    pub(crate) fn notices(&self) -> Vec<NodeProblem> {
         let notice = |address: &String| NodeProblem {
             reason: NodeProblem::OUTSIDE_REPLICA.to_owned(),
             peer: Some(address.clone()),
             detail: format!(
                 "{address} replicates from {}, but is outside the deployment, so Segue doesn't upgrade it",
-                self.node
+                self.node.name
             ),
         };
-        self.outside_replicas.lock().iter().map(notice).collect()
+        self.addresses.lock().iter().map(notice).collect()
     }
 }

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, future::select, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{join, select},
+    stream::FuturesUnordered,
+};
 use parking_lot::Mutex;
 use segue_api::{
     cause_code::CauseCode,
@@ -11,7 +15,6 @@ use segue_api::{
 use segue_base::{net::transparent, tls::Keys};
 use segue_config::StoreAddress;
 use segue_core::PeerName;
-use segue_hosts::systemd::running_services;
 use segue_store::clients::{Clients, Door, Writer};
 use segue_upgrade::{
     format,
@@ -22,10 +25,9 @@ use segue_upgrade::{
 
 use super::{
     gaps::{Gaps, is_news},
-    keys,
     survey::store_of,
 };
-use crate::{Agent, PERIOD};
+use crate::{PERIOD, mesh::Mesh, node::Node};
 
 const WRITE_PERIOD: Duration = Duration::from_millis(PROBE_PERIOD_MS);
 /// Interval for a unit, and for a route that has never worked or is only watched for its recovery.
@@ -33,59 +35,40 @@ const SLOW_PERIOD: Duration = Duration::from_millis(250);
 /// A timer that is this late shows that the sidecar was frozen.
 const FROZEN_AFTER: Duration = Duration::from_secs(1);
 
-pub async fn run(agent: Arc<Agent>) {
-    let Some(clients) = agent.clients() else { return };
-    let mut states = agent.consensus.state();
+pub async fn run(node: &Node, mesh: &Mesh) {
+    let Some(clients) = node.clients() else { return };
+    let mut states = mesh.states();
     let mut probes = FuturesUnordered::new();
     let mut watched = BTreeSet::new();
     loop {
         let state = states.borrow_and_update().clone();
         if let Some(transaction) =
-            state.running().filter(|running| agent.is_current() && running.phase != Phase::Preflight)
+            state.running().filter(|running| mesh.is_current() && running.phase != Phase::Preflight)
         {
             for route in
-                routes(transaction).filter(|route| shares_shard(transaction, &route.node, &agent.node))
+                routes(transaction).filter(|route| shares_shard(transaction, &route.node, &node.name))
             {
                 let key = (transaction.id, route.node.clone(), route.way.clone());
                 if watched.insert(key.clone()) {
                     let probe =
-                        Probe { agent: &agent, clients, transaction: transaction.id, route: route.clone() };
+                        Probe { node, mesh, clients, transaction: transaction.id, route: route.clone() };
                     probes.push(probe.run().map(move |()| key));
                 }
             }
         }
         tokio::select! {
+            biased;
             Some(key) = probes.next() => {
                 watched.remove(&key);
             }
-            changed = agent.clock.timeout(PERIOD, states.changed()) => {
-                if let Some(Err(_)) = changed {
-                    return;
-                }
-            }
+            is_running = mesh.next_round(&mut states) => if !is_running { return },
         }
     }
 }
 
-impl Agent {
-    /// Waits briefly until every route of this node has been tried, since only one that has worked can be missed.
-    pub(crate) async fn await_probes(&self) {
-        let is_tried = |route: &Route| route.node != self.node || route.probed != Probed::default();
-        let mut states = self.consensus.state();
-        let tried = async {
-            states.wait_for(|state| state.running().into_iter().flat_map(routes).all(is_tried)).await.is_ok()
-        };
-        self.clock.timeout(PERIOD, tried).await;
-    }
-}
-
-fn routes(transaction: &Transaction) -> impl Iterator<Item = &Route> {
-    transaction
-        .facts()
-        .filter(|_| !transaction.waives(CauseCode::PROBE))
-        .into_iter()
-        .flat_map(|facts| facts.routes())
-        .filter(|route| route.outlook != Outlook::Unled)
+pub(super) fn routes(transaction: &Transaction) -> impl Iterator<Item = &Route> {
+    let facts = if transaction.waives(CauseCode::PROBE) { None } else { transaction.facts() };
+    facts.into_iter().flat_map(|facts| facts.routes()).filter(|route| route.outlook != Outlook::Unled)
 }
 
 fn shares_shard(transaction: &Transaction, one: &PeerName, other: &PeerName) -> bool {
@@ -100,7 +83,7 @@ fn prober<'a>(route: &'a Route, transaction: &'a Transaction) -> &'a PeerName {
         Way::Nearby(_) | Way::Socket(_) | Way::Link(_) | Way::Unit(_) => false,
     };
     let is_peer = |node: &&PeerName| **node != route.node && shares_shard(transaction, node, &route.node);
-    transaction.nodes.keys().filter(|_| is_remote).find(is_peer).unwrap_or(&route.node)
+    if is_remote { transaction.nodes.keys().find(is_peer).unwrap_or(&route.node) } else { &route.node }
 }
 
 fn is_changing_nodes(transaction: &Transaction) -> bool {
@@ -118,7 +101,8 @@ enum Duty {
 }
 
 struct Probe<'a> {
-    agent: &'a Agent,
+    node: &'a Node,
+    mesh: &'a Mesh,
     clients: &'a dyn Clients,
     transaction: u64,
     route: Route,
@@ -126,7 +110,7 @@ struct Probe<'a> {
 
 impl Probe<'_> {
     async fn run(self) {
-        let mut states = self.agent.consensus.state();
+        let mut states = self.mesh.states();
         let mut is_first = true;
         loop {
             let mut recorded = self.recorded().unwrap_or_default();
@@ -137,32 +121,32 @@ impl Probe<'_> {
             match duty {
                 Duty::Over => return,
                 Duty::Rest => {
-                    self.agent.clock.timeout(PERIOD, states.changed()).await;
+                    self.node.clock.timeout(PERIOD, states.changed()).await;
                 }
                 Duty::Measure | Duty::AwaitRecovery => self.watch(recorded).await,
             }
             // Once the transaction is over, a broken route is watched only for a limited time.
-            if self.agent.state().running().is_none() {
+            if self.mesh.state().running().is_none() {
                 return;
             }
-            self.agent.clock.sleep(WRITE_PERIOD).await;
+            self.node.clock.sleep(WRITE_PERIOD).await;
         }
     }
 
     fn recorded(&self) -> Option<Probed> {
-        let state = self.agent.state();
+        let state = self.mesh.state();
         let transaction = state.transaction.as_ref().filter(|latest| latest.id == self.transaction)?;
         let routes = transaction.facts()?.routes.get(&self.route.node)?;
         Some(routes.iter().find(|route| route.way == self.route.way)?.probed.clone())
     }
 
     fn duty(&self, probed: &Probed) -> Duty {
-        let state = self.agent.state();
+        let state = self.mesh.state();
         let is_wanted =
             |transaction: &&Transaction| !transaction.waives(CauseCode::PROBE) && self.recorded().is_some();
         match state.transaction.as_ref().filter(is_wanted) {
             None => Duty::Over,
-            Some(transaction) if *prober(&self.route, transaction) != self.agent.node => Duty::Rest,
+            Some(transaction) if *prober(&self.route, transaction) != self.node.name => Duty::Rest,
             Some(transaction) if is_changing_nodes(transaction) => Duty::Measure,
             Some(_) if (Route { probed: probed.clone(), ..self.route.clone() }).is_broken() => {
                 Duty::AwaitRecovery
@@ -176,8 +160,8 @@ impl Probe<'_> {
         // An operator may have stopped a unit since nodes were last changing.
         probed.has_worked &= !self.route.way.is_unit() || probed.failure.is_some();
         let keys = self.keys().await;
-        let gaps = Mutex::new(Gaps::new(probed, self.agent.clock.now()));
-        let beside = async { tokio::join!(self.discount_absences(&gaps), self.keep_recording(&gaps)) };
+        let gaps = Mutex::new(Gaps::new(probed, self.node.clock.now()));
+        let beside = join(self.discount_absences(&gaps), self.keep_recording(&gaps));
         select(pin!(beside), pin!(self.keep_writing(&gaps, keys))).await;
         let last = self.storable(gaps.into_inner().probed);
         if self
@@ -189,9 +173,9 @@ impl Probe<'_> {
     }
 
     async fn keep_writing(&self, gaps: &Mutex<Gaps>, mut keys: Option<Arc<Keys>>) {
-        let clock = &self.agent.clock;
+        let clock = &self.node.clock;
         let detects_losses =
-            self.route.way == Way::Master && self.agent.state().format >= format::LIGHT_PROBES;
+            self.route.way == Way::Master && self.mesh.state().format >= format::LIGHT_PROBES;
         let mut writer = self.clients.writer(detects_losses);
         let mut running_at = clock.now();
         while clock.since(running_at) < TIMERS.aftercare {
@@ -200,7 +184,7 @@ impl Probe<'_> {
             let is_ok = result.is_ok();
             let probed = {
                 let mut gaps = gaps.lock();
-                gaps.record(result.map_err(|why| self.agent.config().hide_secrets(&why)), clock.now());
+                gaps.record(result.map_err(|why| self.node.config().hide_secrets(&why)), clock.now());
                 gaps.probed.lost_writes += writer.take_lost();
                 gaps.probed.clone()
             };
@@ -211,7 +195,7 @@ impl Probe<'_> {
                 Duty::Rest if !is_ok && probed.failure.is_none() => WRITE_PERIOD,
                 Duty::Rest | Duty::Over => break,
             };
-            if self.agent.state().running().is_some() {
+            if self.mesh.state().running().is_some() {
                 running_at = clock.now();
             }
             clock.sleep(period.saturating_sub(clock.since(began_at))).await;
@@ -225,16 +209,16 @@ impl Probe<'_> {
         keys: &mut Option<Arc<Keys>>,
     ) -> Result<(), String> {
         let door = match &self.route.way {
-            Way::Unit(name) if running_services().contains(name) => return Ok(()),
+            Way::Unit(name) if self.node.host.running_services().contains(name) => return Ok(()),
             Way::Unit(_) => return Err("it is not running".to_owned()),
             Way::Master => Door::Master(self.candidates()),
             Way::Socket(path) => Door::Socket(path.into()),
             Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) => {
                 if port.tls && keys.is_none() {
-                    self.agent.clock.sleep(TIMERS.grace).await;
+                    self.node.clock.sleep(TIMERS.grace).await;
                     *keys = Some(self.keys().await.ok_or("the sidecar has no TLS files")?);
                 }
-                let server = store_of(&self.agent.config(), &self.route.node)
+                let server = store_of(&self.node.config(), &self.route.node)
                     .cloned()
                     .ok_or("the node is not in the config")?;
                 Door::Port { server, address: dialable(port).into(), keys: keys.clone() }
@@ -246,7 +230,7 @@ impl Probe<'_> {
     async fn keys(&self) -> Option<Arc<Keys>> {
         match &self.route.way {
             Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) if port.tls => {
-                keys::of_client(&self.agent.config(), self.clients).await
+                self.node.host.client_keys(&self.node.config(), self.clients).await
             }
             _ => None,
         }
@@ -254,19 +238,21 @@ impl Probe<'_> {
 
     /// Returns the servers to which a client would be led. Outside a cluster, any other master may be a stale one.
     fn candidates(&self) -> Vec<StoreAddress> {
-        let state = self.agent.state();
-        let config = self.agent.config();
+        let state = self.mesh.state();
+        let config = self.node.config();
         let Some(transaction) = &state.transaction else { return Vec::new() };
         let node = &self.route.node;
         let mut nodes = Vec::from_iter(transaction.topology.master_of(node));
         nodes.extend(transaction.unfinished().filter_map(|action| action.new_master.as_ref()));
-        nodes.extend(transaction.nodes.keys().filter(|_| transaction.topology.has_shards()));
+        if transaction.topology.has_shards() {
+            nodes.extend(transaction.nodes.keys());
+        }
         nodes.retain(|other| shares_shard(transaction, other, node));
         nodes.into_iter().filter_map(|node| store_of(&config, node).cloned()).collect()
     }
 
     async fn discount_absences(&self, gaps: &Mutex<Gaps>) {
-        let clock = &self.agent.clock;
+        let clock = &self.node.clock;
         loop {
             let slept_at = clock.now();
             clock.sleep(WRITE_PERIOD).await;
@@ -281,15 +267,15 @@ impl Probe<'_> {
 
     /// Returns whether this host reaches no other sidecar, so that its failures on another node's route say nothing about others.
     fn is_cut_off(&self) -> bool {
-        let mesh = self.agent.consensus.status().borrow().clone();
-        let is_alone = mesh.members.iter().all(|member| member.name == self.agent.node || !member.reachable);
-        self.route.node != self.agent.node && mesh.leader.is_none() && is_alone
+        let mesh = self.mesh.status();
+        let is_alone = mesh.members.iter().all(|member| member.name == self.node.name || !member.reachable);
+        self.route.node != self.node.name && mesh.leader.is_none() && is_alone
     }
 
     /// Runs beside the writes, because a proposal waits for as long as the mesh has no leader.
     async fn keep_recording(&self, gaps: &Mutex<Gaps>) {
         loop {
-            self.agent.clock.sleep(WRITE_PERIOD).await;
+            self.node.clock.sleep(WRITE_PERIOD).await;
             let probed = self.storable(gaps.lock().probed.clone());
             if self.recorded().is_some_and(|recorded| is_news(&probed, &recorded)) {
                 self.propose(probed).await;
@@ -299,17 +285,15 @@ impl Probe<'_> {
 
     /// Omits what an older sidecar in the mesh couldn't store.
     fn storable(&self, mut probed: Probed) -> Probed {
-        probed.is_incomplete &= self.agent.state().format >= format::LIGHT_PROBES;
+        probed.is_incomplete &= self.mesh.state().format >= format::LIGHT_PROBES;
         probed
     }
 
     async fn propose(&self, probed: Probed) {
         let Route { node, way, .. } = self.route.clone();
         let entry = AddedEntry::Probed { transaction: self.transaction, node, way, probed };
-        if let Ok(entry) = entry.wrap(self.agent.now())
-            && self.agent.propose(entry).await.is_err()
-        {
-            self.agent.clock.sleep(SLOW_PERIOD).await;
+        if self.mesh.add(entry).await.is_err() {
+            self.node.clock.sleep(SLOW_PERIOD).await;
         }
     }
 }

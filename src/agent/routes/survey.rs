@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     sync::Arc,
 };
 
@@ -15,7 +15,7 @@ use segue_base::tls::Keys;
 use segue_config::{Cidr, Config, StoreAddress};
 use segue_core::PeerName;
 use segue_hosts::{
-    connections::{Connection, client_process},
+    connections::Connection,
     helper::{Event, Request, Task},
 };
 use segue_store::{
@@ -23,21 +23,18 @@ use segue_store::{
     clients::{Census, Client, Clients, Door, Listeners},
     finding::Finding,
 };
-use tokio::task::spawn_blocking;
 
-use super::{
-    forecast::{Part, Site},
-    host::Host,
-    keys,
-};
+use super::forecast::{RoleChange, Site};
+use crate::{environment::host::Host, mesh::supplement::HostReport};
 
 /// Number of looks at the connections of a master that is to lose its role, so that short-lived clients have a chance to show.
 const SAMPLES: u32 = 9;
 
 pub struct Surveyor<'a> {
+    pub host: &'a dyn Host,
     pub config: &'a Config,
     pub clients: &'a dyn Clients,
-    pub hosts: BTreeMap<PeerName, Host>,
+    pub hosts: BTreeMap<PeerName, HostReport>,
     pub is_master_restarted: bool,
 }
 
@@ -56,22 +53,22 @@ pub struct Survey {
     shared_addresses: BTreeSet<IpAddr>,
     /// Why the clients can't be listed, in which case any route may be in use.
     census_error: Option<DriverError>,
-    part: Part,
+    change: RoleChange,
 }
 
 impl Surveyor<'_> {
-    pub async fn survey(&self, node: &PeerName, part: Part) -> Result<Survey, DriverError> {
+    pub async fn survey(&self, node: &PeerName, change: RoleChange) -> Result<Survey, DriverError> {
         let server = store_of(self.config, node)
             .ok_or_else(|| DriverError::Failed(format!("{node} is not in the config")))?;
-        let main = resolve(server).await?;
+        let main = self.host.resolve(server).await?;
         let listeners = self.clients.listeners(server).await?;
-        let is_leaving = !matches!(part, Part::Stays | Part::Redirects);
+        let is_leaving = !matches!(change, RoleChange::Stays | RoleChange::Redirects);
         let census = self.clients.census(server, if is_leaving { SAMPLES } else { 1 }).await;
         let (census_error, census) = (census.as_ref().err().cloned(), census.ok());
-        let needs_keys = part == Part::FixedAddress && listeners.tls_port.is_some();
-        let keys = if needs_keys { keys::of_client(self.config, self.clients).await } else { None };
-        let served_ports = match part {
-            Part::FixedAddress => self.served_ports(server, &listeners, keys.as_ref()).await,
+        let needs_keys = change == RoleChange::FixedAddress && listeners.tls_port.is_some();
+        let keys = if needs_keys { self.host.client_keys(self.config, self.clients).await } else { None };
+        let served_ports = match change {
+            RoleChange::FixedAddress => self.served_ports(server, &listeners, keys.as_ref()).await,
             _ => BTreeSet::new(),
         };
         let peer_hosts = self.peer_hosts(node, census.as_ref());
@@ -82,7 +79,7 @@ impl Surveyor<'_> {
             listeners: &listeners,
             census: census.as_ref(),
             host: &host,
-            part,
+            change,
             served_ports: &served_ports,
             bypasses: &|ip, port| {
                 self.is_never_intercepted(ip)
@@ -106,7 +103,7 @@ impl Surveyor<'_> {
             self.hosts.iter().filter(|(other, _)| *other != node).flat_map(|(_, host)| &host.addresses);
         let shared_addresses = others.copied().filter(|ip| *ip != main.ip()).collect();
         join_all(routes.iter_mut().map(|route| self.try_route(route, server, keys.as_ref()))).await;
-        let connections_per_s = census.filter(|_| is_leaving).map(|census| census.connections_per_s);
+        let connections_per_s = if is_leaving { census.map(|census| census.connections_per_s) } else { None };
         Ok(Survey {
             routes,
             listeners,
@@ -117,7 +114,7 @@ impl Surveyor<'_> {
             idle,
             shared_addresses,
             census_error,
-            part,
+            change,
         })
     }
 
@@ -125,17 +122,20 @@ impl Surveyor<'_> {
     async fn process_of(&self, client: &Client) -> Option<String> {
         let port = client.address.rsplit(':').next()?.parse().ok()?;
         let connection = Connection { descriptor: client.descriptor?, port };
-        let Some(host) = self.config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
+        let Some(helper) = self.config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
             let server = self.clients.own_process_id().await?;
-            return spawn_blocking(move || client_process(server, connection)).await.ok()?;
+            return self.host.client_process(server, connection).await;
         };
         let mut process = None;
-        let receive = |event| {
+        let mut receive = |event| {
             if let Event::Note(found) = event {
                 process = Some(found);
             }
         };
-        Request::outside_upgrade(Task::FindClient(connection), None).send(host, receive).await.ok()?;
+        self.host
+            .run_task(helper, Request::outside_upgrade(Task::FindClient(connection), None), &mut receive)
+            .await
+            .ok()?;
         process
     }
 
@@ -152,7 +152,7 @@ impl Surveyor<'_> {
             if uses_tls && (keys.is_none() || listeners.logs_in_by_certificate) {
                 continue;
             }
-            let keys = keys.filter(|_| uses_tls);
+            let keys = if uses_tls { keys } else { None };
             let servers = self.config.peers.iter().map(|peer| &peer.store).chain(&self.config.node.store);
             let tries: Vec<_> = servers.map(|other| self.has_port(other, port, keys)).collect();
             if port == server.port() || join_all(tries).await.into_iter().all(|has_port| has_port) {
@@ -176,7 +176,7 @@ impl Surveyor<'_> {
         let door = Door::Port {
             server: server.clone(),
             address: port.address.into(),
-            keys: keys.filter(|_| port.tls).cloned(),
+            keys: if port.tls { keys.cloned() } else { None },
         };
         if self.clients.knock(&door).await.is_err() {
             route.outlook = Outlook::Untried;
@@ -237,7 +237,9 @@ impl Survey {
             findings.push(stranded(problem, "let the sidecar run CLIENT LIST"));
         }
         // A manager could move the role at any time.
-        for route in self.routes.iter().filter(|route| is_at_risk(route) && self.part != Part::Managed) {
+        for route in
+            self.routes.iter().filter(|route| is_at_risk(route) && self.change != RoleChange::Managed)
+        {
             let Some(client) = self.idle.get(&route.way) else { continue };
             let text = format!(
                 "{client} is connected to {}, and couldn't write while another node is master",
@@ -279,7 +281,7 @@ impl Survey {
 
     fn alternative(&self, config: &Config) -> &'static str {
         let has_host = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some());
-        if has_host && self.part != Part::Managed {
+        if has_host && self.change != RoleChange::Managed {
             "restart the master in place with segue upgrade start --restart-master"
         } else {
             "point the application at a link to the master"
@@ -307,10 +309,4 @@ fn is_among(ranges: &[Cidr], ip: IpAddr) -> bool {
 
 pub fn store_of<'a>(config: &'a Config, node: &PeerName) -> Option<&'a StoreAddress> {
     if *node == config.node.id { config.node.store.as_ref() } else { Some(&config.peer(node)?.store) }
-}
-
-/// Prefers IPv4, as the servers do.
-pub async fn resolve(server: &StoreAddress) -> Result<SocketAddr, DriverError> {
-    let found = tokio::net::lookup_host(server.to_string()).await.ok();
-    found.and_then(Iterator::min).ok_or_else(|| DriverError::NotYet(format!("{server} can't be resolved")))
 }

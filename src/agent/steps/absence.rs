@@ -1,15 +1,11 @@
 //! Measures for how long this node's server doesn't answer during its restart.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use segue_upgrade::{format, journal::Measurement};
 use tokio::sync::Notify;
 
-use crate::{Agent, PERIOD};
+use crate::{PERIOD, mesh::Mesh, node::Node};
 
 /// Minimum interval between two queries. During a long absence, it grows to a hundredth of that.
 const POLL_PERIOD_MIN: Duration = Duration::from_millis(20);
@@ -60,47 +56,35 @@ impl Absence {
         self.begun.notify_one();
     }
 
+    pub async fn watch(&self, node: &Node, mesh: &Mesh) {
+        let (Some(driver), clock) = (&node.driver, &node.clock) else { return };
+        loop {
+            let Some(period) = self.watch.lock().as_ref().map(|watch| watch.period(clock.now())) else {
+                self.begun.notified().await;
+                continue;
+            };
+            let slept_at = clock.now();
+            clock.sleep(period).await;
+            let was_frozen = clock.since(slept_at) >= period + FROZEN_AFTER;
+            let answers = driver.status().await.is_ok_and(|own| !own.loading);
+            let mut watch = self.watch.lock();
+            if !mesh.state().running().is_some_and(|running| running.is_changing(&node.name)) {
+                *watch = None;
+            }
+            if let Some(watch) = &mut *watch {
+                if was_frozen && (watch.is_away || !answers) {
+                    watch.total = None;
+                }
+                watch.record(answers, clock.now());
+            }
+        }
+    }
+
     /// Stops watching a server that has just answered. Returns `None` unless its whole absence was watched.
-    fn end(&self, now: Instant) -> Option<Duration> {
+    pub fn end(&self, now: Instant) -> Option<Duration> {
         let mut watch = self.watch.lock().take()?;
         watch.record(true, now);
         watch.total.filter(|total| !total.is_zero())
-    }
-}
-
-pub async fn run(agent: Arc<Agent>) {
-    let (Some(driver), Agent { absence, clock, .. }) = (&agent.driver, &*agent) else { return };
-    loop {
-        let Some(period) = absence.watch.lock().as_ref().map(|watch| watch.period(clock.now())) else {
-            absence.begun.notified().await;
-            continue;
-        };
-        let slept_at = clock.now();
-        clock.sleep(period).await;
-        let was_frozen = clock.since(slept_at) >= period + FROZEN_AFTER;
-        let answers = driver.status().await.is_ok_and(|own| !own.loading);
-        let mut watch = absence.watch.lock();
-        if !agent.state().running().is_some_and(|running| running.is_changing(&agent.node)) {
-            *watch = None;
-        }
-        if let Some(watch) = &mut *watch {
-            if was_frozen && (watch.is_away || !answers) {
-                watch.total = None;
-            }
-            watch.record(answers, clock.now());
-        }
-    }
-}
-
-impl Agent {
-    /// Journals the absence of the server, whose restart is complete.
-    pub(crate) async fn journal_absence(&self) {
-        if let Some(absence) = self.absence.end(self.clock.now())
-            && self.state().format >= format::ABSENCES
-        {
-            self.journal(Measurement::Absent { ms: absence.as_millis().try_into().unwrap_or(u64::MAX) })
-                .await;
-        }
     }
 }
 

@@ -12,7 +12,6 @@ use segue_store::cause::StepError;
 use segue_upgrade::steps::{Generation, Step};
 
 use super::{StepContext, StepRun};
-use crate::Agent;
 
 /// Marker file in the state directory that exists while a node's restart steps are being repeated. If one of them fails, the
 /// marker keeps the next attempt from skipping the rest just because the server is already stopped.
@@ -29,25 +28,21 @@ pub fn after(step: Step) -> Option<Step> {
     restart_steps().skip_while(|other| *other != step).nth(1)
 }
 
-impl Agent {
+impl StepContext<'_> {
     /// Reruns the steps that precede the action's step if their effect has been undone, for example by a reboot.
-    pub(crate) async fn repeat_undone_steps(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
+    pub(super) async fn repeat_undone_steps(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         if !std::mem::replace(&mut run.is_examined, true)
-            && let Some(why) = self.undone(context, run).await
+            && let Some(why) = self.undone(run).await
         {
             run.output.push(format!("{why}, so its restart begins again"));
             run.begin(Step::Stop);
             // Without the file, only a failure in between goes unnoticed.
-            let _unwritable = atomic_file::write(&self.config().state.dir, &self.repeating_file(), &[]);
+            let _unwritable = atomic_file::write(&self.node.config().state.dir, &self.repeating_file(), &[]);
         }
         while run.step != run.action.step {
-            self.do_step(context, run).await?;
+            self.do_step(run).await?;
             run.begin(after(run.step).unwrap_or(run.action.step));
-            if !self.is_pending(run.action) {
+            if !self.mesh.is_pending(run.action) {
                 return Err(StepError::waits(CauseCode::STEP_TIMEOUT, "the step is no longer wanted"));
             }
         }
@@ -58,30 +53,30 @@ impl Agent {
     }
 
     fn repeating_file(&self) -> PathBuf {
-        self.config().state.dir.join(REPEATING)
+        self.node.config().state.dir.join(REPEATING)
     }
 
     /// Returns why the earlier steps of a server restart must be repeated, or `None` if their results are still in place.
-    async fn undone(&self, context: &StepContext, run: &StepRun<'_>) -> Option<String> {
+    async fn undone(&self, run: &StepRun<'_>) -> Option<String> {
         let step = run.action.step;
         restart_steps().skip(1).find(|later| *later == step)?;
-        let Ok(own) = context.driver.status().await else {
+        let Ok(own) = self.driver.status().await else {
             if self.repeating_file().exists() {
                 return Some("the last attempt has not completed the earlier steps".to_owned());
             }
             // An operator's hooks may be slow or have side effects, so they are repeated only for a server that is seen running.
-            let hooks = &context.upgrade.hooks;
+            let hooks = &self.upgrade.hooks;
             let is_built_in =
                 [&hooks.stop, &hooks.set_aside, &hooks.install].iter().all(|hook| hook.is_built_in());
-            let is_master = context.transaction.topology.is_master(&self.node);
+            let is_master = self.transaction.topology.is_master(&self.node.name);
             let may_have_changed = !run.follows_last_step && is_built_in && !is_master;
             return may_have_changed.then(|| "the node may have changed since its last step".to_owned());
         };
         if matches!(step, Step::SetAside | Step::Install) {
             return Some("the server is running again".to_owned());
         }
-        let goal = self.target_generation(&context.transaction);
-        self.check_release(context, &own, goal).err()?;
+        let goal = self.node.target_generation(&self.transaction);
+        self.check_release(&own, goal).err()?;
         Some(format!("the server runs {}-{}", own.store, own.version))
     }
 }

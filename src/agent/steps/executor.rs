@@ -2,7 +2,6 @@
 
 use std::{
     pin::pin,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,15 +10,14 @@ use segue_api::{cause_code::CauseCode, code::Code};
 use segue_store::cause::{Cause, StepError};
 use segue_upgrade::{
     format,
-    journal::Measurement,
     state::{Entry, State, added::AddedEntry},
     steps::{Action, ActionId, Outcome, Step},
     topology::Topology,
     transaction::Transaction,
 };
 
-use super::{REPORT_TIME, StepContext, StepRun, converge};
-use crate::{Agent, PERIOD, leader};
+use super::{StepContext, StepRun, Steps, converge, hooks::REPORT_TIME, progress};
+use crate::{PERIOD, mesh::observation};
 
 /// Maximum delay before retrying a failed step, which gives a transient cause time to clear.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -32,53 +30,54 @@ pub(crate) const WAITS_PERIOD: Duration = Duration::from_secs(5);
 /// Delay after each action, which lets the local copy of the state catch up with the action's result.
 const STATE_LAG: Duration = Duration::from_millis(50);
 
-pub async fn run(agent: Arc<Agent>) {
-    let mut states = agent.consensus.state();
-    let mut was_moving = false;
-    loop {
-        let state = states.borrow_and_update().clone();
-        let is_moving = state.running().is_some_and(Transaction::is_moving_master);
-        if was_moving && !is_moving {
-            // The old master is stopped only once the other replicas have been pointed at the new one, which a poll triggers.
-            agent.poll_now.notify_one();
-        }
-        was_moving = is_moving;
-        if let Some(action) = agent.pending(&state) {
-            select(pin!(agent.execute(action.clone())), pin!(agent.watch_progress(&action))).await;
-            agent.clock.sleep(STATE_LAG).await;
-        } else if let Some(Err(_)) = agent.clock.timeout(PERIOD, states.changed()).await {
-            return;
+impl Steps {
+    pub async fn run(&self) {
+        let mut states = self.mesh.states();
+        let mut was_moving = false;
+        loop {
+            let state = states.borrow_and_update().clone();
+            let is_moving = state.running().is_some_and(Transaction::is_moving_master);
+            if was_moving && !is_moving {
+                // The old master is stopped only once the other replicas have been pointed at the new one, which a poll triggers.
+                self.node.poll_now.notify_one();
+            }
+            was_moving = is_moving;
+            if let Some(action) = self.pending(&state) {
+                select(
+                    pin!(self.execute(action.clone())),
+                    pin!(progress::watch(&self.node, &self.mesh, &action)),
+                )
+                .await;
+                self.node.clock.sleep(STATE_LAG).await;
+            } else if !self.mesh.next_round(&mut states).await {
+                return;
+            }
         }
     }
-}
 
-impl Agent {
     fn pending(&self, state: &State) -> Option<Action> {
         let mut pending = state.running()?.unfinished();
-        pending.find(|action| action.node == self.node).cloned()
-    }
-
-    /// Returns whether the action is still pending and within its deadline, according to the local copy of the state.
-    pub(crate) fn is_pending(&self, action: &Action) -> bool {
-        let has_action = |running: &Transaction| running.unfinished().any(|pending| pending.id == action.id);
-        self.deadline(action) > self.now() && self.state().running().is_some_and(has_action)
+        pending.find(|action| action.node == self.node.name).cloned()
     }
 
     /// Runs an action, retrying until it succeeds, fails or is no longer pending.
     async fn execute(&self, action: Action) {
-        if self.time_left(&action).is_none() {
+        if self.mesh.time_left(&action).is_none() {
             // A leader that has restarted is behind by the time for which it was down, and would go on setting deadlines in the past.
-            let state = self.state();
+            let state = self.mesh.state();
             if let Some(running) = state.running() {
-                let topology = Topology { seen_at: self.now(), ..running.topology.clone() };
-                let _logged = self.propose(leader::observation(&state, topology)).await;
+                let topology = Topology { seen_at: self.mesh.now(), ..running.topology.clone() };
+                let _logged = self.mesh.propose(observation(&state, topology)).await;
             }
-            return self.clock.sleep(PERIOD).await;
+            return self.node.clock.sleep(PERIOD).await;
         } else if action.id.attempt > 1 {
-            self.clock.sleep(RETRY_PAUSE.min(self.time_left(&action).unwrap_or_default() / 4)).await;
+            self.node
+                .clock
+                .sleep(RETRY_PAUSE.min(self.mesh.time_left(&action).unwrap_or_default() / 4))
+                .await;
         }
-        if !self.claim(&action).await {
-            self.clock.sleep(PERIOD).await;
+        if !self.mesh.claim(&action).await {
+            self.node.clock.sleep(PERIOD).await;
             return;
         }
         let step = action.step.label();
@@ -91,15 +90,18 @@ impl Agent {
         let mut recheck = if is_costly { PERIOD } else { FIRST_RECHECK };
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
-            if self.time_left(&action).is_none() {
+            if self.mesh.time_left(&action).is_none() {
                 return;
             }
             let reserve = self.time_to_return(&action) / 2;
-            let (outcome, code) = match self.before_deadline(&action, reserve, self.try_step(&mut run)).await
+            let (outcome, code) = match self
+                .mesh
+                .before_deadline(&action, reserve, self.try_step(&mut run))
+                .await
             {
                 Some(tried) => tried,
                 None if !reserve.is_zero() => {
-                    let serves = self.clock.timeout(reserve / 2, self.serves_for_good(&action)).await;
+                    let serves = self.node.clock.timeout(reserve / 2, self.serves_for_good(&action)).await;
                     let outcome = if serves == Some(true) { Outcome::NotYet } else { Outcome::Failed };
                     (outcome("the server did not answer in time".to_owned()), Some(Code::StoreSilent.into()))
                 }
@@ -109,21 +111,21 @@ impl Agent {
                 }
             };
             // All sidecars keep the output of a hook, which may repeat a password.
-            let config = self.config();
+            let config = self.node.config();
             let output: Vec<_> = run.output.drain(..).map(|line| config.hide_secrets(&line)).collect();
             match outcome {
                 Outcome::NotYet(why) => {
                     let is_reported = |(before, at): &(String, Instant)| {
-                        *before == why || self.clock.since(*at) < WAITS_PERIOD
+                        *before == why || self.node.clock.since(*at) < WAITS_PERIOD
                     };
                     if !output.is_empty() || !reported.as_ref().is_some_and(is_reported) {
                         tracing::info!(action = %action.id, step, why, "upgrade step waits");
-                        reported = Some((why.clone(), self.clock.now()));
+                        reported = Some((why.clone(), self.node.clock.now()));
                         self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
-                    self.clock.sleep(recheck).await;
+                    self.node.clock.sleep(recheck).await;
                     recheck = PERIOD.min(recheck * 2);
-                    if !self.is_pending(&action) {
+                    if !self.mesh.is_pending(&action) {
                         tracing::info!(action = %action.id, step, "upgrade step cancelled");
                         return;
                     }
@@ -137,7 +139,7 @@ impl Agent {
                     }
                     if action.step == Step::CatchUp {
                         // The next node's gate waits for the report that this one is in sync.
-                        self.poll_now.notify_one();
+                        self.node.poll_now.notify_one();
                     }
                     *self.last_step.lock() = (outcome == Outcome::Done).then_some(action.step);
                     self.report_outcome(&action, outcome, code, output).await;
@@ -155,23 +157,13 @@ impl Agent {
         code: Option<CauseCode>,
         output: Vec<String>,
     ) {
-        while self.is_pending(action) {
+        while self.mesh.is_pending(action) {
             if let Ok(entry) = self.outcome_entry(action.id, outcome.clone(), code.clone(), output.clone())
-                && self.propose(entry).await.is_ok()
+                && self.mesh.propose(entry).await.is_ok()
             {
                 return;
             }
-            self.clock.sleep(PERIOD).await;
-        }
-    }
-
-    /// Journals a measurement, if the mesh's format level can store it.
-    pub(crate) async fn journal(&self, measurement: Measurement) {
-        if self.state().format >= format::FACTS
-            && let Ok(entry) =
-                (AddedEntry::Measured { node: self.node.clone(), measurement }).wrap(self.now())
-        {
-            let _logged = self.propose(entry).await;
+            self.node.clock.sleep(PERIOD).await;
         }
     }
 
@@ -183,8 +175,8 @@ impl Agent {
         code: Option<CauseCode>,
         output: Vec<String>,
     ) -> serde_json::Result<Entry> {
-        let at = self.now();
-        let level = self.state().format;
+        let at = self.mesh.now();
+        let level = self.mesh.state().format;
         match (code.as_ref().and_then(CauseCode::released), code) {
             (Some(code), _) if level >= format::CODES => {
                 Ok(Entry::Obstructed { at, id, outcome, output, code })
@@ -199,15 +191,15 @@ impl Agent {
     async fn try_step(&self, run: &mut StepRun<'_>) -> (Outcome, Option<CauseCode>) {
         let tried = async {
             let context = self.step_context()?;
-            self.repeat_undone_steps(&context, run).await?;
-            self.do_step(&context, run).await
+            context.repeat_undone_steps(run).await?;
+            context.do_step(run).await
         };
         let Err(error) = tried.await else { return (Outcome::Done, None) };
         let has_failed = matches!(error, StepError::Failed(_));
         let cause = error.into_cause();
-        let why = self.config().hide_secrets(&cause.to_string());
+        let why = self.node.config().hide_secrets(&cause.to_string());
         let reserve = self.time_to_return(run.action);
-        let is_late = self.time_left(run.action).is_some_and(|left| left < reserve);
+        let is_late = self.mesh.time_left(run.action).is_some_and(|left| left < reserve);
         // After a failure, the old release starts with data from before the new one. What clients have written since would be lost.
         if (has_failed || is_late) && !self.serves_for_good(run.action).await {
             (Outcome::Failed(why), cause.any_code())
@@ -220,7 +212,7 @@ impl Agent {
     /// release, is still not serving. Such a master is rolled back only if its own sidecar reports the failure. Returns zero for
     /// all other nodes.
     fn time_to_return(&self, action: &Action) -> Duration {
-        let state = self.state();
+        let state = self.mesh.state();
         let running = state.running().filter(|running| running.may_serve(&action.node));
         let restart = running.and_then(|running| running.strategy.master_restart);
         restart.map_or(Duration::ZERO, |restart| REPORT_TIME.min(restart.time_max / 4))
@@ -229,44 +221,23 @@ impl Agent {
     /// Returns whether this node's server is a master that was restarted in place and is serving again. If so, it may have
     /// accepted writes that only the new release can read.
     async fn serves_for_good(&self, action: &Action) -> bool {
-        let Some(driver) = &self.driver else { return false };
-        self.state().running().is_some_and(|running| running.may_serve(&action.node))
+        let Some(driver) = &self.node.driver else { return false };
+        self.mesh.state().running().is_some_and(|running| running.may_serve(&action.node))
             && driver.status().await.is_ok_and(|status| status.is_master && !status.loading)
     }
 
-    fn step_context(&self) -> Result<StepContext, StepError> {
-        let Some(driver) = self.driver.clone() else {
-            return Err(StepError::failed(format!("{} is a witness, and has no server", self.node)));
+    fn step_context(&self) -> Result<StepContext<'_>, StepError> {
+        let Some(driver) = self.node.driver.as_deref() else {
+            return Err(StepError::failed(format!("{} is a witness, and has no server", self.node.name)));
         };
-        let Some(upgrade) = self.config().upgrade.clone() else {
-            return Err(StepError::Failed(Cause::MissingUpgrade(self.node.clone())));
+        let Some(upgrade) = self.node.config().upgrade.clone() else {
+            return Err(StepError::Failed(Cause::MissingUpgrade(self.node.name.clone())));
         };
-        let Some(transaction) = self.state().running().cloned() else {
+        let Some(transaction) = self.mesh.state().running().cloned() else {
             return Err(StepError::not_yet("the upgrade is over"));
         };
         // A reload may have changed it.
-        driver.managers().set_login(self.config().node.sentinel_login.as_ref());
-        Ok(StepContext { driver, upgrade, transaction })
-    }
-
-    pub(crate) async fn do_step(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        match run.step {
-            Step::Preflight => self.preflight(context, run).await,
-            Step::GateBefore | Step::GateAfter => self.check_gate(context, run).await,
-            Step::MoveMaster => {
-                self.move_master(context, run).await.map_err(|error| error.or_code(Code::MasterStays))
-            }
-            Step::Stop => self.stop_store(context, run).await,
-            Step::SetAside => self.set_aside(context, run).await,
-            Step::Install => self.run_once(&context.upgrade.hooks.install, context, run).await,
-            Step::Start => self.start_store(context, run).await,
-            Step::CatchUp => self.catch_up(context, run).await,
-            Step::Notify => self.confirm_release(context, run).await,
-            Step::Finalize => self.finalize(context, run).await,
-        }
+        driver.managers().set_login(self.node.config().node.sentinel_login.as_ref());
+        Ok(StepContext { steps: self, node: &self.node, mesh: &self.mesh, driver, upgrade, transaction })
     }
 }

@@ -13,8 +13,7 @@ use segue_core::PeerName;
 use segue_relay::ReplicationStatus;
 use segue_store::cause::{Cause, StepError};
 
-use super::{StepContext, StepRun};
-use crate::Agent;
+use super::{StepContext, StepRun, upkeep};
 
 /// How long a replica may go without a link to this sidecar before it is considered gone. A server detects a closed link sooner
 /// than this, and then retries every second.
@@ -38,21 +37,17 @@ impl Reconnect {
     }
 }
 
-impl Agent {
-    pub(crate) async fn finalize(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        self.environment.unpin(format!("upgrade transaction {}", context.transaction.id)).await;
-        let strategy = &context.transaction.strategy;
-        let replication = self.environment.replication_status();
-        let mut reconnecting = self.reconnecting.lock().await;
+impl StepContext<'_> {
+    pub(super) async fn finalize(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        self.node.relay.unpin(format!("upgrade transaction {}", self.transaction.id)).await;
+        let strategy = &self.transaction.strategy;
+        let replication = self.node.relay.replication_status();
+        let mut reconnecting = self.steps.reconnecting.lock().await;
         for replica in reconnecting.keys().cloned().collect::<Vec<_>>() {
             let Some(reconnect) = reconnecting.get_mut(&replica) else { continue };
-            if self.is_reconnected(context, &replication, &replica, reconnect).await {
+            if self.is_reconnected(&replication, &replica, reconnect).await {
                 reconnecting.remove(&replica);
-            } else if self.clock.since(reconnect.told_at) >= strategy.gate_time_max {
+            } else if self.node.clock.since(reconnect.told_at) >= strategy.gate_time_max {
                 tracing::warn!(
                     replica = replica.as_deref(),
                     gate_time_max = ?strategy.gate_time_max,
@@ -66,21 +61,18 @@ impl Agent {
         while reconnecting.len() < strategy.batch
             && let Some(replica) = left.pop_first()
         {
-            self.environment.reconnect_replica(replica.clone());
-            reconnecting.insert(replica, Reconnect { told_at: self.clock.now(), absent_since: None });
+            self.node.relay.reconnect_replica(replica.clone());
+            reconnecting.insert(replica, Reconnect { told_at: self.node.clock.now(), absent_since: None });
         }
         if reconnecting.is_empty() {
             // A host that was rebuilt with the old release must be upgraded again before the transaction completes.
-            let own = context
-                .driver
-                .status()
-                .await
-                .map_err(|error| StepError::NotYet(Cause::StoreSilent(error)))?;
-            if let Some(release) = self.release_of(&own) {
+            let own =
+                self.driver.status().await.map_err(|error| StepError::NotYet(Cause::StoreSilent(error)))?;
+            if let Some(release) = self.node.release_of(&own) {
                 self.await_registration(&release)?;
             }
             // There is no rollback from here, so a failure must not hold the others up. It is retried in the background.
-            run.output.extend(self.clean_up(&context.transaction).await.err());
+            run.output.extend(upkeep::clean_up(self.node, &self.transaction).await.err());
             return Ok(());
         }
         let names: Vec<_> =
@@ -101,22 +93,21 @@ impl Agent {
     /// deployment may have been stopped.
     async fn is_reconnected(
         &self,
-        context: &StepContext,
         replication: &ReplicationStatus,
         replica: &Option<PeerName>,
         reconnect: &mut Reconnect,
     ) -> bool {
         let links: Vec<_> = replication.links.iter().filter(|link| link.replica == *replica).collect();
-        let has_left = reconnect.has_left(!links.is_empty(), self.clock.now());
+        let has_left = reconnect.has_left(!links.is_empty(), self.node.clock.now());
         if links.is_empty() && !has_left || links.iter().any(|link| link.outdated || link.snapshot_under_way)
         {
             return false;
         }
         // The relay doesn't notice a snapshot on a link that it only copies, so the server is asked.
-        let node = replica.as_ref().filter(|replica| context.transaction.nodes.contains_key(*replica));
-        let status = match node.map(|replica| (replica, self.store_of(replica))) {
-            Some((replica, _)) if *replica == self.node => context.driver.status().await,
-            Some((_, Some(store))) => context.driver.status_of(&store).await,
+        let node = replica.as_ref().filter(|replica| self.transaction.nodes.contains_key(*replica));
+        let status = match node.map(|replica| (replica, self.node.store_of(replica))) {
+            Some((replica, _)) if *replica == self.node.name => self.driver.status().await,
+            Some((_, Some(store))) => self.driver.status_of(&store).await,
             _ => {
                 if has_left {
                     tracing::warn!(

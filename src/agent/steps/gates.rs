@@ -1,10 +1,8 @@
 //! Health gates: the checks that run before a node is upgraded, and again before the upgrade moves on to the next node.
 
-use std::{io, path::Path, time::Duration};
+use std::time::Duration;
 
-use rustix::fs::statvfs;
 use segue_api::{RefusalStatus, cause_code::CauseCode, code::Code};
-use segue_config::Upgrade;
 use segue_consensus::ConsensusStatus;
 use segue_store::{
     cause::{Cause, StepError},
@@ -13,60 +11,55 @@ use segue_store::{
 use segue_upgrade::{steps::Step, topology::Topology, transaction::Transaction};
 
 use super::{StepContext, StepRun};
-use crate::{Agent, checks::preconditions, routes};
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use crate::legacy::{check_cluster, check_disk, check_keys, check_store, full_disk};
+use crate::{
+    checks::{preconditions, space_obstacle},
+    routes,
+};
 
 /// How long a refused link causes health gates to fail. Servers retry every second, so an older refusal no longer applies.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
-impl Agent {
+impl StepContext<'_> {
     /// Checks a gate's conditions, cheapest first.
-    pub(crate) async fn check_gate(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let (StepContext { driver, upgrade, transaction }, gate) = (context, run.action.step);
-        let consensus = self.consensus.status().borrow().clone();
-        let refused = self.environment.refused_peers(REFUSAL_AGE_MAX);
+    pub(super) async fn check_gate(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let (Self { driver, upgrade, transaction, .. }, gate) = (self, run.action.step);
+        let consensus = self.mesh.status();
+        let refused = self.node.relay.refused_peers(REFUSAL_AGE_MAX);
         let losses_max = if transaction.waives(Code::GateLosses) { u64::MAX } else { upgrade.losses_max };
         pass(cluster_obstacle(transaction, &consensus, losses_max, &refused))?;
         if !transaction.waives(Code::DiskFull) {
-            pass(space_obstacle(&self.config().state.dir, upgrade))?;
+            pass(space_obstacle(&*self.node.host, &self.node.config().state.dir, upgrade))?;
         }
         // Sentinels often restart with their host's server, and a failover needs a majority of them.
         let hook_ended_at = if gate == Step::GateAfter { self.hook_ended_at() } else { None };
         if !transaction.waives(Code::GateManager) {
             pass(driver.managers().silent(hook_ended_at).map(|why| Cause::Family(Code::GateManager, why)))?;
         }
-        self.check_shards(context, gate).await?;
-        let master = transaction.topology.master_of(&self.node);
-        let is_master = master == Some(&self.node);
+        self.check_shards(gate).await?;
+        let master = transaction.topology.master_of(&self.node.name);
+        let is_master = master == Some(&self.node.name);
         let own = driver.status().await?;
         pass(store_obstacle(&own, is_master))?;
         if gate == Step::GateAfter {
-            let lost = self.restore_settings(context, run).await?;
+            let lost = self.restore_settings(run).await?;
             pass((!lost.is_empty()).then_some(Cause::SettingsLost(lost)))?;
-            self.check_rights(context).await?;
+            self.check_rights().await?;
         }
         if is_master {
             return pass(routes::obstacle(transaction));
         }
-        self.check_lag(context, &own).await?;
+        self.check_lag(&own).await?;
         if gate == Step::GateAfter {
-            self.check_own_room(context).await?;
+            self.check_own_room().await?;
         }
         if gate == Step::GateBefore
             && !transaction.waives(CauseCode::MIN_REPLICAS)
             && let Some(master) = master
         {
-            let quorum = self.quorum_without_batch(context, master).await;
+            let quorum = self.quorum_without_batch(master).await;
             pass(preconditions::shortfall(master, &quorum))?;
         }
-        if let Some(master) = master.and_then(|master| self.store_of(master))
+        if let Some(master) = master.and_then(|master| self.node.store_of(master))
             && upgrade.sample_keys > 0
             && !transaction.waives(CauseCode::KEY_RIGHTS)
         {
@@ -77,23 +70,9 @@ impl Agent {
     }
 }
 
-/// Returns the reason to hold up the upgrade if `state_dir` or the server's data directory has less free space than
-/// `disk_free_bytes_min`.
-pub fn space_obstacle(state_dir: &Path, upgrade: &Upgrade) -> Option<Cause> {
-    let mut directories = std::iter::once(state_dir).chain(upgrade.data_dir.as_deref());
-    directories.find_map(|directory| {
-        disk_obstacle(&directory.display().to_string(), free_bytes(directory), upgrade.disk_free_bytes_min)
-    })
-}
-
 /// Converts the result of a health gate into [`StepError::NotYet`] if the gate has not passed.
 fn pass(closed: Option<Cause>) -> Result<(), StepError> {
     closed.map_or(Ok(()), |why| Err(StepError::NotYet(why)))
-}
-
-fn free_bytes(directory: &Path) -> io::Result<u64> {
-    let stat = statvfs(directory)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Returns the cluster-wide problem that prevents a health gate from passing, or `None` if there is none. The other `…_obstacle`
@@ -150,14 +129,6 @@ fn refusals_obstacle(refused: &[RefusalStatus], transaction: &Transaction) -> Op
     let refusal = refused.iter().find(|refusal| !refusal.peer.as_deref().is_some_and(is_stranded))?;
     let RefusalStatus { peer, reason, detail, .. } = refusal.clone();
     Some(Cause::LinkRefused { peer, reason, detail })
-}
-
-/// Checks that `directory` has at least `min` bytes free.
-pub(crate) fn disk_obstacle(directory: &str, free: io::Result<u64>, min: u64) -> Option<Cause> {
-    match free {
-        Err(error) => Some(Cause::Other(format!("{directory}: {error}"))),
-        Ok(free) => (free < min).then(|| Cause::DiskFull { directory: directory.to_owned(), free, min }),
-    }
 }
 
 /// Checks that this node's server has finished loading, and is either the agreed master or a replica whose link is up.

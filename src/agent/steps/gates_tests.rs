@@ -1,5 +1,7 @@
 #![expect(deprecated, reason = "the text form of each cause is what older sidecars read")]
 
+use std::io;
+
 use segue_consensus::MemberStatus;
 use segue_upgrade::{
     plan::Event,
@@ -9,6 +11,7 @@ use segue_upgrade::{
 };
 
 use super::*;
+use crate::legacy::{check_cluster, check_disk, check_keys, check_store};
 
 /// Returns a transaction whose master is n1, and in which n2 is next to pass its first gate.
 fn started() -> Transaction {

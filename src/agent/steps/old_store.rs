@@ -16,8 +16,8 @@ use segue_store::{
 use segue_upgrade::transaction::Transaction;
 use serde::{Deserialize, Serialize};
 
-use super::{StepContext, StepRun, room::is_rolling_back};
-use crate::Agent;
+use super::{StepContext, StepRun};
+use crate::node::change::is_rolling_back;
 
 /// The file in the state directory that exists from a node's preflight until its upgrade is over.
 pub const FILE: &str = "upgrade-before.json";
@@ -73,65 +73,55 @@ impl OldStore {
     }
 }
 
-impl Agent {
+impl StepContext<'_> {
     /// Records the version, config files, settings and users of this node's server while it still runs the old release. Anything
     /// that can't be recorded is noted in the journal and skipped in the later comparison.
-    pub(crate) async fn record_old_store(
-        &self,
-        context: &StepContext,
-        own: &StoreStatus,
-        run: &mut StepRun<'_>,
-    ) {
-        let files = context.driver.setup().settings_files().await.unwrap_or_default();
-        let rights = context.driver.setup().rights().await.unwrap_or_else(|error| {
+    pub(super) async fn record_old_store(&self, own: &StoreStatus, run: &mut StepRun<'_>) {
+        let files = self.driver.setup().settings_files().await.unwrap_or_default();
+        let rights = self.driver.setup().rights().await.unwrap_or_else(|error| {
             run.output.push(format!("the rights of the server's users are not compared: {error}"));
             Vec::new()
         });
-        let transaction = context.transaction.id;
+        let transaction = self.transaction.id;
         let version = Some(own.version.clone());
         self.record_settings(OldStore { transaction, files, rights, version, ..OldStore::default() }, run)
             .await;
     }
 
     /// Merges the server's current settings into `old` and saves the record.
-    pub(crate) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
-        match OptionFuture::from(self.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
+    pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
+        match OptionFuture::from(self.node.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
             Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
         }
-        if let Err(error) = old.write(&self.config().state.dir) {
+        if let Err(error) = old.write(&self.node.config().state.dir) {
             run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));
         }
     }
 
     /// Records for a later process of this sidecar whether a rollback is stopping the server in place.
-    pub(crate) fn record_stop(&self, context: &StepContext, is_stopping: bool) {
-        let Some(old) = self.old_store(context) else { return };
-        let stopped_in =
-            if is_stopping && self.keeps_role(context) { rollback_id(&context.transaction) } else { None };
+    pub(super) fn record_stop(&self, is_stopping: bool) {
+        let Some(old) = self.old_store() else { return };
+        let stopped_in = if is_stopping && self.keeps_role() { rollback_id(&self.transaction) } else { None };
         if stopped_in != old.stopped_in
-            && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.config().state.dir)
+            && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.node.config().state.dir)
         {
             tracing::warn!(%error, file = FILE, "cannot record the stop: if this sidecar restarts now, it takes that for a crash");
         }
     }
 
-    pub(crate) fn old_store(&self, context: &StepContext) -> Option<OldStore> {
-        OldStore::read(&self.config().state.dir, context.transaction.id)
+    pub(super) fn old_store(&self) -> Option<OldStore> {
+        OldStore::read(&self.node.config().state.dir, self.transaction.id)
     }
 
     /// Restores the settings that the restart changed. Returns the names of those that could not be restored.
-    pub(crate) async fn restore_settings(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<Vec<String>, StepError> {
-        let Some((upkeep, old)) = self.upkeep().and_then(|upkeep| Some((upkeep, self.old_store(context)?)))
+    pub(super) async fn restore_settings(&self, run: &mut StepRun<'_>) -> Result<Vec<String>, StepError> {
+        let Some((upkeep, old)) = self.node.upkeep().and_then(|upkeep| Some((upkeep, self.old_store()?)))
         else {
             return Ok(Vec::new());
         };
         let Restored { restored, lost } =
-            upkeep.restore(&old.settings, &context.upgrade.ignore_settings).await?;
+            upkeep.restore(&old.settings, &self.upgrade.ignore_settings).await?;
         if !restored.is_empty() {
             let names = restored.join(", ");
             run.output.push(format!(
@@ -143,21 +133,21 @@ impl Agent {
 
     /// Returns the last lines of the server's log, formatted as a suffix for an error message. The result is empty if the sidecar
     /// can't read the log.
-    pub(crate) fn log_tail(&self, context: &StepContext) -> String {
-        let tail = self.upkeep().and_then(|upkeep| upkeep.log_tail(&self.old_store(context)?.settings));
+    pub(super) fn log_tail(&self) -> String {
+        let tail = self.node.upkeep().and_then(|upkeep| upkeep.log_tail(&self.old_store()?.settings));
         tail.map(|tail| format!("; its log ends with: {tail}")).unwrap_or_default()
     }
 
     /// Checks that the server's users have kept all their permissions after the upgrade.
-    pub(crate) async fn check_rights(&self, context: &StepContext) -> Result<(), StepError> {
-        let Some(mut old) = self.old_store(context) else { return Ok(()) };
+    pub(super) async fn check_rights(&self) -> Result<(), StepError> {
+        let Some(mut old) = self.old_store() else { return Ok(()) };
         old.rights.retain(|line| {
-            !context.upgrade.ignore_settings.iter().any(|user| line.starts_with(&format!("{user} ")))
+            !self.upgrade.ignore_settings.iter().any(|user| line.starts_with(&format!("{user} ")))
         });
         if old.rights.is_empty() {
             return Ok(());
         }
-        let lost = context.driver.setup().lost_rights(&old.rights).await?;
+        let lost = self.driver.setup().lost_rights(&old.rights).await?;
         if lost.is_empty() { Ok(()) } else { Err(StepError::NotYet(Cause::RightsLost(lost))) }
     }
 }

@@ -1,9 +1,9 @@
-//! The stop step. Immediately before it stops the server, it observes the cluster and consults the [`guard`].
+//! The stop step. Immediately before it stops the server, it observes the cluster and checks the [`preconditions`].
 
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use segue_api::{cause_code::CauseCode, code::Code};
+use segue_api::{cause_code::CauseCode, code::Code, upgrade::NodeProblem};
 use segue_core::PeerName;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
@@ -17,7 +17,6 @@ use segue_upgrade::{
 
 use super::{StepContext, StepRun};
 use crate::{
-    Agent,
     checks::preconditions::{self, Act, Master, Quorum, Stop},
     routes,
 };
@@ -25,36 +24,32 @@ use crate::{
 /// The wait before a stop from which the journal records when that wait ended.
 const NOTICEABLE_WAIT: Duration = Duration::from_secs(1);
 
-impl Agent {
-    pub(crate) async fn stop_store(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let stopped = self.try_stop(context, run).await;
+impl StepContext<'_> {
+    pub(super) async fn stop_store(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let stopped = self.try_stop(run).await;
         if matches!(stopped, Err(StepError::Failed(_))) {
-            self.withdraw_stop(context, run).await;
+            self.withdraw_stop(run).await;
         }
         stopped
     }
 
-    async fn try_stop(&self, context: &StepContext, run: &mut StepRun<'_>) -> Result<(), StepError> {
-        let first_tried_at = *run.stop_tried_at.get_or_insert(self.clock.now());
-        self.yield_leadership().await;
+    async fn try_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let first_tried_at = *run.stop_tried_at.get_or_insert(self.node.clock.now());
+        self.mesh.yield_leadership().await;
         if !run.hook_done {
-            self.check_role_has_moved(context)?;
-            let overridden = match context.driver.status().await {
-                Ok(own) => self.await_clearance(context, own, run).await?,
-                Err(_) => self.await_clearance_in_silence(context, run).await?,
+            self.check_role_has_moved()?;
+            let overridden = match self.driver.status().await {
+                Ok(own) => self.await_clearance(own, run).await?,
+                Err(_) => self.await_clearance_in_silence(run).await?,
             };
             run.output.extend(overridden.iter().map(|cause| format!("stopping the server although {cause}")));
             // The step may have begun under an earlier process of this sidecar.
-            let waited = self.clock.since(first_tried_at).max(self.time_waited(run.action, context));
-            self.run_stop_hook(waited, context, run).await?;
+            let waited = self.node.clock.since(first_tried_at).max(self.time_waited(run.action));
+            self.run_stop_hook(waited, run).await?;
         }
-        match context.driver.status().await {
+        match self.driver.status().await {
             Ok(own) if run.stopped_run.is_some() && own.run_id != run.stopped_run => {
-                Err(StepError::Failed(Cause::RunsAgain(self.node.clone())))
+                Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())))
             }
             Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
             Err(_) => Ok(()),
@@ -62,56 +57,48 @@ impl Agent {
     }
 
     /// Stops the server. It was in service while the step `waited`, so the journal then gets the moment at which that ended.
-    async fn run_stop_hook(
-        &self,
-        waited: Duration,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let began_at = self.clock.now();
+    async fn run_stop_hook(&self, waited: Duration, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let began_at = self.node.clock.now();
         if run.silent_since.is_none() {
-            self.absence.begin(began_at);
+            self.steps.absence.begin(began_at);
         }
-        self.run_guarded_stop(context, run).await?;
+        self.run_stop(run).await?;
         if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {
-            let ms = self.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);
-            self.journal(Measurement::Stopped { ms }).await;
+            let ms = self.node.clock.since(began_at).as_millis().try_into().unwrap_or(u64::MAX);
+            self.mesh.journal(Measurement::Stopped { ms }).await;
         }
         Ok(())
     }
 
     /// Records in the agreed state that this node is about to be changed. Until then, a failure leaves nothing to undo.
-    pub(crate) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+    pub(super) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         run.is_undoable = true;
-        let state = self.state();
-        let node = state.running().and_then(|running| running.nodes.get(&self.node));
+        let state = self.mesh.state();
+        let node = state.running().and_then(|running| running.nodes.get(&self.node.name));
         if node.is_some_and(|node| node.touched) {
             return Ok(());
         }
-        if let Ok(entry) = (AddedEntry::Touch { stop: run.action.id }).wrap(self.now())
-            && self.propose(entry).await == Ok(EntryResponse::Done)
-        {
+        if self.mesh.add(AddedEntry::Touch { stop: run.action.id }).await == Ok(EntryResponse::Done) {
             return Ok(());
         }
         Err(StepError::waits(CauseCode::AWAITING_MESH, "the other sidecars have not confirmed the stop"))
     }
 
-    fn check_role_has_moved(&self, context: &StepContext) -> Result<(), StepError> {
-        if context.transaction.topology.is_master(&self.node) && !self.keeps_role(context) {
-            return Err(StepError::Failed(Cause::StillMaster(self.node.clone())));
+    fn check_role_has_moved(&self) -> Result<(), StepError> {
+        if self.transaction.topology.is_master(&self.node.name) && !self.keeps_role() {
+            return Err(StepError::Failed(Cause::StillMaster(self.node.name.clone())));
         }
         Ok(())
     }
 
-    /// Prepares to stop the running server, and succeeds once the guard permits it. Returns the overridden objections.
+    /// Prepares to stop the running server, and succeeds once its preconditions hold. Returns the overridden objections.
     async fn await_clearance(
         &self,
-        context: &StepContext,
         own: StoreStatus,
         run: &mut StepRun<'_>,
     ) -> Result<Vec<Cause>, StepError> {
         run.silent_since = None;
-        if self.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
+        if self.mesh.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
             self.repeat_gate(run).await;
             return Err(StepError::waits(
                 Code::GateNode,
@@ -119,76 +106,68 @@ impl Agent {
             ));
         }
         if !run.stop_prepared {
-            self.await_probes().await;
+            self.steps.routes.await_probes().await;
             // Preparing restores the size of the backlog. Before 7.0, that empties it, so no replica may still depend on it.
-            self.consult_guard(context, run).await?;
-            self.check_only_copy(context).await.map_err(StepError::Failed)?;
+            self.check_preconditions(run).await?;
+            self.check_only_copy().await.map_err(StepError::Failed)?;
             run.stopped_run.clone_from(&own.run_id);
-            self.prepare_stop(context, &own, run).await?;
+            self.prepare_stop(&own, run).await?;
             run.stop_prepared = true;
         }
-        self.check_shards(context, run.step).await?;
-        if self.has_gained_slots(context) {
+        self.check_shards(run.step).await?;
+        if self.has_gained_slots() {
             return Err(StepError::fails(
                 Code::WrongRole,
                 "this master has got slots since the upgrade began: move them away again",
             ));
         }
-        if self.paused_stop(context).is_none() {
+        if self.paused_stop().is_none() {
             self.touch(run).await?;
         }
-        self.consult_guard(context, run).await
+        self.check_preconditions(run).await
     }
 
     /// Returns whether the server was to be restarted in place as a master without slots, and now has some.
-    fn has_gained_slots(&self, context: &StepContext) -> bool {
-        self.keeps_role(context)
-            && context.transaction.topology.has_shards()
-            && context.driver.cluster().is_some_and(|cluster| !cluster.empty_masters().contains(&self.node))
+    fn has_gained_slots(&self) -> bool {
+        self.keeps_role()
+            && self.transaction.topology.has_shards()
+            && self.driver.cluster().is_some_and(|cluster| !cluster.empty_masters().contains(&self.node.name))
     }
 
     /// Succeeds once a server that doesn't answer may be stopped. It may only be busy, so its master is protected for a while.
-    async fn await_clearance_in_silence(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<Vec<Cause>, StepError> {
-        if self.is_early(run.action, context) {
-            self.await_return(context).await?;
+    async fn await_clearance_in_silence(&self, run: &mut StepRun<'_>) -> Result<Vec<Cause>, StepError> {
+        if self.is_early(run.action) {
+            self.await_return().await?;
         }
         let silent_for = self.duration_of(true, &mut run.silent_since);
-        self.check_only_copy(context).await.map_err(StepError::NotYet)?;
-        self.check_abandoned_files(context).map_err(StepError::Failed)?;
+        self.check_only_copy().await.map_err(StepError::NotYet)?;
+        self.check_abandoned_files().map_err(StepError::Failed)?;
         self.touch(run).await?;
-        if preconditions::is_lasting(silent_for, context.transaction.strategy.step_time_max) {
+        if preconditions::is_lasting(silent_for, self.transaction.strategy.step_time_max) {
             return Ok(Vec::new());
         }
-        let observed_at = self.clock.uptime();
-        let master = self.observe_master(context).await.map(|master| Master { followers: None, ..master });
-        self.permit_stop(Stop { master, ..Stop::default() }, observed_at, context, run).await
+        let observed_at = self.node.clock.uptime();
+        let master = self.observe_master().await.map(|master| Master { followers: None, ..master });
+        self.permit_stop(Stop { master, ..Stop::default() }, observed_at, run).await
     }
 
-    async fn consult_guard(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<Vec<Cause>, StepError> {
-        let StepContext { driver, transaction, .. } = context;
+    async fn check_preconditions(&self, run: &mut StepRun<'_>) -> Result<Vec<Cause>, StepError> {
+        let Self { driver, transaction, .. } = self;
         // The servers are observed last, because the hook must run within the lease.
-        let misled_clients = self.master_hook_obstacle(context).await;
-        let observed_at = self.clock.uptime();
+        let misled_clients = self.master_hook_obstacle().await;
+        let observed_at = self.node.clock.uptime();
         let own = driver.status().await?;
-        let master = self.observe_master(context).await;
+        let master = self.observe_master().await;
         // Where a gate precedes the stop, that gate waits for the link.
         let is_interrupted = !own.link_up && !transaction.may_repeat_gate(run.action);
         let outdated_manager = driver
             .managers()
             .known()
             .into_iter()
-            .find(|manager| manager.names_own_store && !self.keeps_role(context));
+            .find(|manager| manager.names_own_store && !self.keeps_role());
         let stop = Stop {
             is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
-            is_unexpected_master: own.is_master && !self.keeps_role(context),
+            is_unexpected_master: own.is_master && !self.keeps_role(),
             is_saving: own.is_saving,
             interrupted_for: self.duration_of(is_interrupted, &mut run.unlinked_since),
             outdated_manager: outdated_manager.map(|manager| manager.description),
@@ -196,30 +175,53 @@ impl Agent {
             misled_clients,
             // A rollback may be the repair, and elsewhere a gate has just passed.
             broken_route: self
+                .mesh
                 .state()
                 .running()
                 .filter(|running| running.may_repeat_gate(run.action))
                 .and_then(routes::obstacle),
             master,
         };
-        self.permit_stop(stop, observed_at, context, run).await
+        self.permit_stop(stop, observed_at, run).await
+    }
+
+    /// Checks the master's status report to see whether its `master_moved` hook has succeeded. If it hasn't, returns the reason
+    /// to keep waiting.
+    async fn master_hook_obstacle(&self) -> Option<Cause> {
+        let Self { driver, upgrade, transaction, .. } = self;
+        let master =
+            transaction.topology.master_of(&self.node.name).filter(|master| **master != self.node.name)?;
+        let report = match self.mesh.report_of(master).await {
+            Ok(report) => report.unwrap_or_default(),
+            Err(cause) => return Some(cause),
+        };
+        let why = match report.problems.iter().find(|problem| problem.reason == NodeProblem::CLIENTS_MISLED) {
+            Some(problem) => problem.detail.clone(),
+            // Only a report from after the move tells that there is no problem. Each promotion begins another replication ID.
+            None if transaction.topology.master_moves > 0 && upgrade.hooks.master_moved.is_some() => {
+                let now = driver.status_of(&self.node.store_of(master)?).await.ok();
+                let reported = report.store.as_ref().filter(|store| store.is_master).zip(now);
+                let is_old = reported
+                    .is_none_or(|(reported, now)| !reported.position().shares_history(&now.position()));
+                is_old.then(|| "its sidecar has not reported yet on the hook master_moved".to_owned())?
+            }
+            None => return None,
+        };
+        Some(Cause::ClientsMisled { master: master.clone(), why })
     }
 
     async fn permit_stop(
         &self,
         stop: Stop,
         observed_at: Duration,
-        context: &StepContext,
+
         run: &StepRun<'_>,
     ) -> Result<Vec<Cause>, StepError> {
-        let permitted = preconditions::permit(
-            Act::Stop(stop),
-            &context.transaction,
-            self.time_waited(run.action, context),
-        );
+        let permitted =
+            preconditions::permit(Act::Stop(stop), &self.transaction, self.time_waited(run.action));
         if let Err(StepError::NotYet(cause)) = &permitted {
-            self.leave_to_gate(cause, context, run).await;
-        } else if self.check_lease(observed_at).is_err() {
+            self.leave_to_gate(cause, run).await;
+        } else if !self.node.is_within_lease(observed_at) {
             return Err(StepError::waits(CauseCode::SIDECAR_SLOW, "observing the servers took too long"));
         }
         permitted
@@ -231,36 +233,39 @@ impl Agent {
             *since = None;
             return Duration::ZERO;
         }
-        self.clock.since(*since.get_or_insert(self.clock.now()))
+        self.node.clock.since(*since.get_or_insert(self.node.clock.now()))
     }
 
     /// Returns to the node's gate if a cause persists that the gate checks too. A stop that times out would take the node back,
     /// whereas a gate pauses the upgrade.
-    async fn leave_to_gate(&self, cause: &Cause, context: &StepContext, run: &StepRun<'_>) {
+    async fn leave_to_gate(&self, cause: &Cause, run: &StepRun<'_>) {
         let gated = [CauseCode::MIN_REPLICAS, CauseCode::ROUTE_BROKEN, Code::GateManager.into()];
         if cause.any_code().is_some_and(|code| gated.contains(&code))
-            && (!self.is_early(run.action, context) || context.transaction.paused.is_some())
+            && (!self.is_early(run.action) || self.transaction.paused.is_some())
             && run.silent_since.is_none()
-            && context.transaction.may_repeat_gate(run.action)
+            && self.transaction.may_repeat_gate(run.action)
         {
             self.repeat_gate(run).await;
         }
     }
 
     async fn repeat_gate(&self, run: &StepRun<'_>) {
-        if let Ok(entry) = (AddedEntry::RepeatGate { stop: run.action.id }).wrap(self.now()) {
-            let _logged = self.propose(entry).await;
-        }
+        let _logged = self.mesh.add(AddedEntry::RepeatGate { stop: run.action.id }).await;
     }
 
-    async fn observe_master(&self, context: &StepContext) -> Option<Master> {
-        let StepContext { driver, transaction, .. } = context;
-        let node =
-            transaction.topology.master_of(&self.node).filter(|master| self.store_of(master).is_some())?;
-        let status =
-            self.probe(&**driver, node).await.filter(|status| status.is_master && !transaction.is_held(node));
+    async fn observe_master(&self) -> Option<Master> {
+        let Self { driver, transaction, .. } = self;
+        let node = transaction
+            .topology
+            .master_of(&self.node.name)
+            .filter(|master| self.node.store_of(master).is_some())?;
+        let status = self
+            .node
+            .query_status(*driver, node)
+            .await
+            .filter(|status| status.is_master && !transaction.is_held(node));
         let quorum = if status.is_some() {
-            self.quorum_without_batch(context, node).await
+            self.quorum_without_batch(node).await
         } else {
             Err(DriverError::NotYet("it isn't serving".to_owned()))
         };
@@ -279,27 +284,23 @@ impl Agent {
         let stays = |node: &&PeerName| transaction.topology.answers(node) && !transaction.is_changing(node);
         let staying = direct_replicas(transaction, master).filter(stays).count();
         // The master's count includes this server.
-        let own = usize::from(transaction.upstream_of(&self.node) == Some(master));
+        let own = usize::from(transaction.upstream_of(&self.node.name) == Some(master));
         (staying > 0).then_some(staying + own)
     }
 
     /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment. A
     /// chained replica has no effect on it.
-    pub(crate) async fn quorum_without_batch(
-        &self,
-        context: &StepContext,
-        master: &PeerName,
-    ) -> Result<Quorum, DriverError> {
-        let StepContext { driver, transaction, .. } = context;
-        if transaction.upstream_of(&self.node) != Some(master) {
+    pub(super) async fn quorum_without_batch(&self, master: &PeerName) -> Result<Quorum, DriverError> {
+        let Self { driver, transaction, .. } = self;
+        if transaction.upstream_of(&self.node.name) != Some(master) {
             return Ok(Quorum::default());
         }
-        let quorum = driver.write_quorum(self.store_of(master).as_ref()).await?;
+        let quorum = driver.write_quorum(self.node.store_of(master).as_ref()).await?;
         if quorum.needed == 0 {
             return Ok(Quorum::default());
         }
         // A replica that is being stopped may have been counted just before it went silent.
-        let may_be_counted = async |node: &PeerName| match self.probe(&**driver, node).await {
+        let may_be_counted = async |node: &PeerName| match self.node.query_status(*driver, node).await {
             Some(status) => status.link_up,
             None => !transaction.keeps_down(node),
         };
@@ -311,10 +312,10 @@ impl Agent {
 
     /// Makes the step wait if this node's server is down and the node recorded as master has become a replica. This node's server
     /// may have been promoted before it crashed, in which case it holds the latest writes.
-    async fn await_return(&self, context: &StepContext) -> Result<(), StepError> {
-        let master = context.transaction.topology.master_of(&self.node);
-        let Some(master) = master.filter(|master| **master != self.node) else { return Ok(()) };
-        match self.probe(&*context.driver, master).await {
+    async fn await_return(&self) -> Result<(), StepError> {
+        let master = self.transaction.topology.master_of(&self.node.name);
+        let Some(master) = master.filter(|master| **master != self.node.name) else { return Ok(()) };
+        match self.node.query_status(self.driver, master).await {
             Some(status) if !status.is_master => Err(StepError::waits(
                 Code::StoreSilent,
                 format!(

@@ -5,7 +5,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_api::{cause_code::CauseCode, code::Code};
-use segue_config::StoreAddress;
 use segue_core::{PeerName, StreamPosition};
 use segue_store::{
     carried::ClientImpact,
@@ -16,43 +15,50 @@ use segue_store::{
 use segue_upgrade::{
     format,
     roles::{self, TIMERS},
-    state::{Entry, authority::RoleChange},
+    state::authority::RoleChange,
     steps::Action,
     transaction::Transaction,
 };
 
-use super::{StepContext, StepRun, room};
+use super::{StepContext, StepRun, room, shards};
 use crate::{
-    Agent,
     checks::preconditions::{self, Act, Promotion},
-    mesh::shards,
-    routes::fixed_address::ClientRoute,
+    mesh::Mesh,
+    node::Node,
+    roles::Roles,
+    routes::client_route::ClientRoute,
 };
 
 /// Maximum number of unsuccessful cluster failover requests per step. Retries are needed because elections in two shards can
 /// collide once or twice.
 const FAILOVER_REQUESTS_MAX: u32 = 3;
 
-impl Agent {
-    pub(crate) async fn move_master(
-        &self,
-        context: &StepContext,
-        run: &mut StepRun<'_>,
-    ) -> Result<(), StepError> {
-        let (StepContext { driver, upgrade, transaction }, action) = (context, run.action);
+impl StepContext<'_> {
+    pub(super) async fn move_master(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let (Self { driver, upgrade, transaction, .. }, action) = (self, run.action);
         let Some(target) = &action.new_master else {
             return Err(StepError::failed(format!("action {} names no new master", action.id)));
         };
-        let missing = Cause::MissingPeer { node: self.node.clone(), peer: target.clone() };
-        let (to, dial) = self.store_of(target).zip(self.dial(target)).ok_or(StepError::Failed(missing))?;
+        let missing = Cause::MissingPeer { node: self.node.name.clone(), peer: target.clone() };
+        let (to, dial) =
+            self.node.store_of(target).zip(self.node.dial(target)).ok_or(StepError::Failed(missing))?;
         let own = match driver.status().await {
             // The role has moved, and an old master that is down has no clients left to redirect.
             Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
             own => own?,
         };
-        let route = if own.is_master { self.prepare_clients(transaction).await? } else { None };
-        let writing = self.role_file.lock.lock().await;
-        let mover = Mover { agent: self, context, action, target, own, attempt: Mutex::default() };
+        let route =
+            if own.is_master { self.steps.fixed_address.prepare_clients(transaction).await? } else { None };
+        let writing = self.steps.roles.file.lock.lock().await;
+        let mover = Mover {
+            context: self,
+            node: self.node,
+            mesh: self.mesh,
+            action,
+            target,
+            own,
+            attempt: Mutex::default(),
+        };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
         drop(writing);
         let Attempt { mut pauses, impact, demotion, .. } = mover.attempt.into_inner();
@@ -74,13 +80,13 @@ impl Agent {
         for pause in pauses {
             let tried = if moved.is_ok() { "" } else { ", but the switchover was not confirmed" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
-            self.record_pause(pause).await;
+            self.mesh.record_pause(pause).await;
         }
         run.output.extend(impact.and_then(|impact| impact.disconnections()));
         if let Some(effect) = route.and_then(ClientRoute::effect)
             && moved.is_ok()
         {
-            run.output.push(format!("the role has left {}: {effect}", self.node));
+            run.output.push(format!("the role has left {}: {effect}", self.node.name));
         }
         match moved {
             Err(error) if run.failover_requests >= FAILOVER_REQUESTS_MAX => Err(StepError::fails(
@@ -92,41 +98,14 @@ impl Agent {
             moved => moved.map(|moved| run.output.extend(moved.notes)),
         }
     }
-
-    /// Returns whether this sidecar may be blocking its server's writes. The switchover measures that pause itself.
-    pub(crate) fn is_switching_over(&self) -> bool {
-        self.switching_over.try_lock().is_err()
-    }
-
-    /// Checks that this node's server could reach `peer` at the `dial` address in order to replicate from it.
-    pub(crate) async fn check_dial(&self, peer: &PeerName, dial: &StoreAddress) -> Result<(), Cause> {
-        let Err(error) = self.environment.try_dial(dial).await else { return Ok(()) };
-        let node = self.node.clone();
-        let peer = peer.clone();
-        let dial = dial.clone();
-        Err(match (segue_base::net::is_blocked(&error), error.to_string()) {
-            (true, error) => Cause::DialBlocked { node, peer, dial, error },
-            (false, error) => Cause::DialSilent { node, peer, dial, error },
-        })
-    }
-
-    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far. Does nothing if the agreed
-    /// state's format level is too old to store it.
-    pub(crate) async fn record_pause(&self, pause: Duration) {
-        let state = self.state();
-        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-        let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
-        if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
-            let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
-        }
-    }
 }
 
 /// The agent's side of one switchover attempt. The server driver calls it to check that it may still change roles, and to record
 /// its progress in the agreed state.
 struct Mover<'a> {
-    agent: &'a Agent,
-    context: &'a StepContext,
+    context: &'a StepContext<'a>,
+    node: &'a Node,
+    mesh: &'a Mesh,
     action: &'a Action,
     target: &'a PeerName,
     own: StoreStatus,
@@ -167,16 +146,20 @@ enum Proof {
 }
 
 impl Mover<'_> {
+    fn roles(&self) -> &Roles {
+        &self.context.steps.roles
+    }
+
     async fn run(&self, switchover: &Switchover) -> Result<Moved, StepError> {
-        let &Self { agent, ref own, .. } = self;
+        let own = &self.own;
         let StepContext { driver, transaction, .. } = self.context;
         if transaction.topology.has_shards() {
             // A role that has moved already may leave the cluster unsettled for a moment.
             if own.is_master {
-                agent.check_shards(self.context, self.action.step).await?;
-                self.consult_guard(switchover).await?;
+                self.context.check_shards(self.action.step).await?;
+                self.check_preconditions(switchover).await?;
             }
-            return Ok(shards::cluster(&**driver)?
+            return Ok(shards::cluster(*driver)?
                 .fail_over(&switchover.to, self)
                 .await
                 .map(|()| Moved::default())?);
@@ -188,17 +171,17 @@ impl Mover<'_> {
             ));
         }
         if own.is_master {
-            self.consult_guard(switchover).await?;
+            self.check_preconditions(switchover).await?;
             // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
-            agent.yield_leadership().await;
+            self.mesh.yield_leadership().await;
         }
-        let _switching_over = agent.switching_over.lock().await;
+        let _switching_over = self.roles().switching_over.lock().await;
         driver.switch_over(switchover, self).await
     }
 
-    async fn consult_guard(&self, switchover: &Switchover) -> Result<(), StepError> {
+    async fn check_preconditions(&self, switchover: &Switchover) -> Result<(), StepError> {
         let promotion = Act::Promotion(self.observe_successor(switchover).await?);
-        let waited = self.agent.time_waited(self.action, self.context);
+        let waited = self.context.time_waited(self.action);
         preconditions::permit(promotion, &self.context.transaction, waited).map(drop)
     }
 
@@ -206,14 +189,16 @@ impl Mover<'_> {
         &self,
         Switchover { to, dial, .. }: &Switchover,
     ) -> Result<Promotion, StepError> {
-        let &Self { agent, target, ref own, .. } = self;
+        let &Self { target, ref own, .. } = self;
         let driver = &self.context.driver;
-        let lacks_rules = match agent.report_of(target).await.map_err(StepError::NotYet)? {
+        let lacks_rules = match self.mesh.report_of(target).await.map_err(StepError::NotYet)? {
             Some(report) => {
                 Some(report.problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()))
             }
             // Older sidecars never report this, and explicit links need no rules.
-            None if agent.state().format < format::FACTS || agent.config().intercept.is_none() => Some(false),
+            None if self.mesh.state().format < format::FACTS || self.node.config().intercept.is_none() => {
+                Some(false)
+            }
             None => None,
         };
         // In a sharded cluster, the old master replicates from whatever address its successor announces.
@@ -222,9 +207,9 @@ impl Mover<'_> {
             successor: target.clone(),
             is_saving: driver.status_of(to).await?.is_saving,
             lacks_rules,
-            unreachable: if is_dialled { agent.check_dial(target, dial).await.err() } else { None },
-            overflow: agent.overflow_of(self.context, target, to).await?,
-            quorum: preconditions::quorum_of_successor(&**driver, to, own).await,
+            unreachable: if is_dialled { self.node.check_dial(target, dial).await.err() } else { None },
+            overflow: self.context.overflow_of(target, to).await?,
+            quorum: preconditions::quorum_of_successor(*driver, to, own).await,
         })
     }
 
@@ -234,9 +219,9 @@ impl Mover<'_> {
         &self,
         Switchover { to, dial, .. }: &Switchover,
     ) -> Result<bool, StepError> {
-        let &Self { agent, target, ref own, .. } = self;
+        let &Self { target, ref own, .. } = self;
         let StepContext { driver, transaction, .. } = self.context;
-        let is_held = transaction.is_held(target) || transaction.is_held(&agent.node);
+        let is_held = transaction.is_held(target) || transaction.is_held(&self.node.name);
         let is_parked = own.follows == Some(parking_address());
         if is_held || is_parked {
             return Ok(false);
@@ -245,20 +230,20 @@ impl Mover<'_> {
             // A new attempt must not begin while the successor is a second master.
             return Ok(!transaction.topology.is_master(target) && !driver.status_of(to).await?.is_master);
         }
-        if agent.followed_node(own).is_some_and(|source| source != *target) {
+        if self.node.followed_node(own).is_some_and(|source| source != *target) {
             return Ok(false);
         }
         // An earlier attempt has demoted this server. Without a commit point, only this sidecar can promote the successor.
         let must_finish =
-            !agent.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| source == dial);
+            !self.node.is_fenced(transaction) && own.follows.as_ref().is_none_or(|source| source == dial);
         Ok(must_finish || driver.status_of(to).await?.is_master)
     }
 
     /// Renews the lease, the short period in which this sidecar may change roles. Renewal fails if another server claims to be
     /// master, or if the mesh has made a newer role decision.
     async fn renew(&self, proof: Proof) -> bool {
-        let Self { agent, context, action, target, .. } = self;
-        let view = agent.observe(&*context.driver, None).await.ok();
+        let Self { context, action, target, .. } = self;
+        let view = self.roles().observe(context.driver, None).await.ok();
         let Some(view) = view.filter(|view| roles::is_undisputed(view, target)) else { return false };
         let manager_epoch = view.manager.map(|manager| manager.epoch);
         let term = context.transaction.term() + self.attempt.lock().terms;
@@ -268,34 +253,35 @@ impl Mover<'_> {
             }
             Proof::Claim => {
                 // A later confirmation would be of no use, and clients may be waiting.
-                let is_claimed = agent.clock.timeout(TIMERS.lease, agent.claim(action)).await == Some(true);
-                is_claimed && agent.state().running().map(Transaction::term) == Some(term)
+                let is_claimed =
+                    self.node.clock.timeout(TIMERS.lease, self.mesh.claim(action)).await == Some(true);
+                is_claimed && self.mesh.state().running().map(Transaction::term) == Some(term)
             }
         };
         self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
-        is_confirmed && agent.check_lease(view.at).is_ok()
+        is_confirmed && self.node.is_within_lease(view.at)
     }
 
     fn has_lease(&self) -> bool {
         let observed_at = self.attempt.lock().observed_at;
-        observed_at.is_some_and(|at| self.agent.check_lease(at).is_ok())
+        observed_at.is_some_and(|at| self.node.is_within_lease(at))
     }
 
     /// Returns whether the servers themselves show that nobody has replaced the old master. Without a commit, another sidecar can
     /// only promote a server after it has closed this one's sessions, and anybody else's promotion is visible.
     async fn is_unreplaced(&self) -> bool {
-        let Self { agent, context, target, .. } = self;
-        let Ok(view) = agent.observe(&*context.driver, None).await else { return false };
+        let Self { context, target, .. } = self;
+        let Ok(view) = self.roles().observe(context.driver, None).await else { return false };
         view.servers.values().all(Option::is_some)
-            && view.transaction.topology.is_master(&agent.node)
-            && view.serving().all(|node| *node == agent.node)
+            && view.transaction.topology.is_master(&self.node.name)
+            && view.serving().all(|node| *node == self.node.name)
             && roles::is_undisputed(&view, target)
-            && agent.check_lease(view.at).is_ok()
+            && self.node.is_within_lease(view.at)
     }
 
     async fn change(&self, change: RoleChange) -> bool {
         let terms = self.attempt.lock().terms;
-        let is_done = self.agent.change_role(&self.context.transaction, terms, change).await.is_ok();
+        let is_done = self.roles().change_role(&self.context.transaction, terms, change).await.is_ok();
         self.attempt.lock().terms += u64::from(is_done);
         is_done
     }
@@ -308,7 +294,7 @@ impl Agreement for Mover<'_> {
     }
 
     fn can_commit(&self) -> bool {
-        self.agent.consensus.status().borrow().leader.is_some()
+        self.mesh.status().leader.is_some()
     }
 
     async fn commit(&self) -> bool {
@@ -317,7 +303,7 @@ impl Agreement for Mover<'_> {
 
     async fn end(&self, is_released: bool) {
         let target = self.target.clone();
-        let own = self.agent.node.clone();
+        let own = self.node.name.clone();
         self.change(if is_released { RoleChange::Release(target) } else { RoleChange::Appoint(own) }).await;
     }
 }
@@ -328,14 +314,14 @@ impl SwitchoverControl for Mover<'_> {
     /// has moved. Outside a sharded cluster, the successor's name is therefore saved to disk first, since it may become master at
     /// any time from now on.
     async fn still_wanted(&self) -> bool {
-        let Self { agent, context: StepContext { transaction, .. }, target, own, .. } = self;
+        let Self { context: StepContext { transaction, .. }, target, own, .. } = self;
         if transaction.topology.has_shards() {
-            return agent.claim(self.action).await;
+            return self.mesh.claim(self.action).await;
         }
         let log =
             |error: &_| tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
         self.renew(Proof::Claim).await
-            && agent.switchovers.record(transaction, target, own).inspect_err(log).is_ok()
+            && self.roles().switchovers.record(transaction, target, own).inspect_err(log).is_ok()
     }
 
     async fn may_act(&self) -> bool {
@@ -343,19 +329,23 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     async fn may_undo(&self) -> bool {
-        let is_fenced = self.agent.is_fenced(&self.context.transaction);
+        let is_fenced = self.node.is_fenced(&self.context.transaction);
         self.has_lease() || is_fenced && self.is_unreplaced().await || self.renew(Proof::Claim).await
     }
 
     fn agreement(&self) -> Option<&dyn Agreement> {
-        self.agent.is_fenced(&self.context.transaction).then_some(self)
+        self.node.is_fenced(&self.context.transaction).then_some(self)
     }
 
     async fn save_demotion(&self) {
-        let Self { agent, context: StepContext { driver, transaction, .. }, target, own, .. } = self;
-        let demotion = match agent.save_demotion(&**driver, transaction, target).await {
+        if !self.node.saves_roles() {
+            self.attempt.lock().demotion = Demotion::Unsaved("save_roles is off".to_owned());
+            return;
+        }
+        let Self { context: StepContext { driver, transaction, .. }, target, own, .. } = self;
+        let demotion = match self.roles().file.save_demotion(*driver, transaction, target).await {
             Ok(()) => Demotion::Settled,
-            Err(_) if agent.may_rewrite_config(own, transaction) => Demotion::LeftToServer,
+            Err(_) if self.roles().file.may_rewrite_config(own, transaction) => Demotion::LeftToServer,
             Err(why) => Demotion::Unsaved(why),
         };
         self.attempt.lock().demotion = demotion;
@@ -387,14 +377,14 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {
-        self.agent.environment.position_of(self.target)
+        self.node.relay.position_of(self.target)
     }
 
     fn carries_secondary(&self) -> Option<bool> {
-        self.agent.environment.carries(self.target)
+        self.node.relay.carries(self.target)
     }
 
     fn corrects_bus(&self) -> bool {
-        self.agent.environment.carries_bus_to(self.target)
+        self.node.relay.carries_bus_to(self.target)
     }
 }

@@ -1,6 +1,6 @@
 //! Enlarges the server's replication backlog while other nodes restart, and cleans up after the upgrade.
 
-use std::{sync::Arc, time::Instant};
+use std::time::Instant;
 
 use segue_config::Config;
 use segue_core::PeerName;
@@ -10,9 +10,13 @@ use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::old_store::OldStore;
 use crate::{
-    Agent, PERIOD,
-    mesh::report::{NodeReport, StoreReport},
-    roles::role_file::RETRY_PERIOD,
+    environment::host::Host,
+    mesh::{
+        Mesh,
+        report::{NodeReport, StoreReport},
+    },
+    node::Node,
+    roles::RETRY_PERIOD,
 };
 
 /// Estimates the recent peak growth rate of the replication stream.
@@ -49,7 +53,8 @@ impl WriteRate {
 
 /// State of the background task that sizes the replication backlog and cleans up after an upgrade.
 struct Keeper<'a> {
-    agent: &'a Agent,
+    node: &'a Node,
+    mesh: &'a Mesh,
     upkeep: &'a dyn Upkeep,
     rate: WriteRate,
     /// The time of the last failed attempt to write the server's role to its config files.
@@ -58,53 +63,81 @@ struct Keeper<'a> {
     completed: Option<u64>,
 }
 
-pub async fn run(agent: Arc<Agent>) {
-    let Some(upkeep) = agent.upkeep() else { return };
-    let mut states = agent.consensus.state();
+pub(crate) async fn run(node: &Node, mesh: &Mesh) {
+    let Some(upkeep) = node.upkeep() else { return };
+    let mut states = mesh.states();
     let mut keeper =
-        Keeper { agent: &agent, upkeep, rate: WriteRate::default(), failed_at: None, completed: None };
-    while !matches!(agent.clock.timeout(PERIOD, states.changed()).await, Some(Err(_))) {
+        Keeper { node, mesh, upkeep, rate: WriteRate::default(), failed_at: None, completed: None };
+    while mesh.next_round(&mut states).await {
         keeper.poll().await;
     }
 }
 
 impl Keeper<'_> {
     async fn poll(&mut self) {
-        let agent = self.agent;
-        let state = agent.state();
-        let Some(report) = agent.own_report.borrow().clone() else { return };
-        self.rate.sample(&report, agent.clock.now());
+        let state = self.mesh.state();
+        let Some(report) = self.mesh.own_report.borrow().clone() else { return };
+        self.rate.sample(&report, self.node.clock.now());
         let Some(transaction) = &state.transaction else { return };
         let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
         if self.upkeep.end_tolerance().await == Ok(true) && transaction.phase.is_over() {
             self.correct_files().await;
         }
-        if !agent.is_current()
-            || transaction.is_changing(&agent.node)
+        if !self.mesh.is_current()
+            || transaction.is_changing(&self.node.name)
             || self.completed == Some(transaction.id)
         {
             return;
         }
 
-        if let Err(error) =
-            agent.size_backlog(self.upkeep, transaction, store.is_master, self.rate.bytes_per_s).await
-            && let Some(unsaid) = agent.log_allowed("backlog")
+        if let Err(error) = self.size_backlog(transaction, store.is_master).await
+            && let Some(unsaid) = self.node.log_allowed("backlog")
         {
             tracing::warn!(%error, unsaid, "cannot resize the replication backlog; a restarted replica may need a full sync");
         }
         if matches!(transaction.phase, Phase::Failed { .. }) {
-            OldStore::remove(&agent.config().state.dir, transaction.id);
+            OldStore::remove(&self.node.config().state.dir, transaction.id);
             self.completed = Some(transaction.id);
-        } else if transaction.phase.is_over() && is_role_stable(transaction, &agent.node, store) {
+        } else if transaction.phase.is_over() && is_role_stable(transaction, &self.node.name, store) {
             self.complete(transaction).await;
         }
     }
 
+    /// Enlarges the replication backlog while nodes are being restarted, and restores its size once they are done. Every node
+    /// does this, because any of them may become master.
+    async fn size_backlog(&self, transaction: &Transaction, is_master: bool) -> Result<(), DriverError> {
+        let (upkeep, bytes_per_s) = (self.upkeep, self.rate.bytes_per_s);
+        if !matches!(transaction.phase, Phase::Rolling { .. } | Phase::RollingBack { .. }) {
+            return upkeep.release_backlog().await;
+        }
+        let is_calm = !is_master || !transaction.nodes.keys().any(|node| transaction.keeps_down(node));
+        let is_ignored = self
+            .node
+            .config()
+            .upgrade
+            .iter()
+            .flat_map(|upgrade| &upgrade.ignore_settings)
+            .any(|name| name == "repl-backlog-size");
+        if !is_ignored && let Some(bytes) = upkeep.reserve_backlog(bytes_per_s, is_calm).await? {
+            tracing::info!(
+                bytes,
+                bytes_per_s,
+                "the replication backlog is enlarged until all nodes have restarted"
+            );
+        }
+        Ok(())
+    }
+
     /// Removes a temporary setting that a `CONFIG REWRITE` may have saved. In an upgrade, its cleanup does that.
     async fn correct_files(&self) {
-        let config = self.agent.config();
+        let config = self.node.config();
         let corrected = match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
-            Some(host) => Request::outside_upgrade(Task::PersistRole, None).send(host, drop).await,
+            Some(helper) => {
+                self.node
+                    .host
+                    .run_task(helper, Request::outside_upgrade(Task::PersistRole, None), &mut drop)
+                    .await
+            }
             None => self.upkeep.persist_role().await.map_err(|error| error.to_string()),
         };
         if let Err(error) = corrected {
@@ -113,15 +146,14 @@ impl Keeper<'_> {
     }
 
     async fn complete(&mut self, transaction: &Transaction) {
-        let agent = self.agent;
-        if self.failed_at.is_some_and(|at| agent.clock.since(at) < RETRY_PERIOD) {
+        if self.failed_at.is_some_and(|at| self.node.clock.since(at) < RETRY_PERIOD) {
             return;
         }
-        match agent.clean_up(transaction).await {
+        match clean_up(self.node, transaction).await {
             Ok(()) => self.completed = Some(transaction.id),
             Err(error) => {
                 tracing::warn!(error, "the server may come back in another role when it restarts");
-                self.failed_at = Some(agent.clock.now());
+                self.failed_at = Some(self.node.clock.now());
             }
         }
     }
@@ -139,74 +171,42 @@ fn is_role_stable(transaction: &Transaction, node: &PeerName, store: &StoreRepor
 ///
 /// # Errors
 /// A message for the operator.
-pub async fn finish(config: &Config, upkeep: &dyn Upkeep, transaction: u64) -> Result<(), String> {
+pub async fn finish(
+    host: &dyn Host,
+    config: &Config,
+    upkeep: &dyn Upkeep,
+    transaction: u64,
+) -> Result<(), String> {
     upkeep.release_backlog().await.map_err(|error| error.to_string())?;
     match config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) {
-        Some(host) => {
-            let log = |event| {
+        Some(helper) => {
+            let mut log = |event| {
                 if let Event::Note(note) = event {
                     tracing::info!(note, "the upgrade is being completed on this host");
                 }
             };
-            Request { transaction, ..Request::outside_upgrade(Task::Finish, None) }.send(host, log).await
+            host.run_task(
+                helper,
+                Request { transaction, ..Request::outside_upgrade(Task::Finish, None) },
+                &mut log,
+            )
+            .await
         }
         None => upkeep.persist_role().await.map_err(|error| error.to_string()),
     }
 }
 
-impl Agent {
-    pub(crate) fn upkeep(&self) -> Option<&dyn Upkeep> {
-        self.driver.as_ref()?.setup().upkeep()
-    }
-
-    /// Awaits `work`, which may have this node's server save. The server keeps serving if that save fails.
-    pub(crate) async fn while_saving<T>(&self, work: impl Future<Output = T>) -> T {
-        let Some(upkeep) = self.upkeep() else { return work.await };
-        let tolerance = upkeep.tolerate_failed_save().await;
-        let done = work.await;
-        drop(tolerance);
-        let _retried_at_the_next_poll = upkeep.end_tolerance().await;
-        done
-    }
-
-    /// Enlarges the replication backlog while nodes are being restarted, and restores its size once they are done. Every node
-    /// does this, because any of them may become master.
-    async fn size_backlog(
-        &self,
-        upkeep: &dyn Upkeep,
-        transaction: &Transaction,
-        is_master: bool,
-        bytes_per_s: u64,
-    ) -> Result<(), DriverError> {
-        if !matches!(transaction.phase, Phase::Rolling { .. } | Phase::RollingBack { .. }) {
-            return upkeep.release_backlog().await;
+/// Runs [`finish`], unless it has already run for this transaction.
+pub(crate) async fn clean_up(node: &Node, transaction: &Transaction) -> Result<(), String> {
+    let config = node.config();
+    let is_open = OldStore::read(&config.state.dir, transaction.id).is_some_and(|old| old.version.is_some());
+    if is_open && let Some(upkeep) = node.upkeep() {
+        if node.saves_roles() {
+            finish(&*node.host, &config, upkeep, transaction.id).await?;
+        } else {
+            upkeep.release_backlog().await.map_err(|error| error.to_string())?;
         }
-        let is_calm = !is_master || !transaction.nodes.keys().any(|node| transaction.keeps_down(node));
-        let is_ignored = self
-            .config()
-            .upgrade
-            .iter()
-            .flat_map(|upgrade| &upgrade.ignore_settings)
-            .any(|name| name == "repl-backlog-size");
-        if !is_ignored && let Some(bytes) = upkeep.reserve_backlog(bytes_per_s, is_calm).await? {
-            tracing::info!(
-                bytes,
-                bytes_per_s,
-                "the replication backlog is enlarged until all nodes have restarted"
-            );
-        }
-        Ok(())
+        OldStore::remove(&config.state.dir, transaction.id);
     }
-
-    /// Runs [`finish`], unless it has already run for this transaction.
-    pub(crate) async fn clean_up(&self, transaction: &Transaction) -> Result<(), String> {
-        let config = self.config();
-        let is_open =
-            OldStore::read(&config.state.dir, transaction.id).is_some_and(|old| old.version.is_some());
-        if is_open && let Some(upkeep) = self.upkeep() {
-            finish(&config, upkeep, transaction.id).await?;
-            OldStore::remove(&config.state.dir, transaction.id);
-        }
-        Ok(())
-    }
+    Ok(())
 }

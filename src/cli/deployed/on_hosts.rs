@@ -1,7 +1,7 @@
 //! Runs `check --live`, `rehearse` and `hand-over` on the hosts of a deployed cluster.
 
+use segue_config::SaveRoles;
 use segue_container::Environment;
-use segue_family_redis::hand_over::SaveRoles;
 use segue_ops::{
     Error,
     deploy::{Fleet, HandOverOrder, Output},
@@ -10,7 +10,8 @@ use segue_ops::{
 use super::target::Target;
 use crate::cli::{
     CheckArgs, Exit, Failure,
-    container::{HandOver, save_roles, server::ServerArgs},
+    container::server::ServerArgs,
+    hand_over::{HandOver, save_roles},
     init::questions::Prompts,
     node::rehearse,
     operator::Operator,
@@ -57,7 +58,7 @@ pub(crate) fn hand_over(
         to,
         arguments: words,
         variables: variables.into_iter().filter_map(|name| Some((name, environment(name)?))).collect(),
-        saves_roles: save_roles(environment) != SaveRoles::Off,
+        saves_roles: save_roles(environment) != Some(SaveRoles::Off),
     };
     let output = open(target, operator)?.hand_over(&order, &progress::for_operator())?;
     if output.code == 0 {

@@ -8,8 +8,9 @@ use segue_container::Environment;
 
 use crate::cli::{
     Failure,
-    container::{HAND_OVER_HELP, HandOver, TargetArgs, move_role},
+    container::TargetArgs,
     deployed::successor::Successor,
+    hand_over::{HAND_OVER_HELP, HandOver, move_role},
 };
 
 #[derive(Clone, Debug, Args)]

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use segue_agent::checks::preconditions;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::{boot_time, net};
-use segue_config::{Credentials, StoreAddress};
+use segue_config::{Credentials, SaveRoles, StoreAddress};
 use segue_hosts::addresses;
 use segue_ops::{Error, Event, Progress};
 use segue_store::{
@@ -67,15 +67,6 @@ pub struct HandOverOptions {
     pub ignored_settings: Vec<String>,
     /// For each server that has one, the address at which its sidecar accepts replicas.
     pub dials: HashMap<StoreAddress, StoreAddress>,
-}
-
-/// How the new roles get into the config files that Segue can't edit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SaveRoles {
-    /// No file is changed, not even one that Segue could edit.
-    Off,
-    RewriteIfSafe,
-    Rewrite,
 }
 
 pub enum Outcome {

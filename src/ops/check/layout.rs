@@ -50,7 +50,7 @@ impl Layout {
         };
         let mut topology =
             Topology { members: self.seen.iter().map(member).collect(), ..Topology::default() };
-        segue_agent::place_in_shards(&mut topology, self.shards.as_deref().unwrap_or_default(), None);
+        segue_agent::leader::shards::place(&mut topology, self.shards.as_deref().unwrap_or_default(), None);
         topology
     }
 

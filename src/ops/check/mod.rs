@@ -23,7 +23,10 @@ mod stores;
 
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
 
-use segue_agent::checks::{Check, Stage, Subject};
+use segue_agent::{
+    checks::{Check, Stage, Subject},
+    environment::host::LocalHost,
+};
 use segue_config::{Config, LinkTarget, ReleaseSetting};
 use segue_core::{Protocol, Release};
 use segue_store::{
@@ -54,13 +57,14 @@ pub async fn live(
         ),
         _ => (Observed::default(), Err(DriverError::Failed("its protocol has no driver".to_owned()))),
     };
+    let host = LocalHost { search_path: search_path.map(OsStr::to_owned) };
     let mut subject = None;
     if let (Some(_), Some(upgrade)) = (&config.node.store, &config.upgrade) {
         let server = match &status {
             Ok((driver, own)) => Ok(observed.layout.own_part(config, upgrade, *driver, own).await),
             Err(error) => Err(error.clone()),
         };
-        subject = Some(Subject::new(Stage::Live, (config, upgrade), search_path, to, server));
+        subject = Some(Subject::new(Stage::Live, (config, upgrade), &host, to, server));
     }
     Ok(make_checks(&Inspection { config, servers, to, driver, observed: &observed, subject }).await)
 }

@@ -1,6 +1,6 @@
 //! Checks the servers' reported state against the preconditions of `segue upgrade start`.
 
-use segue_agent::routes::fixed_address;
+use segue_agent::routes::client_route;
 use segue_core::PeerName;
 use segue_upgrade::{
     plan::check_masters,
@@ -80,12 +80,9 @@ pub fn clients(&Inspection { config, servers, observed, .. }: &Inspection<'_>, r
         return;
     }
     let returns = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.return_master);
-    let can_serve = fixed_address::can_serve(config);
+    let can_serve = client_route::can_serve(config);
     let keeps_role = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.strategy.master_restart.is_some());
-    if keeps_role
-        || observed.layout.is_watched
-        || fixed_address::leads_clients(config)
-        || returns && can_serve
+    if keeps_role || observed.layout.is_watched || client_route::leads_clients(config) || returns && can_serve
     {
         return;
     }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use segue_agent::checks;
+use segue_agent::{
+    checks,
+    environment::host::{Host, LocalHost, Rules},
+};
 use segue_base::net;
 use segue_config::{Config, Peer, StoreAddress, intercept::InterceptMode};
 use segue_core::Verdict;
@@ -130,9 +133,13 @@ pub fn clocks(inspection: &Inspection<'_>, report: &mut Report) {
 /// Returns the destination port that a peer's firewall sees for connections to `address`. In `redirect` mode, the port is
 /// rewritten before the filter rules run.
 fn filtered_port(config: &Config, address: &StoreAddress) -> u16 {
-    let redirecting = config.intercept.as_ref().filter(|intercept| intercept.mode == InterceptMode::Redirect);
-    let is_installed = !checks::lacks_rules(config);
-    redirecting.filter(|_| is_installed).map_or(address.port(), |intercept| intercept.inbound_listen_port)
+    let is_installed = LocalHost::default().rules(config) == Rules::Installed;
+    match &config.intercept {
+        Some(intercept) if is_installed && intercept.mode == InterceptMode::Redirect => {
+            intercept.inbound_listen_port
+        }
+        _ => address.port(),
+    }
 }
 
 /// Checks connectivity to each intercepted cluster bus. The servers' existing bus links don't prove that a new connection would

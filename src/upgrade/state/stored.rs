@@ -126,8 +126,7 @@ mod tests {
 
     #[test]
     fn a_state_of_level_2_names_its_level_and_has_no_field_that_level_1_asks_for() {
-        let mut state = State::default();
-        state.format = 2;
+        let state = State { format: 2, ..State::default() };
         let json = serde_json::to_string(&state).unwrap();
         assert!(json.starts_with("{\"format\":2,\"state\":{\"nodes\""), "{json}");
         assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);

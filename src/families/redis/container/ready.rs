@@ -12,7 +12,10 @@ use segue_family_redis::{
     connection::{Connection, StoreError},
     info::Info,
 };
+use segue_ops::{Event, Progress};
 use segue_store::driver::ConnectOptions;
+
+use crate::converted::Converted;
 
 /// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
 /// pod may not resolve yet, and masters delay full syncs.
@@ -29,6 +32,52 @@ pub enum Readiness {
     NoMaster(String),
     /// Readiness couldn't be determined. Holds the reason.
     Unknown(String),
+}
+
+/// What decides whether a server that isn't known to be ready holds up the rollout.
+pub struct Situation {
+    /// The note that the server's files were converted.
+    pub converted: Option<Converted>,
+    /// False in a pod that is so old that it may have no server at all.
+    pub expects_server: bool,
+    pub accepts_losses: bool,
+}
+
+/// Decides whether the rollout may continue, and records the first time that a converted server is ready.
+///
+/// # Errors
+/// The reason to wait.
+pub async fn decide(own: &ConnectOptions, situation: Situation, progress: &Progress) -> Result<(), String> {
+    let Situation { converted, expects_server, accepts_losses } = situation;
+    let unproven = converted.as_ref().filter(|converted| !converted.has_served);
+    match (check(own).await, unproven) {
+        (Readiness::Ready, _) => {
+            match converted {
+                Some(converted) if has_readable_master(own).await => converted.forget(),
+                Some(converted) => converted.mark_served(),
+                None => {}
+            }
+            match overflow(own).await {
+                Some(harm) if !accepts_losses => Err(format!(
+                    "the replica {harm}. Raise maxmemory, return to the previous image, or accept that with the annotation segue/loss=degrade on the pod's template"
+                )),
+                _ => Ok(()),
+            }
+        }
+        (Readiness::NoServer(reason) | Readiness::Unknown(reason), Some(converted)) => Err(format!(
+            "{reason}. Its files were converted, so the rollout waits until it is seen in sync or as the master. A replica falls behind \
+             meanwhile, so don't let a failover promote it. To continue at the risk that a newer master empties it, delete {}",
+            converted.file.display()
+        )),
+        (Readiness::NotReady(reason), _) => Err(reason),
+        (Readiness::NoServer(reason), None) if expects_server => Err(reason),
+        // Without a master, a converted replica stays unproven, so its sidecar keeps it from being emptied or promoted.
+        (Readiness::NoMaster(reason), _)
+        | (Readiness::NoServer(reason) | Readiness::Unknown(reason), None) => {
+            progress(Event::Warning(format!("{reason}; Segue doesn't hold up the rollout")));
+            Ok(())
+        }
+    }
 }
 
 /// The state of a replica's master.

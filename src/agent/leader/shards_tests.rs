@@ -78,19 +78,3 @@ fn a_node_without_a_shard_is_named() {
     topology.members.get_mut("n4").unwrap().shard = None;
     assert!(check_placed(&topology, "").unwrap_err().starts_with("n4 belongs to no shard"));
 }
-
-#[test]
-fn a_gate_of_a_large_cluster_asks_the_own_shard_and_a_limited_number_of_others() {
-    let asked = |topology: &Topology, own: &str| -> BTreeSet<PeerName> {
-        let nodes = topology.members.keys().map(|name| (name.clone(), "127.0.0.1:1".parse().unwrap()));
-        to_ask(nodes.collect(), &own.into(), topology).into_iter().map(|(name, _)| name).collect()
-    };
-    assert_eq!(asked(&Topology::of_shards(10, 2), "n7").len(), SMALL_NODES_MAX);
-    let large = Topology::of_shards(100, 3);
-    for own in ["n1", "n99"] {
-        let (asked, shard) = (asked(&large, own), &large.shards()[&large.shard_of(&own.into())]);
-        assert!(asked.len() == SMALL_NODES_MAX && shard.iter().all(|name| asked.contains(name)), "{asked:?}");
-    }
-    assert!(asked(&large, "n1").is_disjoint(&asked(&large, "n50")), "all ask the same servers");
-    assert_eq!(asked(&Topology::of_shards(2, 25), "n1").len(), 25);
-}

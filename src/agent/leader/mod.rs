@@ -1,13 +1,14 @@
 //! The leader's loop. It builds a topology from the nodes' reports and proposes it, along with the clock ticks that advance the
 //! upgrade.
 
+mod outages;
+pub mod shards;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use segue_consensus::ProposeError;
 use segue_core::PeerName;
 use segue_store::driver::Shard;
 use segue_upgrade::{
@@ -19,14 +20,17 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{Agent, PERIOD, legacy::outages::Outages};
-use crate::mesh::{
-    report::{IDLE_PERIOD, NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
-    shards,
+use outages::Outages;
+
+use crate::{
+    PERIOD,
+    mesh::{
+        Mesh, observation,
+        report::{NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
+    },
+    node::Node,
 };
 
-/// Maximum age of a fresh report while no transaction is running. Sidecars report less often then, unless something changes.
-const IDLE_REPORT_AGE_MAX: Duration = IDLE_PERIOD.saturating_add(REPORT_AGE_MAX);
 /// Minimum interval between log entries that only update replication offsets. They are throttled because every sidecar stores
 /// them.
 const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
@@ -34,26 +38,23 @@ const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
 /// waiting.
 const TIME_PERIOD: Duration = Duration::from_secs(60);
 
-/// Timeout for a leadership transfer. It can be short because no upgrade step depends on the transfer.
-const TRANSFER_TIME_MAX: Duration = Duration::from_secs(5);
-
-pub async fn run(agent: Arc<Agent>) {
+pub async fn run(node: &Node, mesh: &Mesh) {
     let mut observer = Observer::default();
     let mut running_since = None;
     let mut moved = None;
     loop {
-        agent.await_round().await;
-        let state = agent.state();
-        let Some(running) = state.running().filter(|_| agent.leads()) else {
+        await_round(node, mesh).await;
+        let state = mesh.state();
+        let (Some(running), true) = (state.running(), mesh.leads()) else {
             (observer, running_since, moved) = Default::default();
             continue;
         };
         // Only a sidecar with a driver decides on the roles, and older sidecars do so only while they lead.
-        if agent.driver.is_none() && running.authority().is_none() && !running.topology.has_shards() {
-            agent.yield_leadership().await;
+        if node.driver.is_none() && running.authority().is_none() && !running.topology.has_shards() {
+            mesh.yield_leadership().await;
         }
-        agent.report_clock().await;
-        let now = agent.clock.now();
+        mesh.report_clock().await;
+        let now = node.clock.now();
         let moves = running.topology.master_moves;
         moved.take_if(|(known, _)| *known != moves);
         // The other nodes report every second only once they know of the transaction.
@@ -62,83 +63,44 @@ pub async fn run(agent: Arc<Agent>) {
         let was_reachable =
             |node: &PeerName| running.topology.members.get(node).is_none_or(|member| member.reachable);
         let reports =
-            if is_known { agent.reports(|_| REPORT_AGE_MAX) } else { agent.lenient_reports(was_reachable) };
+            if is_known { mesh.reports(|_| REPORT_AGE_MAX) } else { mesh.lenient_reports(was_reachable) };
         let round = Round {
             reports: &reports,
-            shards: &agent.shards.get(),
+            shards: &node.shards.get(),
             is_settled: now - moved.get_or_insert((moves, now)).1 > REPORT_AGE_MAX,
-            lag_bytes_max: agent.lag_bytes_max(),
-            at: agent.now(),
+            lag_bytes_max: node.lag_bytes_max(),
+            at: mesh.now(),
         };
         // An entry that is not agreed on is proposed again in the next round.
         if let Some(entry) = observer.observe(&round, &state, now) {
-            let _ = agent.propose(entry).await;
+            let _ = mesh.propose(entry).await;
         }
-        if would_tick(&agent.state(), agent.now()) {
-            let _ = agent.propose(Entry::Tick { at: agent.now() }).await;
+        if would_tick(&mesh.state(), mesh.now()) {
+            let _ = mesh.propose(Entry::Tick { at: mesh.now() }).await;
         }
     }
 }
 
-impl Agent {
-    pub(crate) fn leads(&self) -> bool {
-        self.consensus.status().borrow().leads
+/// Waits for [`PERIOD`], or until another node reaches its first gate, which needs a current topology. A large cluster always
+/// waits, because a round takes time for every node.
+async fn await_round(node: &Node, mesh: &Mesh) {
+    let gate = |state: &State| {
+        let running = state.running().filter(|running| !running.topology.is_large())?;
+        Some(running.unfinished().find(|action| action.step == Step::GateBefore)?.id)
+    };
+    if !mesh.leads() {
+        return node.clock.sleep(PERIOD).await;
     }
-
-    /// Waits for [`PERIOD`], or until another node reaches its first gate, which needs a current topology. A large cluster always
-    /// waits, because a round takes time for every node.
-    async fn await_round(&self) {
-        let gate = |state: &State| {
-            let running = state.running().filter(|running| !running.topology.is_large())?;
-            Some(running.unfinished().find(|action| action.step == Step::GateBefore)?.id)
-        };
-        if !self.leads() {
-            return self.clock.sleep(PERIOD).await;
+    let mut states = mesh.states();
+    let known = gate(&states.borrow());
+    let next_gate = async {
+        let has_stopped =
+            states.wait_for(|state| gate(state).is_some_and(|id| Some(id) != known)).await.is_err();
+        if has_stopped {
+            std::future::pending::<()>().await;
         }
-        let mut states = self.consensus.state();
-        let known = gate(&states.borrow());
-        let next_gate = async {
-            let has_stopped =
-                states.wait_for(|state| gate(state).is_some_and(|id| Some(id) != known)).await.is_err();
-            if has_stopped {
-                std::future::pending::<()>().await;
-            }
-        };
-        self.clock.timeout(PERIOD, next_gate).await;
-    }
-
-    /// Transfers mesh leadership to another node before this node is upgraded.
-    pub(crate) async fn yield_leadership(&self) {
-        if !self.leads() {
-            return;
-        }
-        let transferred = self.clock.timeout(TRANSFER_TIME_MAX, self.consensus.transfer_leadership()).await;
-        match transferred.unwrap_or(Err(ProposeError::TimedOut(TRANSFER_TIME_MAX))) {
-            Ok(()) => tracing::info!("leadership of the mesh transferred to another node"),
-            Err(error) => tracing::warn!(%error, "the leadership of the mesh stays with this node"),
-        }
-    }
-
-    /// Returns each node's latest report. `age_max` gives the maximum age at which a node's report counts as fresh.
-    fn reports(&self, age_max: impl Fn(&PeerName) -> Duration) -> Vec<ReceivedReport> {
-        let reports = self.consensus.reports();
-        reports.iter().filter_map(|raw| ReceivedReport::parse(raw, age_max(&raw.node))).collect()
-    }
-
-    /// Returns each node's latest report, using the longer freshness limit that applies while no transaction is running.
-    pub(crate) fn idle_reports(&self) -> Vec<ReceivedReport> {
-        self.lenient_reports(|_| true)
-    }
-
-    /// Returns each node's latest report, using the longer freshness limit for the connected nodes that `may_be_idle`.
-    fn lenient_reports(&self, may_be_idle: impl Fn(&PeerName) -> bool) -> Vec<ReceivedReport> {
-        let status = self.consensus.status().borrow().clone();
-        let connected: BTreeSet<_> =
-            status.members.iter().filter(|member| member.reachable).map(|member| &member.name).collect();
-        self.reports(|node| {
-            if connected.contains(node) && may_be_idle(node) { IDLE_REPORT_AGE_MAX } else { REPORT_AGE_MAX }
-        })
-    }
+    };
+    node.clock.timeout(PERIOD, next_gate).await;
 }
 
 /// The inputs from which the leader builds one topology, chiefly the nodes' latest status reports.
@@ -202,17 +164,6 @@ impl Observer {
             self.proposed_at = Some(now);
             observation(state, topology)
         })
-    }
-}
-
-/// Builds the log entry that publishes `topology`, in a format that every sidecar in the mesh can read.
-pub fn observation(state: &State, topology: Topology) -> Entry {
-    let at = topology.seen_at;
-    match state.running() {
-        Some(running) if state.format >= format::OBSERVE => {
-            Entry::Observe { at, changes: topology.changes_since(&running.topology) }
-        }
-        _ => Entry::Seen { at, topology },
     }
 }
 

@@ -22,7 +22,6 @@ pub async fn of_server(config: &Config, listeners: &Listeners, directory: &Path)
     }
 }
 
-/// Returns keys with which the sidecar can connect to a TLS port of the cluster's servers.
 pub async fn of_client(config: &Config, clients: &dyn Clients) -> Option<Arc<Keys>> {
     if let Some(configured) = &config.tls {
         return reread(configured, false).ok().map(Arc::new);

@@ -1,4 +1,4 @@
-//! Measures outages from the reports that a leader receives, for [`Observer::ended_outage`](crate::control::Observer::ended_outage).
+//! Measures outages from the reports that a leader receives, for [`Observer::ended_outage`](super::Observer::ended_outage).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

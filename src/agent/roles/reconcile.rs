@@ -1,0 +1,207 @@
+//! The role reconciliation loop. It observes the servers, calls [`roles::decide`], and executes the resulting action. Apart from
+//! the switchover, no other task changes a server's role.
+//!
+//! Every command follows the same sequence: fence the server, observe again, get confirmation from the other sidecars, and send
+//! the command before the lease expires. If another sidecar intervenes, it either closes this sidecar's session or causes the
+//! confirmation to fail.
+
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use futures_util::future::{OptionFuture, join_all};
+use segue_api::upgrade::NodeProblem;
+use segue_core::PeerName;
+use segue_store::{control::Store, driver::Demoted, switchover::Session};
+use segue_upgrade::{
+    roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
+    state::authority::RoleChange,
+    transaction::Transaction,
+};
+
+use super::{Result, Roles, outdated, require};
+use crate::{mesh::Mesh, node::Node};
+
+/// How long after an upgrade its last master is assumed to have kept the role. A host may be down for hours after a power failure.
+const AGREED_MASTER_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+type Sessions<'a> = BTreeMap<PeerName, Box<dyn Session + 'a>>;
+
+pub struct RoleLoop<'a> {
+    pub roles: &'a Roles,
+    pub node: &'a Node,
+    pub mesh: &'a Mesh,
+    pub driver: &'a dyn Store,
+    pub memory: Memory,
+    pub outage: Outage,
+}
+
+impl RoleLoop<'_> {
+    pub async fn round(&mut self, mut view: View) -> Result {
+        let (mut situation, mut action) = roles::decide(&view, &mut self.memory, self.node.clock.uptime());
+        // In a large cluster only a few nodes survey, so that the number of queries stays linear.
+        let may_survey = !view.transaction.topology.is_large() || view.is_involved() || self.mesh.leads();
+        if situation == Situation::Unclear && may_survey {
+            view = self.roles.observe(self.driver, None).await?;
+            self.memory.set_restarts(self.restarts(&view).await);
+            (situation, action) = roles::decide(&view, &mut self.memory, self.node.clock.uptime());
+        }
+        let has_leader = self.mesh.status().leader.is_some();
+        let ended = has_leader.then(|| self.outage.observe(&view, self.node.clock.uptime())).flatten();
+        self.report(&view, &situation);
+        OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
+        let Some(action) = action else { return Ok(()) };
+        // A session would close those of whoever has acted since the poll.
+        self.roles.check_epoch(&view.transaction)?;
+        tracing::info!(?situation, ?action, "correcting the roles of the servers");
+        match &action {
+            Action::Appoint(master) => return self.roles.appoint(&view.transaction, master).await,
+            Action::Follow(master) => self.follow(&view, master).await?,
+            Action::Promote(master) => self.promote(&view, master).await?,
+        }
+        self.node.poll_now.notify_one();
+        Ok(())
+    }
+
+    /// Finds out how the servers have restarted, if the agreed master's server is a replica without a link, and isn't parked.
+    async fn restarts(&self, view: &View) -> Restarts {
+        let driver = self.driver;
+        let mut restarts = Restarts::default();
+        let Transaction { topology, phase, .. } = &view.transaction;
+        let agreed = topology.master().and_then(|master| view.server(master));
+        let is_adrift =
+            agreed.is_some_and(|server| !server.is_master && !server.is_parked && !server.is_linked);
+        // An upgrade can end with a switchover. Later, the operator may have chosen another master.
+        let age = Duration::from_millis(self.mesh.now().0.saturating_sub(topology.seen_at.0));
+        if !is_adrift || phase.is_over() && age > AGREED_MASTER_AGE_MAX {
+            return restarts;
+        }
+        let query = async |node: &PeerName| {
+            let store = self.node.store_of(node);
+            Some((node.clone(), self.node.clock.timeout(TIMERS.probe, driver.origin(store.as_ref())).await?))
+        };
+        let answering: Vec<_> = view.servers.keys().filter(|node| view.server(node).is_some()).collect();
+        let origins = join_all(answering.into_iter().map(&query)).await;
+        let state = self.mesh.state();
+        for (node, origin) in origins.into_iter().flatten() {
+            if origin.has_configured_role && state.deposed_master() == Some(&node) {
+                restarts.deposed = Some(node.clone());
+            }
+            if origin.has_data_from_log {
+                restarts.from_log.insert(node);
+            }
+        }
+        restarts
+    }
+
+    async fn follow(&self, before: &View, master: &PeerName) -> Result {
+        let (driver, transaction) = (self.driver, &before.transaction);
+        let Some(dial) = self.node.dial(master) else { return Ok(()) };
+        let mut session =
+            OptionFuture::from(driver.fencing().map(|fencing| fencing.open(None))).await.transpose()?;
+        let only = if before.is_complete { None } else { transaction.topology.master() };
+        let view = self.roles.observe(driver, only).await?;
+        require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
+        self.roles.confirm(transaction).await?;
+        require(self.node.is_within_lease(view.at))?;
+        let demoted =
+            session.as_mut().map_or_else(|| driver.follow(&dial), |opened| opened.follow(&dial)).await?;
+        if let Some(mut session) = session
+            && transaction.is_held(&self.node.name)
+        {
+            session.release().await?;
+            self.roles.change_role(transaction, 0, RoleChange::Release(self.node.name.clone())).await?;
+        } else if let Some(Demoted { writes }) = demoted {
+            self.roles.was_second_master.store(true, Relaxed);
+            self.roles.metrics.second_masters.inc();
+            self.roles.metrics.second_master_writes.inc_by(writes.unwrap_or_default());
+            let writes = writes.map_or_else(|| "unknown".to_owned(), |writes| writes.to_string());
+            tracing::error!(
+                master = &**master,
+                writes,
+                "this node's server was a second master; it now replicates \
+                from the agreed one, and the writes that it accepted as a master are lost"
+            );
+        }
+        Ok(())
+    }
+
+    async fn promote(&self, before: &View, master: &PeerName) -> Result {
+        let (driver, transaction) = (self.driver, &before.transaction);
+        // A term of its own keeps the other sidecars from fencing this one for a while.
+        self.roles.appoint(transaction, transaction.topology.master().ok_or_else(outdated)?).await?;
+        let term = transaction.term() + u64::from(transaction.authority().is_some());
+        let mut sessions = self.fence(before, master).await?;
+        let mut view = self.roles.observe(driver, None).await?;
+        // A replica that couldn't be fenced may still receive an earlier promotion, so it counts as unreachable.
+        if driver.fencing().is_some() {
+            for (node, server) in &mut view.servers {
+                server.take_if(|server| !server.is_master && !sessions.contains_key(node));
+            }
+        }
+        let transaction = &view.transaction;
+        let action = Action::Promote(master.clone());
+        require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
+        self.roles.appoint(transaction, master).await?;
+        require(self.node.is_within_lease(view.at))?;
+        let Some(session) = sessions.get_mut(master) else { return driver.promote().await };
+        // The server's own sidecar would take repeated promotions for somebody else's orders.
+        if view.server(master).is_none_or(|server| !server.is_master) {
+            session.promote().await?;
+        }
+        require(self.node.is_within_lease(view.at))?;
+        session.release().await?;
+        // `Outage` misses the time in which the mesh had no leader, and the polls during this promotion. A master that is
+        // recorded as held may have been released long ago.
+        let pause = before.masters().next().is_none().then(|| self.memory.lasted(self.node.clock.uptime()));
+        tracing::warn!(master = &**master, "this sidecar has made a server the master");
+        self.roles.report.lock().has_ended_ring = transaction.phase.is_over() && *master == self.node.name;
+        require(self.node.is_within_lease(view.at))?;
+        let announced = session.announce().await;
+        if transaction.is_held(master) {
+            self.roles.change_role(transaction, 1, RoleChange::Release(master.clone())).await?;
+        }
+        OptionFuture::from(pause.map(|pause| self.mesh.record_pause(pause))).await;
+        announced
+    }
+
+    /// Opens a fenced session (a connection that closes any other sidecar's session) on the new master and on every other
+    /// reachable server. If the driver doesn't support fencing, no sessions are opened and the sidecar may promote only its own
+    /// server.
+    async fn fence(&self, view: &View, master: &PeerName) -> Result<Sessions<'_>> {
+        let Some(fencing) = self.driver.fencing() else {
+            return require(*master == view.node).map(|()| Sessions::new());
+        };
+        let open = async |node: &PeerName| match fencing.open(self.node.store_of(node).as_ref()).await {
+            Err(error) if node == master => Err(error),
+            opened => Ok(opened.ok().map(|session| (node.clone(), session))),
+        };
+        let opened = join_all(view.servers.keys().filter(|node| view.server(node).is_some()).map(open)).await;
+        let mut sessions = opened.into_iter().filter_map(Result::transpose).collect::<Result<Sessions>>()?;
+        let session = sessions.get_mut(master).ok_or_else(outdated)?;
+        // A paused server doesn't answer its manager, which might begin a failover between the observation and the promotion.
+        if !session.status().await?.is_master {
+            session.release().await?;
+        }
+        Ok(sessions)
+    }
+
+    fn report(&self, view: &View, situation: &Situation) {
+        let agreed = view.transaction.topology.master().map_or("the master", |master| &**master);
+        let mut peer = None;
+        let why = match situation {
+            Situation::NoMaster(Some(node)) | Situation::Ring(Some(node)) => {
+                format!("the server of {} may have newer data, and is silent", peer.insert(node.to_string()))
+            }
+            Situation::Abandoned => format!("the switchover from {agreed} was abandoned"),
+            Situation::Unfinished => format!("the switchover to {agreed} is unfinished"),
+            Situation::ManagerBusy => "a manager is replacing the master".to_owned(),
+            _ => "all that answer are replicas".to_owned(),
+        };
+        let is_out = peer.is_some() || *situation != Situation::Steady && self.outage.length() >= TIMERS.poll;
+        let reason = NodeProblem::NO_MASTER.into();
+        let detail = format!("no server accepts writes: {why}");
+        let mut report = self.roles.report.lock();
+        report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
+        report.is_urgent = matches!(situation, Situation::Ring(_));
+        report.has_ended_ring &= view.transaction.phase.is_over() && self.memory.is_in_aftercare(view.at);
+    }
+}
