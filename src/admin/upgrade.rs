@@ -20,7 +20,7 @@ use segue_api::{
     cause_code::CauseCode,
     facts::{Facts, FullStatus},
     remarks::Remarked,
-    routes::{Outlook, Route, Way},
+    routes::{Outlook, Route, RouteKind},
     upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
@@ -241,7 +241,7 @@ async fn plan(
     remarked.remarks.checks = control.failing_checks(transaction, waivers).await;
     control.add_routes(transaction, waivers, &mut remarked.remarks).await;
     let is_exception = |route: &Route| {
-        matches!((&route.way, route.outlook), (Way::Address(_), Outlook::Stranded | Outlook::Untried))
+        matches!((&route.way, route.outlook), (RouteKind::Address(_), Outlook::Stranded | Outlook::Untried))
     };
     if let Some(effect) = control.effect_on_clients(transaction)
         && !remarked.remarks.routes.iter().any(is_exception)

@@ -9,9 +9,9 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    assessment::{Assessment, Content, Finding, Need, Signs},
+    assessment::{Assessment, Content, Counters, Finding, MemoryEstimate},
     cause_code::CauseCode,
-    routes::{Route, Way},
+    routes::{Route, RouteKind},
     settings::NodeSettings,
     upgrade::UpgradeStatus,
 };
@@ -56,7 +56,7 @@ impl Facts {
 
     #[must_use]
     pub fn is_master_failing(&self) -> bool {
-        self.routes().any(|route| route.way == Way::Master && route.is_broken())
+        self.routes().any(|route| route.way == RouteKind::Master && route.is_broken())
     }
 
     /// Returns the route on which a probe has waited longest for a write.
@@ -76,7 +76,7 @@ impl Facts {
 #[serde(default)]
 pub struct Evidence {
     /// What the server's counters show.
-    pub signs: Signs,
+    pub signs: Counters,
     /// Whether clients may have stored newer content since the last inquiry, or else since the node's upgrade.
     pub may_have_newer_content: bool,
     /// What this node found when it last read its data, or why it couldn't.
@@ -84,8 +84,8 @@ pub struct Evidence {
     pub content: Option<Result<Content, String>>,
     /// The memory that the old release would need for this node's data.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub need: Option<Need>,
-    /// Why the last reading yielded no need.
+    pub need: Option<MemoryEstimate>,
+    /// Why the last reading of the data gave no estimate of the memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unweighed: Option<String>,
     /// Why the old build didn't start at the last inquiry.

@@ -13,7 +13,7 @@ pub struct Route {
     /// The node whose server the route leads to.
     pub node: PeerName,
     /// How clients reach it.
-    pub way: Way,
+    pub way: RouteKind,
     /// The number of applications' connections that were seen, or `None` if they can't be counted.
     pub clients: Option<usize>,
     /// Whether an application is known to depend on this route.
@@ -27,7 +27,7 @@ pub struct Route {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Way {
+pub enum RouteKind {
     /// Whichever server of the node's shard is master, as for clients of Sentinel or Redis Cluster.
     Master,
     /// An address of the server, for clients on other hosts.
@@ -44,6 +44,9 @@ pub enum Way {
     Unit(String),
 }
 
+#[deprecated = "use `RouteKind`"]
+pub type Way = RouteKind;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Port {
     /// The IP address and port.
@@ -59,9 +62,11 @@ pub enum Outlook {
     /// Sidecars forward the clients to each new master.
     Carried,
     /// The clients must find the new master, as through Sentinel.
-    Led,
+    #[serde(rename = "led")]
+    Discovery,
     /// Nothing is known to lead the clients to a new master, so no probe can act as they do.
-    Unled,
+    #[serde(rename = "unled")]
+    NoDiscovery,
     /// The route is down while the server restarts.
     Downtime,
     /// The clients can't write while this server is a replica.
@@ -106,7 +111,7 @@ impl Route {
     }
 }
 
-impl Way {
+impl RouteKind {
     #[must_use]
     pub const fn is_unit(&self) -> bool {
         matches!(self, Self::Unit(_))
@@ -118,8 +123,8 @@ impl Outlook {
     pub const fn describe(self) -> &'static str {
         match self {
             Self::Carried => "carried to each new master",
-            Self::Led => "must find the new master",
-            Self::Unled => "not led to the new master",
+            Self::Discovery => "must find the new master",
+            Self::NoDiscovery => "not led to the new master",
             Self::Downtime => "down during the restart",
             Self::Stranded => "no writes while a replica",
             Self::Floats => "must move with the role",
@@ -133,13 +138,13 @@ impl Outlook {
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.way {
-            way @ (Way::Master | Way::Floating(_)) => way.fmt(f),
+            way @ (RouteKind::Master | RouteKind::Floating(_)) => way.fmt(f),
             way => write!(f, "{way} on {}", self.node),
         }
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for RouteKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Master => f.write_str("the current master"),

@@ -19,7 +19,7 @@ pub fn verdict(assessment: &Assessment) -> &'static str {
     match assessment.answer {
         Answer::Yes => "a rollback is possible",
         Answer::Unknown => "it is not known whether a rollback would keep all data",
-        Answer::No if is_against(Topic::Means) => "a rollback would fail",
+        Answer::No if is_against(Topic::Prerequisites) => "a rollback would fail",
         Answer::No if is_against(Topic::Memory) => "a rollback would run short of memory",
         Answer::No => "a rollback would lose content",
     }

@@ -47,7 +47,7 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     });
     let is_against =
         |topic| status.rollback.as_ref().is_some_and(|found| found.answer_on(topic) == Answer::No);
-    let rollback = if is_against(Topic::Means) || is_against(Topic::Memory) {
+    let rollback = if is_against(Topic::Prerequisites) || is_against(Topic::Memory) {
         "fix what prevents a rollback, and then run segue upgrade assess"
     } else {
         rollback_command(status)

@@ -39,7 +39,7 @@ pub fn lost_writes(status: &FullStatus) -> Option<String> {
 pub fn unmeasured(status: &FullStatus) -> Option<String> {
     let is_unmeasured = |route: &&Route| {
         let never_worked = !route.probed.has_worked && route.probed.failure.is_some() && !route.way.is_unit();
-        route.is_in_use && (never_worked || route.outlook == Outlook::Unled)
+        route.is_in_use && (never_worked || route.outlook == Outlook::NoDiscovery)
     };
     let routes: Vec<_> =
         status.facts.as_ref()?.routes().filter(is_unmeasured).map(ToString::to_string).collect();

@@ -22,20 +22,20 @@ const HEADINGS: [(&str, &str); 26] = [
     ("HandOverBody", "Hand-over body"),
     ("Inquiry", "Assessment request"),
     ("Method", "Estimation method"),
-    ("Need", "Memory estimate"),
+    ("MemoryEstimate", "Memory estimate"),
     ("NodeStatus", "Own node"),
     ("OnFailure", "Failure policy"),
     ("Outlook", "Route effect"),
     ("PastTransactionStatus", "Past upgrade"),
     ("PendingStatus", "Pending step"),
     ("Probed", "Probe result"),
-    ("Signs", "Server counters"),
+    ("Counters", "Server counters"),
     ("Status", "Sidecar status"),
     ("Tally", "Node statistics"),
     ("Toggles", "Mode and loss policy"),
     ("TransactionStatus", "Upgrade"),
     ("Usage", "Memory usage"),
-    ("Way", "Route kind"),
+    ("RouteKind", "Route kind"),
 ];
 
 pub struct JsonTypes {

@@ -24,7 +24,7 @@ pub trait Clients: Send + Sync {
     async fn own_process_id(&self) -> Option<u64>;
 
     /// Checks that a client can log in, and writes nothing.
-    async fn knock(&self, door: &Door) -> Result<(), DriverError>;
+    async fn try_login(&self, endpoint: &Endpoint) -> Result<(), DriverError>;
 
     /// Returns a writer. One that `detects_losses` keeps a counter, so each shard may have only one of those.
     fn writer(&self, detects_losses: bool) -> Box<dyn Writer + '_>;
@@ -99,7 +99,7 @@ impl fmt::Display for Client {
 }
 
 /// Where a probe connects.
-pub enum Door {
+pub enum Endpoint {
     /// The first of these servers that is a master.
     Master(Vec<StoreAddress>),
     /// Any address that leads to `server`, whose login applies.
@@ -111,8 +111,8 @@ pub enum Door {
 /// Sends writes as an application does, but changes almost nothing.
 #[async_trait]
 pub trait Writer: Send {
-    /// Writes once, through `door` if it has to connect.
-    async fn write(&mut self, door: &Door) -> Result<(), DriverError>;
+    /// Writes once, through `endpoint` if it has to connect.
+    async fn write(&mut self, endpoint: &Endpoint) -> Result<(), DriverError>;
 
     /// Returns how many acknowledged writes have disappeared since the last call.
     fn take_lost(&mut self) -> u64;

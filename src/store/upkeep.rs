@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use segue_api::assessment::{Reading, Signs, Usage};
+use segue_api::assessment::{Counters, Reading, Usage};
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ pub trait Upkeep: Send + Sync {
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError>;
 
     /// Returns what the local server's counters say about a move to another release.
-    async fn signs(&self, to: &Release) -> Result<Signs, DriverError>;
+    async fn counters(&self, to: &Release) -> Result<Counters, DriverError>;
 
     /// Reads all of the local server's data, to find what another release couldn't hold.
     async fn read_data(&self, to: &Release) -> Reading;

@@ -312,7 +312,7 @@ fn the_entries_of_format_11_keep_their_form() {
         r#"{"roll-back":{"who":"operator","terms":{"accept_losses":true,"waive":["rollback-memory"],"force":true}}}"#,
         r#"{"probed":{"transaction":1,"node":"n1","way":"master","probed":{"has_worked":true,"longest_gap_ms":702,"lost_writes":1,"failure":"refused"}}}"#,
     ]);
-    pinned::<segue_api::routes::Way>(&[
+    pinned::<segue_api::routes::RouteKind>(&[
         r#"{"address":{"address":"10.77.0.1:6379","tls":false}}"#,
         r#"{"floating":{"address":"10.77.0.100:6379","tls":true}}"#,
         r#"{"nearby":{"address":"127.0.0.1:6379","tls":false}}"#,

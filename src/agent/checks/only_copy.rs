@@ -2,10 +2,7 @@
 
 use segue_api::cause_code::CauseCode;
 use segue_config::Upgrade;
-use segue_hosts::{
-    helper::{Request, Task},
-    hooks,
-};
+use segue_hosts::helper::{Request, Task};
 use segue_store::{
     cause::{Cause, StepError},
     finding::{Finding, Occasion, decide},
@@ -58,7 +55,7 @@ pub(crate) fn restart<'a>(
     }
     let restart = Restart {
         to: Some(release_of(transaction, generation)),
-        adapter: hooks::adapter(&upgrade.hooks.set_aside),
+        adapter: node.host.adapter(&upgrade.hooks.set_aside),
         accepts_losses: accepts_losses(transaction, generation),
         is_waived: transaction.waives(CauseCode::ONLY_COPY),
     };

@@ -1,9 +1,8 @@
 //! The checks that query the node's server.
 
-use segue_api::{assessment::Signs, cause_code::CauseCode, code::Code};
+use segue_api::{assessment::Counters, cause_code::CauseCode, code::Code};
 use segue_config::{Config, StoreAddress, intercept::InterceptMode};
 use segue_core::{PeerName, Release};
-use segue_hosts::hooks;
 use segue_store::{
     cause::{Cause, DriverError, StepError},
     control::{Store, WriteQuorum},
@@ -75,7 +74,7 @@ async fn survey_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Optio
     let &Server { has_shards, is_watched: has_managers, .. } = server;
     let loses_role = server.status.is_master && !server.master_keeps_role;
     let route = ClientRoute::of(config, has_shards || has_managers, subject.upgrade.return_master);
-    let change = Circumstances { loses_role, has_shards, has_managers, route }.role_change();
+    let role = Circumstances { loses_role, has_shards, has_managers, route }.role_plan();
     // Any client of the host's own address might be one that the sidecar carries.
     let own = HostReport { carried: usize::MAX, ..observe_host(subject.host, config, clients).await };
     let hosts = [(config.node.id.clone(), own)].into();
@@ -86,11 +85,11 @@ async fn survey_live(subject: &Subject<'_>, server: &Server<'_>) -> Result<Optio
         hosts,
         is_master_restarted: server.master_keeps_role,
     };
-    surveyor.survey(&config.node.id, change).await.map(Some)
+    surveyor.survey(&config.node.id, role).await.map(Some)
 }
 
 pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
-    let doubt = signs(subject, server).await?.filter(|(_, signs)| signs.newer_writes > 0);
+    let doubt = counters(subject, server).await?.filter(|(_, counters)| counters.newer_writes > 0);
     Ok(Vec::from_iter(
         doubt
             .map(|(to, _)| until_preflight(&format!("clients may have stored content that {to} can't hold"))),
@@ -98,7 +97,8 @@ pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Check
 }
 
 pub(super) async fn memory(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
-    let doubt = signs(subject, server).await?.filter(|(_, signs)| !signs.usage.is_far_below_limits());
+    let doubt =
+        counters(subject, server).await?.filter(|(_, counters)| !counters.usage.is_far_below_limits());
     Ok(Vec::from_iter(
         doubt.map(|(to, _)| {
             until_preflight(&format!("it is not known yet whether {to} has room for the data"))
@@ -107,12 +107,12 @@ pub(super) async fn memory(subject: &Subject<'_>, server: &Server<'_>) -> Checke
 }
 
 /// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.
-async fn signs<'a>(
+async fn counters<'a>(
     subject: &Subject<'a>,
     server: &Server<'_>,
-) -> Result<Option<(&'a Release, Signs)>, DriverError> {
+) -> Result<Option<(&'a Release, Counters)>, DriverError> {
     match (subject.stage, subject.to, server.driver.setup().upkeep()) {
-        (Stage::Live, Some(to), Some(upkeep)) => Ok(Some((to, upkeep.signs(to).await?))),
+        (Stage::Live, Some(to), Some(upkeep)) => Ok(Some((to, upkeep.counters(to).await?))),
         _ => Ok(None),
     }
 }
@@ -164,7 +164,7 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     let &Subject { upgrade, to, .. } = subject;
     let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
     let (Some(upkeep), true) = (server.driver.setup().upkeep(), is_only_copy) else { return Ok(Vec::new()) };
-    let adapter = hooks::adapter(&upgrade.hooks.set_aside);
+    let adapter = subject.host.adapter(&upgrade.hooks.set_aside);
     let restart = Restart { to, adapter, accepts_losses: false, is_waived: false };
     let mut findings = Vec::from_iter(only_copy::judge(subject.host, upgrade, upkeep, &restart).await);
     if adapter == Adapter::OtherHook {

@@ -1,7 +1,7 @@
 //! Examines this node's server for a change of its release.
 
 use segue_api::{
-    assessment::{MARGIN_PERCENT, Method, Need, Reading, Signs, Usage},
+    assessment::{Counters, MARGIN_PERCENT, MemoryEstimate, Method, Reading, Usage},
     cause_code::CauseCode,
     facts::{Evidence, Inquiry},
 };
@@ -27,22 +27,22 @@ pub(crate) struct Assessor<'a> {
 impl Assessor<'_> {
     /// Records the evidence of a node that has just been upgraded. Its old release has held the same data, which gives a first need.
     pub async fn begin(&self) {
-        let Some(signs) = self.signs(Generation::Old).await else { return };
-        let now = signs.usage;
+        let Some(counters) = self.counters(Generation::Old).await else { return };
+        let now = counters.usage;
         let comparable = self
             .usage_before
             .filter(|before| before.keys.abs_diff(now.keys) <= now.keys * MARGIN_PERCENT / 200);
-        let need = comparable.map(|before| Need {
+        let need = comparable.map(|before| MemoryEstimate {
             at_ms: self.node.clock.time_of_day().0,
             method: Method::Measured,
             bytes: before.data_bytes,
             present_bytes: now.data_bytes,
         });
-        let may_have_newer_content = signs.newer_writes > 0;
+        let may_have_newer_content = counters.newer_writes > 0;
         let untranslated = self.untranslated();
         self.propose(
             None,
-            Evidence { signs, may_have_newer_content, need, untranslated, ..Evidence::default() },
+            Evidence { signs: counters, may_have_newer_content, need, untranslated, ..Evidence::default() },
         )
         .await;
     }
@@ -50,13 +50,13 @@ impl Assessor<'_> {
     pub(super) async fn refresh(&self) {
         let Some(evidence) = self.look().await else { return };
         let is_news = |recorded: &Evidence| {
-            let signs = Signs {
+            let counters = Counters {
                 usage: recorded.signs.usage,
                 newer_writes: recorded.signs.newer_writes,
                 ..evidence.signs.clone()
             };
             evidence.signs.usage.differs_from(&recorded.signs.usage)
-                || Evidence { signs, ..evidence.clone() } != *recorded
+                || Evidence { signs: counters, ..evidence.clone() } != *recorded
         };
         if self.recorded().is_none_or(is_news) {
             self.propose(None, evidence).await;
@@ -113,11 +113,11 @@ impl Assessor<'_> {
 
     /// Returns the recorded evidence, with what the server's counters show now.
     async fn look(&self) -> Option<Evidence> {
-        let signs = self.signs(Generation::Old).await?;
+        let counters = self.counters(Generation::Old).await?;
         let mut evidence = self.recorded().cloned().unwrap_or_default();
         evidence.may_have_newer_content |=
-            signs.run != evidence.signs.run || signs.newer_writes != evidence.signs.newer_writes;
-        evidence.signs = signs;
+            counters.run != evidence.signs.run || counters.newer_writes != evidence.signs.newer_writes;
+        evidence.signs = counters;
         evidence.untranslated = self.untranslated();
         let rehearsed =
             rehearsal::need(&self.node.config().state.dir, &self.transaction.to, &self.transaction.from);
@@ -129,8 +129,8 @@ impl Assessor<'_> {
         self.transaction.facts()?.evidence.get(&self.node.name)
     }
 
-    pub async fn signs(&self, target: Generation) -> Option<Signs> {
-        self.upkeep.signs(self.release(target)).await.ok()
+    pub async fn counters(&self, target: Generation) -> Option<Counters> {
+        self.upkeep.counters(self.release(target)).await.ok()
     }
 
     fn release(&self, generation: Generation) -> &Release {

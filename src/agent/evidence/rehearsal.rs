@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use segue_api::{assessment::Need, upgrade::RehearsalStatus};
+use segue_api::{assessment::MemoryEstimate, upgrade::RehearsalStatus};
 use segue_base::atomic_file;
 use segue_core::Release;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ const NEED_FILE: &str = "rehearsal-memory.json";
 struct RehearsedNeed {
     from: String,
     to: String,
-    need: Need,
+    need: MemoryEstimate,
 }
 
 /// Saves a rehearsal result in the state directory. The file is given to the directory's owner, so that the sidecar can read it.
@@ -34,7 +34,7 @@ pub fn save(state_dir: &Path, result: &RehearsalStatus) -> io::Result<()> {
 /// # Errors
 /// Same as [`save`].
 #[doc(hidden)]
-pub fn save_need(state_dir: &Path, from: &Release, to: &Release, need: Need) -> io::Result<()> {
+pub fn save_need(state_dir: &Path, from: &Release, to: &Release, need: MemoryEstimate) -> io::Result<()> {
     write(
         state_dir,
         NEED_FILE,
@@ -43,7 +43,7 @@ pub fn save_need(state_dir: &Path, from: &Release, to: &Release, need: Need) -> 
 }
 
 /// Returns the need that the last rehearsal has measured, if that was between these releases.
-pub(crate) fn need(state_dir: &Path, from: &Release, to: &Release) -> Option<Need> {
+pub(crate) fn need(state_dir: &Path, from: &Release, to: &Release) -> Option<MemoryEstimate> {
     let saved: RehearsedNeed = atomic_file::read_json(&state_dir.join(NEED_FILE)).ok()??;
     (saved.from == from.short().to_string() && saved.to == to.short().to_string()).then_some(saved.need)
 }

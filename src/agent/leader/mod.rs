@@ -38,7 +38,7 @@ const OFFSETS_PERIOD: Duration = Duration::from_secs(5);
 /// waiting.
 const TIME_PERIOD: Duration = Duration::from_secs(60);
 
-pub async fn run(node: &Node, mesh: &Mesh) {
+pub(crate) async fn run(node: &Node, mesh: &Mesh) {
     let mut observer = Observer::default();
     let mut running_since = None;
     let mut moved = None;

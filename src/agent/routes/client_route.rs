@@ -21,7 +21,7 @@ pub fn can_serve(config: &Config) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientRoute {
     /// A manager, the cluster protocol, a hook or a link directs clients to the new master.
-    Led,
+    Discovery,
     FixedAddress,
     /// Segue is not aware of any mechanism that directs clients to the new master.
     Unknown,
@@ -31,7 +31,7 @@ impl ClientRoute {
     /// `leads_itself` is set under a manager and in a sharded cluster.
     pub(crate) fn of(config: &Config, leads_itself: bool, returns_master: bool) -> Self {
         if leads_itself || leads_clients(config) {
-            Self::Led
+            Self::Discovery
         } else if returns_master && can_serve(config) {
             Self::FixedAddress
         } else {
@@ -44,7 +44,7 @@ impl ClientRoute {
     #[must_use]
     pub const fn effect(self) -> Option<&'static str> {
         match self {
-            Self::Led => None,
+            Self::Discovery => None,
             Self::FixedAddress => {
                 Some("its address keeps working, and clients on other hosts reconnect once")
             }

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-use segue_api::routes::{Outlook, Port, Probed, Route, Way};
+use segue_api::routes::{Outlook, Port, Probed, Route, RouteKind};
 use segue_core::PeerName;
 use segue_store::clients::{Census, Client, Ends, Listeners};
 
@@ -14,7 +14,7 @@ use crate::mesh::supplement::HostReport;
 
 /// What an upgrade does with a server's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RoleChange {
+pub enum RolePlan {
     /// It is restarted in the role that it has.
     Stays,
     /// It stops being master for a while, and its sidecar serves its address.
@@ -29,7 +29,7 @@ pub enum RoleChange {
     LeavesClientsBehind,
 }
 
-/// The facts that decide a server's [`RoleChange`].
+/// The facts that decide a server's [`RolePlan`].
 pub struct Circumstances {
     pub loses_role: bool,
     pub has_shards: bool,
@@ -38,14 +38,14 @@ pub struct Circumstances {
 }
 
 impl Circumstances {
-    pub const fn role_change(&self) -> RoleChange {
+    pub const fn role_plan(&self) -> RolePlan {
         match self.route {
-            _ if !self.loses_role => RoleChange::Stays,
-            _ if self.has_shards => RoleChange::Redirects,
-            _ if self.has_managers => RoleChange::Managed,
-            ClientRoute::FixedAddress => RoleChange::FixedAddress,
-            ClientRoute::Led => RoleChange::Leaves,
-            ClientRoute::Unknown => RoleChange::LeavesClientsBehind,
+            _ if !self.loses_role => RolePlan::Stays,
+            _ if self.has_shards => RolePlan::Redirects,
+            _ if self.has_managers => RolePlan::Managed,
+            ClientRoute::FixedAddress => RolePlan::FixedAddress,
+            ClientRoute::Discovery => RolePlan::Leaves,
+            ClientRoute::Unknown => RolePlan::LeavesClientsBehind,
         }
     }
 }
@@ -57,7 +57,7 @@ pub struct Site<'a> {
     pub listeners: &'a Listeners,
     pub census: Option<&'a Census>,
     pub host: &'a HostReport,
-    pub change: RoleChange,
+    pub role: RolePlan,
     /// The ports that the fixed address can serve.
     pub served_ports: &'a BTreeSet<u16>,
     /// Whether the fixed address would let a client at this address through to the server itself, when it dials that port.
@@ -74,12 +74,13 @@ struct Use {
 
 impl Site<'_> {
     pub fn routes(&self) -> Vec<Route> {
-        let mut uses: BTreeMap<Way, Use> = self.ways().into_iter().map(|way| (way, Use::default())).collect();
+        let mut uses: BTreeMap<RouteKind, Use> =
+            self.ways().into_iter().map(|way| (way, Use::default())).collect();
         let mut carried = self.host.carried;
         for (ends, group) in self.census.iter().flat_map(|census| &census.groups) {
             let Some(way) = self.way_of(*ends) else { continue };
             let mut clients = group.peak;
-            if let (Way::Nearby(port), Ends::Tcp { from, .. }) = (&way, ends)
+            if let (RouteKind::Nearby(port), Ends::Tcp { from, .. }) = (&way, ends)
                 && port.address.ip() == self.main.ip()
             {
                 let own = if self.is_own(*from) { carried.min(group.steady) } else { 0 };
@@ -96,12 +97,15 @@ impl Site<'_> {
     }
 
     /// Returns one connection of each route, from the clients of each pair of ends.
-    pub fn by_way<'c>(&self, clients: impl Iterator<Item = (&'c Ends, &'c Client)>) -> BTreeMap<Way, Client> {
+    pub fn by_way<'c>(
+        &self,
+        clients: impl Iterator<Item = (&'c Ends, &'c Client)>,
+    ) -> BTreeMap<RouteKind, Client> {
         clients.filter_map(|(ends, client)| Some((self.way_of(*ends)?, client.clone()))).collect()
     }
 
     /// Lists the routes that exist whether or not anybody was seen on them.
-    fn ways(&self) -> Vec<Way> {
+    fn ways(&self) -> Vec<RouteKind> {
         let Self { listeners, host, main, .. } = self;
         let mut addresses = listeners.addresses.clone();
         addresses.extend(host.floating.iter().copied().chain([Ipv4Addr::LOCALHOST.into()]));
@@ -111,36 +115,36 @@ impl Site<'_> {
         for port in listeners.ports() {
             ways.extend(addresses.iter().map(|ip| self.way_to(SocketAddr::new(*ip, port))));
         }
-        ways.extend(host.links.iter().copied().map(Way::Link));
-        ways.extend(host.dependents.iter().cloned().map(Way::Unit));
+        ways.extend(host.links.iter().copied().map(RouteKind::Link));
+        ways.extend(host.dependents.iter().cloned().map(RouteKind::Unit));
         ways
     }
 
-    fn way_of(&self, ends: Ends) -> Option<Way> {
+    fn way_of(&self, ends: Ends) -> Option<RouteKind> {
         let Ends::Tcp { from, to } = ends else {
-            return Some(Way::Socket(self.listeners.socket.as_ref()?.display().to_string()));
+            return Some(RouteKind::Socket(self.listeners.socket.as_ref()?.display().to_string()));
         };
         let likely = if from.is_loopback() { SocketAddr::new(from, self.main.port()) } else { self.main };
         let bypasses = |port: &Port| self.is_own(from) || (self.bypasses)(from, port.address.port());
         Some(match self.way_to(to.unwrap_or(likely)) {
-            Way::Address(port) if self.change == RoleChange::FixedAddress && bypasses(&port) => {
-                Way::Nearby(port)
+            RouteKind::Address(port) if self.role == RolePlan::FixedAddress && bypasses(&port) => {
+                RouteKind::Nearby(port)
             }
             way => way,
         })
     }
 
-    fn way_to(&self, to: SocketAddr) -> Way {
+    fn way_to(&self, to: SocketAddr) -> RouteKind {
         let port = |ip| Port {
             address: SocketAddr::new(ip, to.port()),
             tls: self.listeners.tls_port == Some(to.port()),
         };
         let localhost = IpAddr::from(Ipv4Addr::LOCALHOST);
         match to.ip() {
-            ip if self.host.floating.contains(&ip) => Way::Floating(port(ip)),
-            ip if !ip.is_loopback() => Way::Address(port(ip)),
-            _ if self.main.ip().is_loopback() => Way::Address(port(self.main.ip())),
-            ip => Way::Nearby(port(if self.listeners.accepts(localhost) { localhost } else { ip })),
+            ip if self.host.floating.contains(&ip) => RouteKind::Floating(port(ip)),
+            ip if !ip.is_loopback() => RouteKind::Address(port(ip)),
+            _ if self.main.ip().is_loopback() => RouteKind::Address(port(self.main.ip())),
+            ip => RouteKind::Nearby(port(if self.listeners.accepts(localhost) { localhost } else { ip })),
         }
     }
 
@@ -148,12 +152,11 @@ impl Site<'_> {
         ip == self.main.ip() || self.host.addresses.contains(&ip)
     }
 
-    fn route(&self, way: Way, found: &Use) -> Route {
+    fn route(&self, way: RouteKind, found: &Use) -> Route {
         let outlook = self.outlook(&way);
-        let is_counted = !matches!(way, Way::Link(_) | Way::Unit(_));
+        let is_counted = !matches!(way, RouteKind::Link(_) | RouteKind::Unit(_));
         // Under a manager, a client that only reads from its local server is used to finding a replica there.
-        let is_harmless =
-            self.change == RoleChange::Managed && outlook == Outlook::Stranded && !found.has_writer;
+        let is_harmless = self.role == RolePlan::Managed && outlook == Outlook::Stranded && !found.has_writer;
         Route {
             node: self.node.clone(),
             way,
@@ -164,24 +167,23 @@ impl Site<'_> {
         }
     }
 
-    fn outlook(&self, way: &Way) -> Outlook {
-        match (way, self.change) {
-            (Way::Unit(_), _) if self.starts_dependents => Outlook::Restarted,
-            (Way::Unit(_), _) => Outlook::LeftToHooks,
-            (Way::Link(_), _) if !self.is_master_restarted => Outlook::Carried,
-            (Way::Link(_), _) | (_, RoleChange::Stays) => Outlook::Downtime,
-            (Way::Master, _) | (_, RoleChange::Redirects) => Outlook::Led,
-            (Way::Floating(_), _) => Outlook::Floats,
-            (Way::Address(port), RoleChange::FixedAddress)
+    fn outlook(&self, way: &RouteKind) -> Outlook {
+        match (way, self.role) {
+            (RouteKind::Unit(_), _) if self.starts_dependents => Outlook::Restarted,
+            (RouteKind::Unit(_), _) => Outlook::LeftToHooks,
+            (RouteKind::Link(_), _) if !self.is_master_restarted => Outlook::Carried,
+            (RouteKind::Link(_), _) | (_, RolePlan::Stays) => Outlook::Downtime,
+            (RouteKind::Master, _) | (_, RolePlan::Redirects) => Outlook::Discovery,
+            (RouteKind::Floating(_), _) => Outlook::Floats,
+            (RouteKind::Address(port), RolePlan::FixedAddress)
                 if self.served_ports.contains(&port.address.port()) =>
             {
                 Outlook::Carried
             }
-            (Way::Address(_), RoleChange::FixedAddress) | (Way::Nearby(_) | Way::Socket(_), _) => {
-                Outlook::Stranded
-            }
-            (Way::Address(_), RoleChange::LeavesClientsBehind) => Outlook::Unled,
-            (Way::Address(_), _) => Outlook::Led,
+            (RouteKind::Address(_), RolePlan::FixedAddress)
+            | (RouteKind::Nearby(_) | RouteKind::Socket(_), _) => Outlook::Stranded,
+            (RouteKind::Address(_), RolePlan::LeavesClientsBehind) => Outlook::NoDiscovery,
+            (RouteKind::Address(_), _) => Outlook::Discovery,
         }
     }
 }
@@ -190,10 +192,10 @@ impl Site<'_> {
 mod tests {
     use segue_store::clients::Group;
 
-    use super::{Outlook::*, RoleChange::*, *};
+    use super::{Outlook::*, RolePlan::*, *};
 
     /// Returns the routes in use of 10.0.0.1, which has one reading client and carries `carried` others. 10.0.0.2 is its replica.
-    fn in_use(change: RoleChange, from: &str, to: &str, carried: usize) -> Vec<(String, Outlook)> {
+    fn in_use(role: RolePlan, from: &str, to: &str, carried: usize) -> Vec<(String, Outlook)> {
         let ends = Ends::Tcp { from: from.parse().unwrap(), to: to.parse().ok() };
         let addresses = vec![Ipv4Addr::UNSPECIFIED.into()];
         let site = Site {
@@ -210,10 +212,10 @@ mod tests {
                 ..Census::default()
             }),
             host: &HostReport { floating: vec![[10, 0, 0, 100].into()], carried, ..HostReport::default() },
-            change,
+            role,
             served_ports: &[6379].into(),
             bypasses: &|ip, _| ip == IpAddr::from([10, 0, 0, 2]),
-            is_master_restarted: change == Stays,
+            is_master_restarted: role == Stays,
             starts_dependents: true,
         };
         let routes = site.routes();
@@ -227,24 +229,20 @@ mod tests {
 
     #[test]
     fn each_client_gets_its_route_and_outlook() {
-        for (change, from, to, way, outlook) in [
+        for (role, from, to, way, outlook) in [
             (FixedAddress, "10.0.0.9", "10.0.0.1:6379", "10.0.0.1:6379", Carried),
             (FixedAddress, "10.0.0.9", "unreported", "10.0.0.1:6379", Carried),
             (FixedAddress, "10.0.0.9", "10.0.0.1:6380", "10.0.0.1:6380 (TLS)", Stranded),
             (FixedAddress, "10.0.0.2", "10.0.0.1:6379", "10.0.0.1:6379 from node hosts", Stranded),
             (FixedAddress, "10.0.0.1", "10.0.0.1:6379", "10.0.0.1:6379 from node hosts", Stranded),
-            (Abandons, "10.0.0.9", "10.0.0.1:6379", "10.0.0.1:6379", Unled),
+            (LeavesClientsBehind, "10.0.0.9", "10.0.0.1:6379", "10.0.0.1:6379", NoDiscovery),
             (Leaves, "::1", "[::1]:6379", "127.0.0.1:6379", Stranded),
-            (Managed, "10.0.0.2", "10.0.0.1:6379", "10.0.0.1:6379", Led),
+            (Managed, "10.0.0.2", "10.0.0.1:6379", "10.0.0.1:6379", Discovery),
             (Managed, "10.0.0.9", "10.0.0.100:6379", "floating 10.0.0.100:6379", Floats),
-            (Redirects, "127.0.0.1", "127.0.0.1:6379", "127.0.0.1:6379", Led),
+            (Redirects, "127.0.0.1", "127.0.0.1:6379", "127.0.0.1:6379", Discovery),
             (Stays, "127.0.0.1", "unreported", "127.0.0.1:6379", Downtime),
         ] {
-            assert_eq!(
-                in_use(change, from, to, 0),
-                [(way.to_owned(), outlook)],
-                "{change:?}: {from} to {to}"
-            );
+            assert_eq!(in_use(role, from, to, 0), [(way.to_owned(), outlook)], "{role:?}: {from} to {to}");
         }
     }
 

@@ -24,7 +24,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use segue_api::{
     cause_code::CauseCode,
-    routes::{Outlook, Probed, Route, Way},
+    routes::{Outlook, Probed, Route, RouteKind},
 };
 use segue_core::PeerName;
 use segue_store::{
@@ -39,7 +39,7 @@ use segue_upgrade::{
 
 use client_route::ClientRoute;
 pub(crate) use forecast::Circumstances;
-use forecast::RoleChange;
+use forecast::RolePlan;
 
 use crate::{
     PERIOD,
@@ -81,14 +81,14 @@ impl Routes {
         self.mesh.await_state(PERIOD, are_tried).await;
     }
 
-    fn role_change_of(&self, node: &PeerName, transaction: &Transaction) -> RoleChange {
+    fn role_plan_of(&self, node: &PeerName, transaction: &Transaction) -> RolePlan {
         Circumstances {
             loses_role: transaction.topology.is_master(node) && !transaction.keeps_role(node),
             has_shards: transaction.topology.has_shards(),
             has_managers: self.node.has_managers(),
             route: self.client_route(transaction),
         }
-        .role_change()
+        .role_plan()
     }
 
     pub async fn survey(
@@ -105,7 +105,7 @@ impl Routes {
             is_master_restarted: transaction.strategy.master_restart.is_some(),
         };
         let surveys: Vec<_> =
-            nodes.iter().map(|node| surveyor.survey(node, self.role_change_of(node, transaction))).collect();
+            nodes.iter().map(|node| surveyor.survey(node, self.role_plan_of(node, transaction))).collect();
         join_all(surveys).await
     }
 
@@ -120,7 +120,7 @@ impl Routes {
         survey: &Survey,
         transaction: &Transaction,
     ) -> Result<(), StepError> {
-        let is_known = |transaction: &Transaction, way: &Way| {
+        let is_known = |transaction: &Transaction, way: &RouteKind| {
             let known = transaction.facts().and_then(|facts| facts.routes.get(&self.node.name));
             known.into_iter().flatten().any(|route| route.way == *way)
         };
@@ -149,19 +149,19 @@ impl Routes {
         let takes_writes = transaction.topology.is_master(&self.node.name)
             && !(keeps_role && transaction.topology.has_shards());
         routes.retain(|route| match (&route.way, route.outlook) {
-            (Way::Link(_) | Way::Unit(_), _) => true,
-            (_, Outlook::Led) => false,
+            (RouteKind::Link(_) | RouteKind::Unit(_), _) => true,
+            (_, Outlook::Discovery) => false,
             (_, outlook) => takes_writes && (route.is_in_use || outlook == Outlook::Carried),
         });
         // This one follows the role, so a later master needs none of its own.
         if takes_writes && transaction.phase == Phase::Preflight {
-            let outlook = if keeps_role { Outlook::Downtime } else { Outlook::Led };
+            let outlook = if keeps_role { Outlook::Downtime } else { Outlook::Discovery };
             let probed = Probed::default();
             routes.insert(
                 0,
                 Route {
                     node: self.node.name.clone(),
-                    way: Way::Master,
+                    way: RouteKind::Master,
                     clients: None,
                     is_in_use: true,
                     outlook,

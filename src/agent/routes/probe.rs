@@ -10,12 +10,12 @@ use futures_util::{
 use parking_lot::Mutex;
 use segue_api::{
     cause_code::CauseCode,
-    routes::{Outlook, PROBE_PERIOD_MS, Port, Probed, Route, Way},
+    routes::{Outlook, PROBE_PERIOD_MS, Port, Probed, Route, RouteKind},
 };
 use segue_base::{net::transparent, tls::Keys};
 use segue_config::StoreAddress;
 use segue_core::PeerName;
-use segue_store::clients::{Clients, Door, Writer};
+use segue_store::clients::{Clients, Endpoint, Writer};
 use segue_upgrade::{
     format,
     roles::TIMERS,
@@ -68,7 +68,7 @@ pub async fn run(node: &Node, mesh: &Mesh) {
 
 pub(super) fn routes(transaction: &Transaction) -> impl Iterator<Item = &Route> {
     let facts = if transaction.waives(CauseCode::PROBE) { None } else { transaction.facts() };
-    facts.into_iter().flat_map(|facts| facts.routes()).filter(|route| route.outlook != Outlook::Unled)
+    facts.into_iter().flat_map(|facts| facts.routes()).filter(|route| route.outlook != Outlook::NoDiscovery)
 }
 
 fn shares_shard(transaction: &Transaction, one: &PeerName, other: &PeerName) -> bool {
@@ -78,9 +78,9 @@ fn shares_shard(transaction: &Transaction, one: &PeerName, other: &PeerName) -> 
 /// Returns the node that probes a route: another one if the route can be reached from there.
 fn prober<'a>(route: &'a Route, transaction: &'a Transaction) -> &'a PeerName {
     let is_remote = match &route.way {
-        Way::Master | Way::Floating(_) => true,
-        Way::Address(port) => !port.address.ip().is_loopback(),
-        Way::Nearby(_) | Way::Socket(_) | Way::Link(_) | Way::Unit(_) => false,
+        RouteKind::Master | RouteKind::Floating(_) => true,
+        RouteKind::Address(port) => !port.address.ip().is_loopback(),
+        RouteKind::Nearby(_) | RouteKind::Socket(_) | RouteKind::Link(_) | RouteKind::Unit(_) => false,
     };
     let is_peer = |node: &&PeerName| **node != route.node && shares_shard(transaction, node, &route.node);
     if is_remote { transaction.nodes.keys().find(is_peer).unwrap_or(&route.node) } else { &route.node }
@@ -175,7 +175,7 @@ impl Probe<'_> {
     async fn keep_writing(&self, gaps: &Mutex<Gaps>, mut keys: Option<Arc<Keys>>) {
         let clock = &self.node.clock;
         let detects_losses =
-            self.route.way == Way::Master && self.mesh.state().format >= format::LIGHT_PROBES;
+            self.route.way == RouteKind::Master && self.mesh.state().format >= format::LIGHT_PROBES;
         let mut writer = self.clients.writer(detects_losses);
         let mut running_at = clock.now();
         while clock.since(running_at) < TIMERS.aftercare {
@@ -208,12 +208,15 @@ impl Probe<'_> {
         writer: &mut (dyn Writer + '_),
         keys: &mut Option<Arc<Keys>>,
     ) -> Result<(), String> {
-        let door = match &self.route.way {
-            Way::Unit(name) if self.node.host.running_services().contains(name) => return Ok(()),
-            Way::Unit(_) => return Err("it is not running".to_owned()),
-            Way::Master => Door::Master(self.candidates()),
-            Way::Socket(path) => Door::Socket(path.into()),
-            Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) => {
+        let endpoint = match &self.route.way {
+            RouteKind::Unit(name) if self.node.host.running_services().contains(name) => return Ok(()),
+            RouteKind::Unit(_) => return Err("it is not running".to_owned()),
+            RouteKind::Master => Endpoint::Master(self.candidates()),
+            RouteKind::Socket(path) => Endpoint::Socket(path.into()),
+            RouteKind::Address(port)
+            | RouteKind::Floating(port)
+            | RouteKind::Nearby(port)
+            | RouteKind::Link(port) => {
                 if port.tls && keys.is_none() {
                     self.node.clock.sleep(TIMERS.grace).await;
                     *keys = Some(self.keys().await.ok_or("the sidecar has no TLS files")?);
@@ -221,15 +224,20 @@ impl Probe<'_> {
                 let server = store_of(&self.node.config(), &self.route.node)
                     .cloned()
                     .ok_or("the node is not in the config")?;
-                Door::Port { server, address: dialable(port).into(), keys: keys.clone() }
+                Endpoint::Port { server, address: dialable(port).into(), keys: keys.clone() }
             }
         };
-        writer.write(&door).await.map_err(|error| error.to_string())
+        writer.write(&endpoint).await.map_err(|error| error.to_string())
     }
 
     async fn keys(&self) -> Option<Arc<Keys>> {
         match &self.route.way {
-            Way::Address(port) | Way::Floating(port) | Way::Nearby(port) | Way::Link(port) if port.tls => {
+            RouteKind::Address(port)
+            | RouteKind::Floating(port)
+            | RouteKind::Nearby(port)
+            | RouteKind::Link(port)
+                if port.tls =>
+            {
                 self.node.host.client_keys(&self.node.config(), self.clients).await
             }
             _ => None,

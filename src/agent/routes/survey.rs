@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::join_all;
 use segue_api::{
     cause_code::CauseCode,
-    routes::{Outlook, Route, Way},
+    routes::{Outlook, Route, RouteKind},
 };
 use segue_base::tls::Keys;
 use segue_config::{Cidr, Config, StoreAddress};
@@ -20,11 +20,11 @@ use segue_hosts::{
 };
 use segue_store::{
     cause::DriverError,
-    clients::{Census, Client, Clients, Door, Listeners},
+    clients::{Census, Client, Clients, Endpoint, Listeners},
     finding::Finding,
 };
 
-use super::forecast::{RoleChange, Site};
+use super::forecast::{RolePlan, Site};
 use crate::{environment::host::Host, mesh::supplement::HostReport};
 
 /// Number of looks at the connections of a master that is to lose its role, so that short-lived clients have a chance to show.
@@ -46,29 +46,29 @@ pub struct Survey {
     pub peer_hosts: BTreeSet<IpAddr>,
     pub connections_per_s: Option<u64>,
     /// A connection of each route in use.
-    examples: BTreeMap<Way, Client>,
+    examples: BTreeMap<RouteKind, Client>,
     /// A connection of each route that has idle ones.
-    idle: BTreeMap<Way, Client>,
+    idle: BTreeMap<RouteKind, Client>,
     /// The addresses that other nodes have too, such as that of Docker's bridge. On each host, they lead to its own server.
     shared_addresses: BTreeSet<IpAddr>,
     /// Why the clients can't be listed, in which case any route may be in use.
     census_error: Option<DriverError>,
-    change: RoleChange,
+    role: RolePlan,
 }
 
 impl Surveyor<'_> {
-    pub async fn survey(&self, node: &PeerName, change: RoleChange) -> Result<Survey, DriverError> {
+    pub async fn survey(&self, node: &PeerName, role: RolePlan) -> Result<Survey, DriverError> {
         let server = store_of(self.config, node)
             .ok_or_else(|| DriverError::Failed(format!("{node} is not in the config")))?;
         let main = self.host.resolve(server).await?;
         let listeners = self.clients.listeners(server).await?;
-        let is_leaving = !matches!(change, RoleChange::Stays | RoleChange::Redirects);
+        let is_leaving = !matches!(role, RolePlan::Stays | RolePlan::Redirects);
         let census = self.clients.census(server, if is_leaving { SAMPLES } else { 1 }).await;
         let (census_error, census) = (census.as_ref().err().cloned(), census.ok());
-        let needs_keys = change == RoleChange::FixedAddress && listeners.tls_port.is_some();
+        let needs_keys = role == RolePlan::FixedAddress && listeners.tls_port.is_some();
         let keys = if needs_keys { self.host.client_keys(self.config, self.clients).await } else { None };
-        let served_ports = match change {
-            RoleChange::FixedAddress => self.served_ports(server, &listeners, keys.as_ref()).await,
+        let served_ports = match role {
+            RolePlan::FixedAddress => self.served_ports(server, &listeners, keys.as_ref()).await,
             _ => BTreeSet::new(),
         };
         let peer_hosts = self.peer_hosts(node, census.as_ref());
@@ -79,7 +79,7 @@ impl Surveyor<'_> {
             listeners: &listeners,
             census: census.as_ref(),
             host: &host,
-            change,
+            role,
             served_ports: &served_ports,
             bypasses: &|ip, port| {
                 self.is_never_intercepted(ip)
@@ -114,7 +114,7 @@ impl Surveyor<'_> {
             idle,
             shared_addresses,
             census_error,
-            change,
+            role,
         })
     }
 
@@ -165,20 +165,20 @@ impl Surveyor<'_> {
     /// Returns whether a server accepts the sidecar on this port. One that is down has no say.
     async fn has_port(&self, server: &StoreAddress, port: u16, keys: Option<&Arc<Keys>>) -> bool {
         let Ok(listeners) = self.clients.listeners(server).await else { return true };
-        let door =
-            Door::Port { server: server.clone(), address: server.with_port(port), keys: keys.cloned() };
+        let endpoint =
+            Endpoint::Port { server: server.clone(), address: server.with_port(port), keys: keys.cloned() };
         // Another server of that host might answer.
-        listeners.ports().any(|own| own == port) && self.clients.knock(&door).await.is_ok()
+        listeners.ports().any(|own| own == port) && self.clients.try_login(&endpoint).await.is_ok()
     }
 
     async fn try_route(&self, route: &mut Route, server: &StoreAddress, keys: Option<&Arc<Keys>>) {
-        let (Way::Address(port), Outlook::Carried) = (&route.way, route.outlook) else { return };
-        let door = Door::Port {
+        let (RouteKind::Address(port), Outlook::Carried) = (&route.way, route.outlook) else { return };
+        let endpoint = Endpoint::Port {
             server: server.clone(),
             address: port.address.into(),
             keys: if port.tls { keys.cloned() } else { None },
         };
-        if self.clients.knock(&door).await.is_err() {
+        if self.clients.try_login(&endpoint).await.is_err() {
             route.outlook = Outlook::Untried;
         }
     }
@@ -237,9 +237,7 @@ impl Survey {
             findings.push(stranded(problem, "let the sidecar run CLIENT LIST"));
         }
         // A manager could move the role at any time.
-        for route in
-            self.routes.iter().filter(|route| is_at_risk(route) && self.change != RoleChange::Managed)
-        {
+        for route in self.routes.iter().filter(|route| is_at_risk(route) && self.role != RolePlan::Managed) {
             let Some(client) = self.idle.get(&route.way) else { continue };
             let text = format!(
                 "{client} is connected to {}, and couldn't write while another node is master",
@@ -268,8 +266,8 @@ impl Survey {
     }
 
     /// Returns whether another node would reach this node's server through a route, so that it can probe it.
-    pub fn is_unambiguous(&self, way: &Way) -> bool {
-        !matches!(way, Way::Address(port) if self.shared_addresses.contains(&port.address.ip()))
+    pub fn is_unambiguous(&self, way: &RouteKind) -> bool {
+        !matches!(way, RouteKind::Address(port) if self.shared_addresses.contains(&port.address.ip()))
     }
 
     /// Returns a clause that identifies a client of a route with this outlook.
@@ -281,7 +279,7 @@ impl Survey {
 
     fn alternative(&self, config: &Config) -> &'static str {
         let has_host = config.upgrade.as_ref().is_some_and(|upgrade| upgrade.host.is_some());
-        if has_host && self.change != RoleChange::Managed {
+        if has_host && self.role != RolePlan::Managed {
             "restart the master in place with segue upgrade start --restart-master"
         } else {
             "point the application at a link to the master"

@@ -44,7 +44,7 @@ impl StepContext<'_> {
     pub(super) async fn assess_upgrade(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let transaction = &self.transaction;
         let Some(assessor) = self.steps.evidence.assessor(&self.transaction) else { return Ok(()) };
-        let mut signs = assessor.signs(Generation::New).await.ok_or_else(unread_usage)?;
+        let mut signs = assessor.counters(Generation::New).await.ok_or_else(unread_usage)?;
         signs.usage.is_full |= self.usage_of_master(transaction).await.is_some_and(|master| master.is_full);
         let reserve = self.mesh.time_left(run.action).unwrap_or_default() / 4;
         let reading =
@@ -94,7 +94,7 @@ impl StepContext<'_> {
         if !self.needs_room_in_place() {
             return Ok(());
         }
-        let signs = assessor.signs(Generation::Old).await.ok_or_else(unread_usage)?;
+        let signs = assessor.counters(Generation::Old).await.ok_or_else(unread_usage)?;
         let recorded = assessor.recorded().and_then(|evidence| evidence.need?.updated(&signs.usage));
         let mut need = recorded.ok_or_else(|| "that has not been measured; segue rehearse does".to_owned());
         let oldest_ms = self.node.clock.time_of_day().0.saturating_sub(SAMPLE_AGE_MS_MAX);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// What a server's counters show. Reading them costs it next to nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Signs {
+pub struct Counters {
     /// The server's use of memory.
     pub usage: Usage,
     /// The commands that clients have called, and that the target release lacks.
@@ -54,7 +54,7 @@ pub struct Usage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
     pub content: Result<Content, String>,
-    pub need: Result<Need, String>,
+    pub need: Result<MemoryEstimate, String>,
 }
 
 impl Reading {
@@ -99,7 +99,7 @@ pub struct LostItem {
 
 /// The [`Usage::data_bytes`] that the target release would have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Need {
+pub struct MemoryEstimate {
     /// When it was determined.
     pub at_ms: u64,
     /// How it was determined.

@@ -1,6 +1,6 @@
 //! Judges whether a release has room for a server's data.
 
-use super::{Answer, Finding, Method, Need, Topic, Usage};
+use super::{Answer, Finding, MemoryEstimate, Method, Topic, Usage};
 
 /// The error that a predicted need may have. A full cache may also grow by this much.
 pub const MARGIN_PERCENT: u64 = 5;
@@ -68,7 +68,7 @@ impl Usage {
     }
 }
 
-impl Need {
+impl MemoryEstimate {
     /// Adjusts this need to the present usage of the server on which it was found, unless the data has changed too much.
     #[must_use]
     pub fn updated(self, usage: &Usage) -> Option<Self> {
@@ -83,7 +83,7 @@ impl Need {
 impl Finding {
     /// Judges a server's limits by what `release` needs, or by the reason why that isn't known.
     #[must_use]
-    pub fn of_memory(release: &str, usage: &Usage, need: Result<&Need, &str>) -> Self {
+    pub fn of_memory(release: &str, usage: &Usage, need: Result<&MemoryEstimate, &str>) -> Self {
         match need {
             Ok(need) => Self { at_ms: Some(need.at_ms), ..judge(release, usage, need) },
             Err(_) if usage.is_far_below_limits() => {
@@ -103,7 +103,7 @@ impl Finding {
     }
 }
 
-fn judge(release: &str, usage: &Usage, need: &Need) -> Finding {
+fn judge(release: &str, usage: &Usage, need: &MemoryEstimate) -> Finding {
     let total = need.bytes.saturating_add(usage.buffer_bytes);
     let at_most = with_margin(need.bytes);
     let method = match need.method {
@@ -180,8 +180,8 @@ mod tests {
         }
     }
 
-    fn need(mib: u64) -> Need {
-        Need { at_ms: 0, method: Method::Sampled, bytes: mib * MIB, present_bytes: 100 * MIB }
+    fn need(mib: u64) -> MemoryEstimate {
+        MemoryEstimate { at_ms: 0, method: Method::Sampled, bytes: mib * MIB, present_bytes: 100 * MIB }
     }
 
     fn judged(usage: Usage, need_mib: u64) -> Finding {

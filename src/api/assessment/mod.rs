@@ -4,7 +4,7 @@
 //! |---|---|
 //! | this file | the answer and its findings |
 //! | `evidence` | what is observed |
-//! | `memory` | judges a need against a server's limits |
+//! | `memory` | judges an estimate against a server's limits |
 
 mod evidence;
 mod memory;
@@ -13,8 +13,13 @@ use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
-pub use evidence::{Content, LostItem, LostKind, Method, Need, Reading, Signs, Usage};
+pub use evidence::{Content, Counters, LostItem, LostKind, MemoryEstimate, Method, Reading, Usage};
 pub use memory::MARGIN_PERCENT;
+
+#[deprecated = "use `MemoryEstimate`"]
+pub type Need = MemoryEstimate;
+#[deprecated = "use `Counters`"]
+pub type Signs = Counters;
 
 /// Ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -38,7 +43,8 @@ pub enum Topic {
     /// Only ever a warning, because Segue can't tell whether an application would do without a command.
     Commands,
     /// The build of the release, and the translation for it.
-    Means,
+    #[serde(rename = "means")]
+    Prerequisites,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +85,7 @@ impl Assessment {
 
     /// Assesses one server whose data has just been read.
     #[must_use]
-    pub fn of_server(release: String, signs: &Signs, Reading { content, need }: &Reading) -> Self {
+    pub fn of_server(release: String, signs: &Counters, Reading { content, need }: &Reading) -> Self {
         let mut findings = vec![
             Finding::of_content(&release, content.as_ref().map_err(String::as_str)),
             Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str)),
@@ -158,7 +164,7 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn of_caveat(signs: &Signs) -> Option<Self> {
+    pub fn of_caveat(signs: &Counters) -> Option<Self> {
         Some(Self::new(Topic::Commands, Answer::Yes, signs.caveat.clone()?))
     }
 
@@ -192,7 +198,7 @@ impl Topic {
             Self::Content => "content",
             Self::Memory => "memory",
             Self::Commands => "commands",
-            Self::Means => "means",
+            Self::Prerequisites => "means",
         }
     }
 }

@@ -376,7 +376,7 @@ impl Transaction {
         if action.new_master.as_ref().is_some_and(|master| !self.topology.is_master(master)) {
             self.next_term();
         }
-        self.pass_turn(action.step);
+        self.drop_checkpoint(action.step);
         let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
         match (action.step, action.generation, &action.new_master) {

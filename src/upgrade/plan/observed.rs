@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{hand_over::HandOver, index::Index};
 use crate::{
     journal::Line,
-    rollback::consent::Turn,
+    rollback::consent::Checkpoint,
     state::NodeRecord,
     steps::{Action, Generation, Timestamp},
     topology::Topology,
@@ -52,7 +52,8 @@ pub(crate) struct Observed {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hand_over: Option<HandOver>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub turn: Option<Turn>,
+    #[serde(rename = "turn")]
+    pub checkpoint: Option<Checkpoint>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
     /// applied.
     #[serde(skip)]

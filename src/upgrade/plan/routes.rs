@@ -5,7 +5,7 @@ use std::time::Duration;
 use segue_api::{
     cause_code::CauseCode,
     facts::Facts,
-    routes::{Probed, Route, Way},
+    routes::{Probed, Route, RouteKind},
 };
 use segue_core::PeerName;
 
@@ -48,7 +48,7 @@ impl Transaction {
 
     fn interrupts(&self, route: &Route) -> bool {
         let needed = match route.way {
-            Way::Unit(_) => Some(&route.node),
+            RouteKind::Unit(_) => Some(&route.node),
             _ => self.topology.master_of(&route.node).filter(|master| self.keeps_role(master)),
         };
         let next = needed.and_then(|node| self.nodes.get(node)?.progress?.next());
@@ -99,7 +99,7 @@ impl State {
         &mut self,
         transaction: u64,
         node: &PeerName,
-        way: &Way,
+        way: &RouteKind,
         probed: Probed,
     ) -> EntryResponse {
         let routes = self.facts_of(transaction).and_then(|facts| facts.routes.get_mut(node));
@@ -142,7 +142,7 @@ mod tests {
         };
         let route = Route {
             node: "n1".into(),
-            way: Way::Socket("/socket".to_owned()),
+            way: RouteKind::Socket("/socket".to_owned()),
             clients: None,
             is_in_use: true,
             outlook,

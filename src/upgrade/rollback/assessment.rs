@@ -13,7 +13,7 @@ use crate::transaction::Transaction;
 const ASSESS: &str = "run segue upgrade assess";
 
 /// The nodes of one shard that answer, with their evidence.
-type Witnesses<'a> = [(&'a PeerName, &'a Evidence)];
+type Answering<'a> = [(&'a PeerName, &'a Evidence)];
 
 impl Transaction {
     /// Returns `None` if a rollback would return no node, or if the sidecars gather no evidence.
@@ -30,12 +30,12 @@ impl Transaction {
         let mut findings = Vec::new();
         let mut commands = BTreeSet::new();
         for (shard, nodes) in shards {
-            let mut witnesses = Vec::new();
+            let mut answering = Vec::new();
             for &node in &nodes {
                 let (Some(own), true) = (evidence.get(node), self.topology.answers(node)) else {
                     findings.push(
                         Finding::new(
-                            Topic::Means,
+                            Topic::Prerequisites,
                             Answer::Unknown,
                             "its server or its sidecar does not answer".to_owned(),
                         )
@@ -43,9 +43,9 @@ impl Transaction {
                     );
                     continue;
                 };
-                witnesses.push((node, own));
+                answering.push((node, own));
                 commands.extend(own.signs.newer_commands.iter().cloned());
-                findings.extend(judge_means(own).map(|finding| finding.on(node)));
+                findings.extend(judge_prerequisites(own).map(|finding| finding.on(node)));
             }
             if proven.contains(&shard) {
                 let finding = Finding::new(
@@ -56,23 +56,23 @@ impl Transaction {
                 findings.extend(nodes.first().map(|node| finding.on(node)));
                 continue;
             }
-            findings.push(self.judge_content(&release, &nodes, &witnesses));
-            // Silence doesn't withdraw what is known.
-            if witnesses.is_empty() {
-                witnesses.extend(nodes.iter().filter_map(|node| evidence.get_key_value(*node)));
+            findings.push(self.judge_content(&release, &nodes, &answering));
+            // If no node answers, the evidence that they last recorded still counts.
+            if answering.is_empty() {
+                answering.extend(nodes.iter().filter_map(|node| evidence.get_key_value(*node)));
             }
-            findings.extend(judge_memory(&release, &witnesses));
+            findings.extend(judge_memory(&release, &answering));
         }
         findings.extend(Finding::of_commands(&release, &commands));
         findings.extend(evidence.values().find_map(|own| Finding::of_caveat(&own.signs)));
         Some(Assessment::new(release, findings))
     }
 
-    fn judge_content(&self, release: &str, nodes: &[&PeerName], witnesses: &Witnesses<'_>) -> Finding {
+    fn judge_content(&self, release: &str, nodes: &[&PeerName], answering: &Answering<'_>) -> Finding {
         let remedy =
-            if witnesses.is_empty() { "run segue upgrade assess once the server answers" } else { ASSESS };
+            if answering.is_empty() { "run segue upgrade assess once the server answers" } else { ASSESS };
         let doubt = |text: String| Finding::new(Topic::Content, Answer::Unknown, text).with_remedy(remedy);
-        let has_changed = witnesses.is_empty() || witnesses.iter().any(|(_, own)| own.may_have_newer_content);
+        let has_changed = answering.is_empty() || answering.iter().any(|(_, own)| own.may_have_newer_content);
         let changed = || doubt(format!("clients may have stored content that {release} can't hold"));
         let reader =
             self.inquiry().and_then(|inquiry| nodes.iter().find(|node| inquiry.readers.contains(**node)));
@@ -101,8 +101,8 @@ impl Transaction {
     }
 }
 
-fn judge_means(evidence: &Evidence) -> impl Iterator<Item = Finding> {
-    let against = |text| Finding::new(Topic::Means, Answer::No, text);
+fn judge_prerequisites(evidence: &Evidence) -> impl Iterator<Item = Finding> {
+    let against = |text| Finding::new(Topic::Prerequisites, Answer::No, text);
     let build = evidence.build_problem.as_ref().map(|problem| {
         against(format!("at the last assessment, {problem}"))
             .with_remedy("repair that, and run segue upgrade assess again")
@@ -111,16 +111,16 @@ fn judge_means(evidence: &Evidence) -> impl Iterator<Item = Finding> {
 }
 
 /// Judges every server by the shard's newest need, because any may become master, and returns the worst finding.
-fn judge_memory(release: &str, witnesses: &Witnesses<'_>) -> Option<Finding> {
-    let needs = witnesses.iter().filter_map(|(_, own)| own.need?.updated(&own.signs.usage));
+fn judge_memory(release: &str, answering: &Answering<'_>) -> Option<Finding> {
+    let needs = answering.iter().filter_map(|(_, own)| own.need?.updated(&own.signs.usage));
     let need = needs.max_by_key(|need| need.at_ms);
-    let unweighed = witnesses.iter().find_map(|(_, own)| own.unweighed.as_deref());
-    let is_full = witnesses.iter().any(|(_, own)| own.signs.usage.is_full);
+    let unweighed = answering.iter().find_map(|(_, own)| own.unweighed.as_deref());
+    let is_full = answering.iter().any(|(_, own)| own.signs.usage.is_full);
     let judge = |(node, own): &(&PeerName, &Evidence)| {
         let need = need.as_ref().ok_or(unweighed.unwrap_or("that has not been tried with the present data"));
         Finding::of_memory(release, &Usage { is_full, ..own.signs.usage }, need).on(node)
     };
-    let worst = witnesses.iter().map(judge).min_by_key(|finding| Reverse(finding.answer))?;
+    let worst = answering.iter().map(judge).min_by_key(|finding| Reverse(finding.answer))?;
     let is_untried = worst.answer == Answer::Unknown && need.is_none() && unweighed.is_none();
     Some(if is_untried { worst.with_remedy(ASSESS) } else { worst })
 }

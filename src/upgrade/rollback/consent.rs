@@ -45,7 +45,7 @@ impl Verdict {
 
 /// The state to which a rollback can still be withdrawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Turn {
+pub(crate) struct Checkpoint {
     phase: Phase,
     paused: Option<Pause>,
 }
@@ -65,14 +65,15 @@ impl Transaction {
         // The links' counters include content that has been deleted since.
         let is_lossless = verdict.is_lossless && self.topology.forward_losses().next().is_none();
         let accepts_losses = terms.accept_losses || self.accepts_losses();
-        let turn = self.is_at_rest().then(|| Turn { phase: self.phase.clone(), paused: self.paused.clone() });
+        let checkpoint =
+            self.is_at_rest().then(|| Checkpoint { phase: self.phase.clone(), paused: self.paused.clone() });
         let accept_losses = accepts_losses || is_lossless || is_repeated;
         self.command(Command::Rollback { accept_losses }, now).map_err(|why| why.to_string())?;
 
         if let Some(observed) = &mut self.observed
             && !is_repeated
         {
-            observed.turn = turn;
+            observed.checkpoint = checkpoint;
         }
         if let Some(facts) = self.facts_mut() {
             facts.waived.extend(terms.waive.iter().cloned());
@@ -96,7 +97,7 @@ impl Transaction {
                 terms.force || terms.waive.contains(&memory) || self.waives(memory.clone()),
                 format!("--waive {memory}"),
             ),
-            (Topic::Means, terms.force, "--force".to_owned()),
+            (Topic::Prerequisites, terms.force, "--force".to_owned()),
         ];
         let mut reasons = Vec::new();
         let mut flags = Vec::new();
@@ -125,22 +126,23 @@ impl Transaction {
     #[must_use]
     #[doc(hidden)]
     pub fn may_withdraw(&self) -> bool {
-        let has_turn = self.observed.as_ref().is_some_and(|observed| observed.turn.is_some());
+        let has_checkpoint = self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some());
         let mut begun = self.nodes.iter().filter(|(_, node)| node.progress.is_some());
-        has_turn && self.pending.is_empty() && begun.all(|(name, _)| self.topology.answers(name))
+        has_checkpoint && self.pending.is_empty() && begun.all(|(name, _)| self.topology.answers(name))
     }
 
     /// Ends the chance to withdraw once a node's files have been changed.
-    pub(crate) fn pass_turn(&mut self, done: Step) {
+    pub(crate) fn drop_checkpoint(&mut self, done: Step) {
         if let Some(observed) = &mut self.observed
             && done == Step::SetAside
         {
-            observed.turn = None;
+            observed.checkpoint = None;
         }
     }
 
     pub(crate) fn withdraw(&mut self) {
-        let Some(Turn { phase, paused }) = self.observed.as_mut().and_then(|observed| observed.turn.take())
+        let Some(Checkpoint { phase, paused }) =
+            self.observed.as_mut().and_then(|observed| observed.checkpoint.take())
         else {
             return;
         };

@@ -1,5 +1,5 @@
 use segue_api::{
-    assessment::{Content, LostKind, Method, Need, Signs, Usage},
+    assessment::{Content, Counters, LostKind, MemoryEstimate, Method, Usage},
     facts::Evidence,
 };
 
@@ -19,8 +19,14 @@ pub fn evidence(need_mib: u64, lost_keys: Option<u64>) -> Evidence {
             LostKind { kind: "array".to_owned(), count: keys, fix: String::new(), examples: Vec::new() };
         Ok(Content { keys, kinds: Vec::from_iter((keys > 0).then_some(kind)), ..Content::default() })
     });
-    let need = Need { at_ms: 0, method: Method::Sampled, bytes: need_mib * MIB, present_bytes: 50 * MIB };
-    Evidence { signs: Signs { usage, ..Signs::default() }, need: Some(need), content, ..Evidence::default() }
+    let need =
+        MemoryEstimate { at_ms: 0, method: Method::Sampled, bytes: need_mib * MIB, present_bytes: 50 * MIB };
+    Evidence {
+        signs: Counters { usage, ..Counters::default() },
+        need: Some(need),
+        content,
+        ..Evidence::default()
+    }
 }
 
 fn upgraded() -> Transaction {

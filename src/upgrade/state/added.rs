@@ -8,7 +8,7 @@
 use segue_api::{
     cause_code::CauseCode,
     facts::Evidence,
-    routes::{Probed, Route, Way},
+    routes::{Probed, Route, RouteKind},
 };
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
@@ -55,7 +55,7 @@ pub enum AddedEntry {
     /// Adds routes of a node that are to be probed. Requires format level 11.
     Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
     /// Replaces what is known about one of them. Requires format level 11.
-    Probed { transaction: u64, node: PeerName, way: Way, probed: Probed },
+    Probed { transaction: u64, node: PeerName, way: RouteKind, probed: Probed },
     /// Announces that a pending stop has passed its checks, and is about to change the node. Requires format level 12.
     Touch { stop: ActionId },
     /// Reports that a pending stop has undone its changes, and has left the server running. Requires format level 12.

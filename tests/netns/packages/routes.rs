@@ -95,7 +95,7 @@ impl Application {
             Stranded => was_read_only,
             Floats => site.machines[1].run("journalctl -qu keepalived")?.contains("Entering MASTER STATE"),
             Restarted => errors.contains(&"started"),
-            Led | LeftToHooks | Unled | Untried => false,
+            Discovery | LeftToHooks | NoDiscovery | Untried => false,
         };
         ensure!(is_as_planned, "{} was to be {outlook:?}, but has seen {errors:?}", self.name);
         let writes: Vec<_> = replies(&log).filter(|(_, reply)| reply.parse::<u64>().is_ok()).collect();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use segue_api::assessment::{Signs, Usage};
+use segue_api::assessment::{Counters, Usage};
 use segue_core::Release;
 use segue_hosts::process::spare_bytes;
 use segue_redis::{
@@ -29,7 +29,7 @@ const SCRIPT_CAVEAT: &str = "clients run Lua scripts, which Segue can't read fro
 ///
 /// # Errors
 /// Fails if the server doesn't answer.
-pub async fn signs(server: &ConnectOptions, to: &Release) -> Result<Signs, StoreError> {
+pub async fn counters(server: &ConnectOptions, to: &Release) -> Result<Counters, StoreError> {
     let info = pool::info(server, "all").await?;
     let level = releases::level(to);
     let mut usage = local_usage(&info);
@@ -41,7 +41,7 @@ pub async fn signs(server: &ConnectOptions, to: &Release) -> Result<Signs, Store
     }
     let mut writes = info.calls();
     writes.retain(|(name, _)| level.is_some_and(|level| client_commands::may_store_newer(level, name)));
-    Ok(Signs {
+    Ok(Counters {
         usage,
         newer_commands: newer_commands(&info, to),
         caveat: caveat(&info, to),

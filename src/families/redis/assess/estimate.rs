@@ -1,6 +1,6 @@
-//! Weighs a sample on a real server of the target release, and extrapolates to the whole data.
+//! Measures a sample on a real server of the target release, and extrapolates to the whole data.
 //!
-//! Each group of the sample is loaded by a server of its own, and weighs what flushing it frees. Only the tables that hold the keys
+//! Each group of the sample is loaded by a server of its own, and measures what flushing it frees. Only the tables that hold the keys
 //! are calculated, because they grow in steps.
 
 use std::{
@@ -42,8 +42,8 @@ const DATABASES_DEFAULT: u64 = 16;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(300);
 const POLL_PERIOD: Duration = Duration::from_millis(2);
 
-/// The server on which a sample is weighed.
-pub struct Scale<'a> {
+/// The server on which a sample is measured.
+pub struct Estimator<'a> {
     pub build: &'a Build,
     /// The settings that the real server will have.
     pub settings: &'a Settings,
@@ -74,9 +74,9 @@ struct Weight {
     empty_bytes: u64,
 }
 
-impl Scale<'_> {
+impl Estimator<'_> {
     /// Returns the memory that the release would use for all of the sampled data. `may_go_on` can cancel the work.
-    pub(super) fn weigh(&self, sample: &Sample, may_go_on: &dyn Fn() -> Result<()>) -> Result<u64> {
+    pub(super) fn estimate(&self, sample: &Sample, may_go_on: &dyn Fn() -> Result<()>) -> Result<u64> {
         let level = self.build.level()?;
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
         let has_slot_tables = self.is_of_cluster() && HAS_SLOT_TABLES.has(level);

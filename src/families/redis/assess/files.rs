@@ -3,12 +3,12 @@
 use std::{cell::Cell, fs::File, path::PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use segue_api::assessment::{Answer, Finding, Need, Topic, Usage};
+use segue_api::assessment::{Answer, Finding, MemoryEstimate, Topic, Usage};
 use segue_core::Release;
 use segue_redis::SharedModules;
 use segue_store::upkeep::Settings;
 
-use super::{Reader, Scale};
+use super::{Estimator, Reader};
 use crate::files::{bytes_of, header};
 
 /// Data takes at most this multiple of its size on disk, unless it is mostly repetition.
@@ -30,7 +30,7 @@ pub fn limits(settings: &Settings, spare_bytes: Option<u64>) -> Usage {
     }
 }
 
-impl Scale<'_> {
+impl Estimator<'_> {
     /// Returns a finding if the data in `parts`, which are files of the release `from`, may exceed a limit.
     #[must_use]
     pub fn concern_about(&self, parts: &[PathBuf], from: &Release) -> Option<Finding> {
@@ -54,7 +54,7 @@ impl Scale<'_> {
         }
     }
 
-    fn weigh_files(&self, parts: &[PathBuf], total_bytes: u64, from: &Release) -> Result<Need> {
+    fn weigh_files(&self, parts: &[PathBuf], total_bytes: u64, from: &Release) -> Result<MemoryEstimate> {
         let snapshot = parts.iter().find(|part| header::is_snapshot(part)).context(TOO_MANY_COMMANDS)?;
         let covered_bytes = Cell::new(0);
         let note_progress = |bytes| {

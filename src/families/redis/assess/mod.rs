@@ -3,11 +3,11 @@
 //! | module | contents |
 //! |---|---|
 //! | this file | reads a snapshot as the target release would get it |
-//! | `signs` | what `INFO` shows |
+//! | `counters` | what `INFO` shows |
 //! | `transfer` | fetches a snapshot from a server |
 //! | `content` | counts and lists what the release can't hold |
 //! | `sample` | picks keys of every type and size |
-//! | `scale` | weighs them on a real server of the release |
+//! | `estimate` | measures them on a real server of the release |
 //! | `slots` | adds what the slots of a cluster take |
 //! | `files` | does that for a server that isn't running |
 
@@ -27,7 +27,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
-use segue_api::assessment::{Content, Method, Need, Reading};
+use segue_api::assessment::{Content, MemoryEstimate, Method, Reading};
 use segue_core::{Limits, Loss, LossPolicy, Release};
 use segue_redis::{
     SharedModules, TargetStore,
@@ -38,8 +38,8 @@ use segue_store::driver::ConnectOptions;
 
 use crate::{connection::Connection, convert::read_chunk};
 use content::Tally;
-pub use counters::{local_usage, newer_commands, overflow_by_release, signs, usage};
-pub use estimate::{Scale, shapes_memory};
+pub use counters::{counters, local_usage, newer_commands, overflow_by_release, usage};
+pub use estimate::{Estimator, shapes_memory};
 pub use files::limits;
 use sample::Sample;
 
@@ -106,7 +106,7 @@ impl Reader {
         Ok((self.finish()?, bytes))
     }
 
-    /// Reads a saved snapshot, and weighs a sample of it if there is a `scale`. `progress` gets the number of bytes read so far,
+    /// Reads a saved snapshot, and measures a sample of it if there is an `estimator`. `progress` gets the number of bytes read so far,
     /// and can cancel the work.
     ///
     /// # Errors
@@ -114,10 +114,10 @@ impl Reader {
     pub fn read_file(
         mut self,
         file: &mut dyn Read,
-        scale: Option<&Scale<'_>>,
+        estimator: Option<&Estimator<'_>>,
         progress: &dyn Fn(u64) -> Result<()>,
     ) -> Result<Reading> {
-        let mut sampling = scale.context(NO_BINARY).and_then(|scale| Ok((scale, Sample::new()?)));
+        let mut sampling = estimator.context(NO_BINARY).and_then(|estimator| Ok((estimator, Sample::new()?)));
         let mut input = BytesMut::new();
         let mut state = Progress::More;
         while state == Progress::More && !read_chunk(file, &mut input)?.is_empty() {
@@ -131,13 +131,13 @@ impl Reader {
             progress(self.rewriter.position())?;
         }
         self.rewriter.finish()?;
-        let need = sampling.and_then(|(scale, sample)| {
-            let bytes = scale.weigh(&sample, &|| progress(self.rewriter.position()))?;
-            Ok(Need {
+        let need = sampling.and_then(|(estimator, sample)| {
+            let bytes = estimator.estimate(&sample, &|| progress(self.rewriter.position()))?;
+            Ok(MemoryEstimate {
                 at_ms: now_ms(),
                 method: Method::Sampled,
                 bytes,
-                present_bytes: scale.usage.data_bytes,
+                present_bytes: estimator.usage.data_bytes,
             })
         });
         Ok(Reading {

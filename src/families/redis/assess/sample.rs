@@ -32,7 +32,7 @@ const SELECT_DB: u8 = 254;
 const LENGTH_32: u8 = 0x80;
 /// The end of a snapshot that has no checksum.
 pub const END: &[u8] = b"\xff\0\0\0\0\0\0\0\0";
-/// Replaces each key's expiry, so that none expires before it is weighed.
+/// Replaces each key's expiry, so that none expires before it is measured.
 const DISTANT_MS: u64 = 1 << 45;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

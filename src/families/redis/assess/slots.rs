@@ -9,7 +9,7 @@ use super::sample::END;
 use crate::connection::Connection;
 
 pub const ALL: u64 = 16_384;
-/// Number of slots that are queried or weighed at once.
+/// Number of slots that are queried or measured at once.
 const BATCH: u64 = 1024;
 
 /// Counts the slots in which a server has keys. Returns `None` if it doesn't say, as outside a cluster.

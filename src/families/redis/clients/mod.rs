@@ -11,7 +11,7 @@ use segue_base::tls::{AuthClients, Files};
 use segue_config::StoreAddress;
 use segue_store::{
     cause::DriverError,
-    clients::{Census, Clients, Door, Listeners, Writer},
+    clients::{Census, Clients, Endpoint, Listeners, Writer},
     upkeep::Settings,
 };
 
@@ -46,8 +46,8 @@ impl Clients for RedisDriver {
         Some(pool::info(&self.directory.own_options().await.ok()?, "server").await.ok()?.number("process_id"))
     }
 
-    async fn knock(&self, door: &Door) -> Result<(), DriverError> {
-        writer::enter(&self.directory, door).await.map(drop)
+    async fn try_login(&self, endpoint: &Endpoint) -> Result<(), DriverError> {
+        writer::enter(&self.directory, endpoint).await.map(drop)
     }
 
     fn writer(&self, detects_losses: bool) -> Box<dyn Writer + '_> {

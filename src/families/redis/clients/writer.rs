@@ -9,7 +9,7 @@ use segue_core::carry::PROBE_CLIENT;
 use segue_redis::carry::COUNTERS_KEY;
 use segue_store::{
     cause::DriverError,
-    clients::{Door, Writer},
+    clients::{Endpoint, Writer},
     directory::NodeDirectory,
     driver::ConnectOptions,
 };
@@ -44,8 +44,8 @@ impl<'a> Probe<'a> {
         }
     }
 
-    async fn connect(&mut self, door: &Door) -> Result<Connection, DriverError> {
-        let (mut server, info) = enter(self.directory, door).await?;
+    async fn connect(&mut self, endpoint: &Endpoint) -> Result<Connection, DriverError> {
+        let (mut server, info) = enter(self.directory, endpoint).await?;
         if info.is_of_cluster() {
             let key = cluster::own_key(&mut server, COUNTERS_KEY)
                 .await
@@ -72,7 +72,7 @@ impl<'a> Probe<'a> {
 
 #[async_trait]
 impl Writer for Probe<'_> {
-    async fn write(&mut self, door: &Door) -> Result<(), DriverError> {
+    async fn write(&mut self, endpoint: &Endpoint) -> Result<(), DriverError> {
         // Like a client library, it reconnects at once.
         if let Some(mut server) = self.connection.take()
             && self.write_to(&mut server).await.is_ok()
@@ -80,7 +80,7 @@ impl Writer for Probe<'_> {
             self.connection = Some(server);
             return Ok(());
         }
-        let mut server = self.connect(door).await?;
+        let mut server = self.connect(endpoint).await?;
         self.write_to(&mut server).await.map_err(failed)?;
         self.connection = Some(server);
         Ok(())
@@ -97,10 +97,13 @@ impl Writer for Probe<'_> {
     }
 }
 
-/// Connects through a door, and returns the `INFO` of the server behind it.
-pub async fn enter(directory: &NodeDirectory, door: &Door) -> Result<(Connection, Info), DriverError> {
-    match door {
-        Door::Master(servers) => {
+/// Connects through an endpoint, and returns the `INFO` of the server behind it.
+pub async fn enter(
+    directory: &NodeDirectory,
+    endpoint: &Endpoint,
+) -> Result<(Connection, Info), DriverError> {
+    match endpoint {
+        Endpoint::Master(servers) => {
             let mut first_error = None;
             for server in servers {
                 match log_in(directory.connect_options(server).await, None, PROBE_NAME).await {
@@ -111,13 +114,13 @@ pub async fn enter(directory: &NodeDirectory, door: &Door) -> Result<(Connection
             }
             Err(failed(first_error.as_deref().unwrap_or("no server is master")))
         }
-        Door::Port { server, address, keys } => {
+        Endpoint::Port { server, address, keys } => {
             let keys = keys.as_ref().map(|keys| Arc::new(keys.offering(PROBE_CLIENT)));
             let options =
                 ConnectOptions { address: address.clone(), keys, ..directory.connect_options(server).await };
             log_in(options, None, PROBE_CLIENT).await.map_err(failed)
         }
-        Door::Socket(path) => {
+        Endpoint::Socket(path) => {
             let socket = UnixStream::connect(path).await.map_err(failed)?;
             log_in(directory.own_options().await?, Some(socket), PROBE_CLIENT).await.map_err(failed)
         }

@@ -21,7 +21,7 @@ use super::{
     server::Running,
 };
 use crate::{
-    assess::{self, Reader, Scale},
+    assess::{self, Estimator, Reader},
     convert,
     files::{ModuleFiles, modules},
 };
@@ -64,9 +64,14 @@ impl Node<'_> {
             None
         };
         let modules = target.changes.loaded.as_deref().unwrap_or_default();
-        let scale =
-            Scale { build: &target.build, settings: &running.effective.settings, modules, usage, used_slots };
-        self.reporter.reading(self.read(snapshot, &running, target, Some(&scale))?);
+        let estimator = Estimator {
+            build: &target.build,
+            settings: &running.effective.settings,
+            modules,
+            usage,
+            used_slots,
+        };
+        self.reporter.reading(self.read(snapshot, &running, target, Some(&estimator))?);
         Ok(())
     }
 
@@ -102,7 +107,7 @@ impl Node<'_> {
         settings.extend(names.filter_map(|name| Some((name.to_owned(), files.config.value(name)?))));
 
         let modules = changes.loaded.as_deref().unwrap_or_default();
-        let scale = Scale {
+        let estimator = Estimator {
             build,
             settings: &settings,
             modules,
@@ -114,7 +119,7 @@ impl Node<'_> {
             let loads_log = data.appends && !data.has_complete_snapshot(&server.dir);
             let parts =
                 if loads_log { data.log_parts(&server.dir) } else { vec![server.dir.join(&data.snapshot)] };
-            Ok(scale.concern_about(&parts, &record.writer()?))
+            Ok(estimator.concern_about(&parts, &record.writer()?))
         })?;
         let Some(concern) = concern else { return Ok(()) };
         bail!(
@@ -148,7 +153,7 @@ impl Node<'_> {
         mut snapshot: File,
         running: &Running,
         target: &Side,
-        scale: Option<&Scale<'_>>,
+        estimator: Option<&Estimator<'_>>,
     ) -> Result<Reading> {
         let account = &running.server.service.account;
         let from = release_of(&running.info)?;
@@ -171,7 +176,7 @@ impl Node<'_> {
             self.reporter.activity(Some(Activity { work: Work::Verifying, done_bytes, total_bytes }));
             self.reporter.check()
         };
-        account.run(|| reader.read_file(&mut snapshot, scale, &progress))
+        account.run(|| reader.read_file(&mut snapshot, estimator, &progress))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use segue_agent::evidence::rehearsal;
-use segue_api::assessment::{Assessment, Finding, Method, Need};
+use segue_api::assessment::{Assessment, Finding, MemoryEstimate, Method};
 use segue_config::Config;
 use segue_core::Release;
 use segue_store::driver::ConnectOptions;
@@ -39,25 +39,25 @@ pub async fn run(
     scratch: &ConnectOptions,
     to: &Release,
 ) -> Result<Assessment, StoreError> {
-    let mut signs = assess::signs(&live.options, to).await?;
-    signs.usage.spare_bytes = live.spare_bytes;
+    let mut counters = assess::counters(&live.options, to).await?;
+    counters.usage.spare_bytes = live.spare_bytes;
     // Most commands go to the master.
     for peer in join_all(live.peers.iter().map(|peer| pool::info(peer, "all"))).await.into_iter().flatten() {
-        signs.newer_commands.extend(assess::newer_commands(&peer, to));
-        signs.usage.is_full |= assess::usage(&peer).is_full;
+        counters.newer_commands.extend(assess::newer_commands(&peer, to));
+        counters.usage.is_full |= assess::usage(&peer).is_full;
     }
     let bytes = assess::usage(&Connection::open(scratch).await?.info().await?).data_bytes;
-    let need = Need {
+    let need = MemoryEstimate {
         at_ms: assess::now_ms(),
         method: Method::Measured,
         bytes,
-        present_bytes: signs.usage.data_bytes,
+        present_bytes: counters.usage.data_bytes,
     };
     let _reported_with_the_result = rehearsal::save_need(&config.state.dir, &live.release, to, need);
 
     let release = to.to_string();
-    let mut findings = vec![Finding::of_memory(&release, &signs.usage, Ok(&need))];
-    findings.extend(Finding::of_commands(&release, &signs.newer_commands));
-    findings.extend(Finding::of_caveat(&signs));
+    let mut findings = vec![Finding::of_memory(&release, &counters.usage, Ok(&need))];
+    findings.extend(Finding::of_commands(&release, &counters.newer_commands));
+    findings.extend(Finding::of_caveat(&counters));
     Ok(Assessment::new(release, findings))
 }

@@ -81,7 +81,7 @@ impl Live {
         }
         let load = commands::load(&options).await.map_err(Error::failed)?;
         let version = version.version.clone();
-        let spare_bytes = assess::signs(&options, to).await.map_err(Error::failed)?.usage.spare_bytes;
+        let spare_bytes = assess::counters(&options, to).await.map_err(Error::failed)?.usage.spare_bytes;
         let mut peers = Vec::new();
         for peer in &config.peers {
             peers.push(directory.connect_options(&peer.store).await);

@@ -14,7 +14,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use segue_api::assessment::{Reading, Signs, Usage};
+use segue_api::assessment::{Counters, Reading, Usage};
 use segue_base::atomic_file;
 use segue_config::StoreAddress;
 use segue_core::Release;
@@ -265,9 +265,9 @@ impl Upkeep for RedisDriver {
         Ok(assess::usage(&pool::info(&options, "default").await.map_err(not_yet(&options))?))
     }
 
-    async fn signs(&self, to: &Release) -> Result<Signs, DriverError> {
+    async fn counters(&self, to: &Release) -> Result<Counters, DriverError> {
         let options = self.directory.own_options().await?;
-        assess::signs(&options, to).await.map_err(not_yet(&options))
+        assess::counters(&options, to).await.map_err(not_yet(&options))
     }
 
     async fn read_data(&self, to: &Release) -> Reading {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_api::{facts::Facts, routes::Way};
+use segue_api::{facts::Facts, routes::RouteKind};
 use segue_lab::{
     child::wait_for,
     cluster::{self, Cluster, HANG_TIME, Node, Plan, Routing, SYNC_TIME_MAX},
@@ -214,7 +214,7 @@ impl<'a> Run<'a> {
         let status = self.lab.await_status("the longest pause", |_| true)?;
         let facts: Facts = serde_json::from_value(status["facts"].clone())?;
         let longest_gap_ms = |of_links: bool| {
-            let routes = facts.routes().filter(|route| matches!(route.way, Way::Link(_)) == of_links);
+            let routes = facts.routes().filter(|route| matches!(route.way, RouteKind::Link(_)) == of_links);
             routes.map(|route| route.probed.longest_gap_ms).max()
         };
         let overall_ms = status["transaction"]["longest_pause_ms"].as_u64();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use segue_api::assessment::{Answer, Finding, Method, Need, Topic, Usage};
+use segue_api::assessment::{Answer, Finding, MemoryEstimate, Method, Topic, Usage};
 use segue_core::Release;
 use segue_family_redis::{assess::now_ms, info::is_readable};
 
@@ -32,7 +32,7 @@ pub(super) fn findings(servers: &[Server], commands: &BTreeSet<String>, to: &Rel
             let text =
                 format!("its sidecar doesn't translate, so a replica with {to} couldn't sync through it");
             let remedy = "run segue translate auto in its container segue, whose log shows any other cause";
-            findings.push(Finding::new(Topic::Means, Answer::No, text).with_remedy(remedy).on(pod));
+            findings.push(Finding::new(Topic::Prerequisites, Answer::No, text).with_remedy(remedy).on(pod));
         }
     }
     findings
@@ -56,7 +56,7 @@ fn memory(master: &State, copies: &[&State], to: &Release) -> Finding {
         );
     };
     let changed = copies.iter().filter(|copy| copy.in_sync && runs(copy, to)).find_map(|copy| copy.usage);
-    let measured = |Usage { data_bytes, .. }| Need {
+    let measured = |Usage { data_bytes, .. }| MemoryEstimate {
         at_ms: now_ms(),
         method: Method::Measured,
         bytes: data_bytes,
@@ -110,6 +110,6 @@ mod tests {
     fn a_sidecar_that_is_present_but_does_not_translate_is_a_problem() {
         let mut replica = server("slave", "8.0.6", 70);
         replica.state.as_mut().unwrap().translates = Some(false);
-        assert!(answers(replica).contains(&(Topic::Means, Answer::No)));
+        assert!(answers(replica).contains(&(Topic::Prerequisites, Answer::No)));
     }
 }

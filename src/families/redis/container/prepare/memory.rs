@@ -3,7 +3,7 @@
 use std::{os::unix::ffi::OsStrExt, path::Path};
 
 use segue_family_redis::{
-    assess::{self, Scale},
+    assess::{self, Estimator},
     files::judge,
 };
 use segue_hosts::process::spare_bytes;
@@ -16,6 +16,6 @@ pub(super) fn warning(target: &Target, converted: &Path) -> Option<String> {
     let usage = assess::limits(settings, spare_bytes(std::process::id().into(), 0));
     let modules: Vec<_> =
         target.module_files().iter().map(|file| vec![file.as_os_str().as_bytes().to_vec()]).collect();
-    let scale = Scale { build: &target.build, settings, modules: &modules, usage, used_slots: None };
-    Some(scale.concern_about(&judge::parts(&target.dir.join(converted)), &target.release)?.message())
+    let estimator = Estimator { build: &target.build, settings, modules: &modules, usage, used_slots: None };
+    Some(estimator.concern_about(&judge::parts(&target.dir.join(converted)), &target.release)?.message())
 }
