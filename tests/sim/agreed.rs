@@ -121,7 +121,9 @@ impl World {
             Entry::Command { command, .. } => Some(command),
             _ => None,
         };
-        let resumed = *answer == EntryResponse::Done && command == Some(&Command::Resume);
+        // Wider terms resume a rollback.
+        let is_rollback = matches!(AddedEntry::inside(entry), Some((AddedEntry::RollBack { .. }, _)));
+        let resumed = *answer == EntryResponse::Done && (command == Some(&Command::Resume) || is_rollback);
         if resumed || is_back(after) && !is_back(before) {
             self.mesh.timed_out_gates.clear();
             return Ok(());

@@ -21,7 +21,7 @@ const ACCEPTED_AFTER: Ms = 15_000;
 const FENCED_FOR: Ms = 5000;
 
 /// Maximum time from the observation that allows a stop to the end of its hook.
-const STOP_TIME_MAX: Ms = 2300;
+pub const STOP_TIME_MAX: Ms = 2300;
 
 /// Situations that the seeds are expected to cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,10 +65,28 @@ pub enum Seen {
     Postponed,
     EndedByGuard,
     DeposedBootedFirst,
+    EventDelivered,
+    BalancerMoved,
+    Probed,
+    /// The application wrote through the fixed address of a replica.
+    Carried,
+    StrayClientDisconnected,
+    OnlyCopySaved,
+    /// A rollback was refused because of newer content.
+    RollbackRefused,
+    ContentLost,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 23] = [
+    pub const REQUIRED: [Self; 31] = [
+        Self::EventDelivered,
+        Self::BalancerMoved,
+        Self::Probed,
+        Self::Carried,
+        Self::StrayClientDisconnected,
+        Self::OnlyCopySaved,
+        Self::RollbackRefused,
+        Self::ContentLost,
         Self::DeposedBootedFirst,
         Self::Postponed,
         Self::EndedByGuard,
@@ -181,6 +199,7 @@ impl World {
             0 => ledger.shards[shard].kept = self.servers[at].data,
             lost => self.fail(format!("{} serves without {lost} acknowledged writes", self.names[at])),
         }
+        self.note_write(at);
     }
 
     /// Excuses the loss of any writes in a server's shard that are missing from `data`.
@@ -423,7 +442,7 @@ impl World {
         }
     }
 
-    /// Returns whether every shard has a master that accepts writes, and replicas that receive them.
+    /// Returns whether every shard has a master that accepts writes, replicas that receive them, and clients that reach it directly.
     pub fn is_healthy(&self) -> bool {
         let is_well = |(at, server): (usize, &Server)| match server.role {
             _ if self.is_gone(at) => !self.ledger.is_master(at),
@@ -432,7 +451,9 @@ impl World {
             Role::ReplicaOf(_) => server.is_linked && server.paused_until <= self.now,
             Role::Parked => false,
         };
-        self.servers.iter().enumerate().all(is_well)
+        let is_balanced =
+            self.balancer.is_none_or(|at| self.ledger.is_master(at) || self.servers[at].is_stray);
+        self.servers.iter().enumerate().all(is_well) && is_balanced && !self.forwards_needlessly()
     }
 
     /// Records the upgrade's outcome, which [`Self::check_claim`] has already verified against the servers.

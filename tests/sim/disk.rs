@@ -47,6 +47,9 @@ impl World {
             ConfigWriter::Nobody => false,
         };
         let is_switchover = self.ledger.mover == old && self.servers[old].has_parked;
+        if is_switchover {
+            self.note_switchover(old);
+        }
         self.servers[old].deposed_by = (can_save && is_switchover).then_some(successor);
         self.servers[old].has_parked = false;
         // An earlier master may get the role back, but not at the cost of saved writes.

@@ -40,7 +40,7 @@ impl Operation {
             Command::Park | Command::ParkAndPostpone => Self::Park,
             Command::Hold => Self::Hold,
             Command::Promote | Command::FailOver => Self::Promote,
-            Command::Release | Command::EndPostponement => Self::Release,
+            Command::Release | Command::EndPostponement | Command::Disconnect => Self::Release,
             Command::Follow(_) | Command::FollowPostponed(_) => Self::Follow,
             Command::Announce => Self::Announce,
             Command::RewriteConfig => Self::SaveRole,
@@ -159,6 +159,18 @@ impl Fault {
             time: rng.u64(time / 4..time),
         }
     }
+
+    /// A single server has no switchover whose operations could trigger a fault.
+    pub fn random_for_single(rng: &mut Rng) -> Self {
+        let triggers = [
+            Trigger::At(Operation::Hook),
+            Trigger::At(Operation::Propose),
+            Trigger::After(rng.u64(..500)),
+            Trigger::After(rng.u64(..4000)),
+            Trigger::Soak,
+        ];
+        Self { trigger: rng.choice(triggers).unwrap(), ..Self::random(rng, 1) }
+    }
 }
 
 pub struct Faults {
@@ -238,14 +250,16 @@ impl World {
         let is_awake = self.is_awake(node);
         let sidecar = &mut self.sidecars[node];
         if matches!(kind, Kind::FreezeSidecar | Kind::Suspend) && is_awake {
-            sidecar.frozen_until = until;
+            (sidecar.frozen_at, sidecar.frozen_until) = (self.now, until);
             if kind == Kind::Suspend {
+                // The guard of its rules is suspended too.
+                sidecar.frozen_at = until;
                 self.after(time, move |world| world.sidecars[node].suspended += time);
             }
         } else if matches!(kind, Kind::KillSidecar | Kind::Reboot) {
             self.kill_sidecar(node, until);
         }
-        let partner = (node + self.rng.usize(1..nodes)) % nodes;
+        let partner = (node + self.rng.usize(1..nodes.max(2))) % nodes;
         let mut block =
             |from: usize, to: usize| self.blocked_until[from][to] = self.blocked_until[from][to].max(until);
         for other in (0..nodes).filter(|other| *other != node && (kind != Kind::CutPair || *other == partner))
@@ -281,18 +295,19 @@ impl World {
     pub fn kill_sidecar(&mut self, node: usize, until: Ms) {
         let sidecar = &mut self.sidecars[node];
         sidecar.kills += 1;
+        sidecar.accepts_losses = false;
         sidecar.down_until = sidecar.down_until.max(until + self.rng.u64(..1000));
         self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
     }
 
-    /// Performs a manual switchover as a careful operator would: only in a healthy cluster with no other manager, and updating the
+    /// Performs a manual switchover as a careful operator would: only in a healthy cluster with no other manager or fixed address, and updating the
     /// config files too.
     fn move_by_hand(&mut self, to: usize) {
         let is_idle = self.transaction().is_some_and(|transaction| {
             !transaction.is_changing(&self.names[to]) && !transaction.is_moving_master()
         });
         let may_restart = self.setup.is_troubled && self.setup.strategy.master_restart.is_some();
-        let is_allowed = self.sentinels.is_none() && !may_restart;
+        let is_allowed = self.sentinels.is_none() && !may_restart && !self.setup.has_fixed_address();
         if to < self.servers.len()
             && is_idle
             && is_allowed

@@ -8,7 +8,10 @@ use std::{
 };
 
 use rustix::time::{ClockId, clock_gettime};
-use segue_agent::control::{NodeReport, Observer, ReceivedReport, Round, StoreReport, would_tick};
+use segue_agent::{
+    leader::{Observer, Round, would_tick},
+    mesh::report::{NodeReport, ReceivedReport, StoreReport},
+};
 use segue_consensus::{ConsensusStatus, StateMachine};
 use segue_core::PeerName;
 use segue_store::driver::Shard;

@@ -253,7 +253,10 @@ impl Managers for Handle {
 
     fn set_login(&self, _: Option<&Credentials>) {}
 
-    async fn watch(&self, _: &(dyn RoleListener + '_)) {}
+    /// [`Self::known`] needs no subscription here.
+    async fn watch(&self, _: &(dyn RoleListener + '_)) {
+        std::future::pending().await
+    }
 
     fn silent(&self, _: Option<Instant>) -> Option<String> {
         None

@@ -92,7 +92,7 @@ impl World {
         self.is_awake(node) && self.reaches_leader(node)
     }
 
-    fn elect(&mut self, except: Option<usize>) {
+    pub fn elect(&mut self, except: Option<usize>) {
         let able: Vec<_> =
             (0..self.names.len()).filter(|node| Some(*node) != except && self.has_majority(*node)).collect();
         self.mesh.leader = self.rng.choice(able).or(except);

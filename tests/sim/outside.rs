@@ -11,6 +11,7 @@ use crate::{
     checks::Seen,
     faults::{Fault, Kind, Operation, Trigger},
     server::Role,
+    setup::{NEW, OLD},
     world::{Ms, World, note},
 };
 
@@ -214,7 +215,7 @@ impl World {
     pub fn is_registered(&self) -> bool {
         (0..self.servers.len()).filter(|at| !self.is_gone(*at)).all(|at| {
             let release = self.mesh.state.nodes.get(&self.names[at]).and_then(|node| node.release.as_deref());
-            let expected = if self.servers[at].runs == Generation::New { "redis-8.0" } else { "redis-6.0" };
+            let expected = if self.servers[at].runs == Generation::New { NEW } else { OLD };
             release.is_some_and(|release| release.starts_with(expected))
         })
     }

@@ -1,4 +1,4 @@
-//! Runs one upgrade, scheduling the agents' tasks and acting as the operator.
+//! Runs one upgrade, and schedules the agents' tasks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,20 +13,15 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use segue_agent::{Agent, AgentParts, Metrics, control::UpgradeControl, reports::loss_counter::LossCounters};
+use segue_agent::{Agent, Metrics, environment::Environment, reports::loss_counter::LossCounters};
 use segue_config::Config;
-use segue_upgrade::{
-    plan::Command,
-    state::{Entry, EntryResponse},
-    transaction::Phase,
-};
 use tempfile::TempDir;
 
 use crate::{
     checks::Seen,
-    faults::TROUBLE_ENDS_AT,
+    operator::{Next, operate},
     setup::{Setup, Shape},
-    world::{Handle, Ms, TICK, World, note},
+    world::{Handle, Ms, TICK, World},
 };
 
 /// Time allowed after the last fault for the upgrade to finish and the cluster to become healthy.
@@ -35,7 +30,7 @@ const END_TIME_MAX: Ms = 200_000;
 /// Runs setups one after another, reusing resources that are expensive to create.
 pub struct Runner {
     state_dirs: TempDir,
-    configs: BTreeMap<(Shape, usize), Arc<Config>>,
+    configs: BTreeMap<((Shape, bool, bool), usize), Config>,
     metrics: Metrics,
 }
 
@@ -46,12 +41,19 @@ pub struct Outcome {
     pub longest_outage: Ms,
     /// The longest pause according to the agreed state.
     pub reported_pause: Ms,
+    /// The longest time without a write according to the probes.
+    pub reported_interruption: Option<Ms>,
+    /// The tasks that have ended in the first node's last process, or have never been polled there.
+    pub idle_tasks: Vec<&'static str>,
 }
 
 struct Process {
     agent: Arc<Agent>,
     kills: u32,
+    /// The agent's tasks, and a last one for the operator's command.
     tasks: Vec<Option<(Task, Waker)>>,
+    /// The name of each of the agent's tasks, and whether it has been polled.
+    polled: Vec<(&'static str, bool)>,
     /// A bit for each task that was woken.
     ready: Arc<AtomicU32>,
     span: tracing::Span,
@@ -79,7 +81,34 @@ impl Process {
         self.ready.fetch_and(!(1 << at), Relaxed);
         let (task, _logged) = (&mut self.tasks[at as usize], self.span.enter());
         task.take_if(|(task, waker)| task.as_mut().poll(&mut Context::from_waker(waker)).is_ready());
+        if let Some((_, is_polled)) = self.polled.get_mut(at as usize) {
+            *is_polled = true;
+        }
         true
+    }
+
+    fn start(&mut self, at: usize, task: Task) {
+        self.tasks[at] = Some((task, Arc::new(Flag(self.ready.clone(), at)).into()));
+        self.ready.fetch_or(1 << at, Relaxed);
+    }
+
+    /// Lets the operator act through this sidecar. Returns true once the run is over.
+    fn operate(&mut self, handle: &Arc<Handle>) -> bool {
+        let last = self.polled.len();
+        match operate(&self.agent, handle, self.tasks[last].is_some()) {
+            Next::Wait => {}
+            Next::Run(command) => self.start(last, command),
+            Next::End => return true,
+        }
+        false
+    }
+
+    fn idle_tasks(&self) -> Vec<&'static str> {
+        let tasks = self.polled.iter().zip(&self.tasks);
+        tasks
+            .filter(|((_, is_polled), task)| !is_polled || task.is_none())
+            .map(|((name, _), _)| *name)
+            .collect()
     }
 }
 
@@ -92,14 +121,18 @@ impl Runner {
 
     pub fn run(&mut self, setup: Setup) -> Result<Outcome, String> {
         let (shape, origin) = (setup.shape, Instant::now());
-        let world = Arc::new(Mutex::new(World::new(setup)));
+        let world = Arc::new(Mutex::new(World::new(setup.clone())));
         let mut handle = |node: usize| {
             let dir = self.state_dirs.path().join(node.to_string());
             drop(fs::remove_dir_all(&dir));
             fs::create_dir(&dir).unwrap();
-            let config =
-                self.configs.entry((shape, node)).or_insert_with(|| Arc::new(shape.config(node, &dir)));
-            Arc::new(Handle { world: world.clone(), node, config: config.clone(), origin })
+            let layout = (shape, setup.has_fixed_address(), setup.has_balancer);
+            let mut config =
+                self.configs.entry((layout, node)).or_insert_with(|| setup.config(node, &dir)).clone();
+            if let Some(upgrade) = &mut config.upgrade {
+                upgrade.strategy = setup.strategy.clone();
+            }
+            Arc::new(Handle { world: world.clone(), node, config: Arc::new(config), origin })
         };
         let handles: Vec<_> = (0..shape.nodes()).map(&mut handle).collect();
         let mut processes: Vec<Option<Process>> = handles.iter().map(|_| None).collect();
@@ -126,8 +159,9 @@ impl Runner {
                 operated_at = locked.now;
                 let leader = locked.mesh.leader.filter(|leader| locked.is_in_mesh(*leader));
                 drop(locked);
-                let is_over =
-                    leader.and_then(|at| processes[at].as_ref()).is_some_and(|at| operate(&at.agent, &world));
+                let is_over = leader.is_some_and(|at| {
+                    processes[at].as_mut().is_some_and(|process| process.operate(&handles[at]))
+                });
                 locked = world.lock();
                 if is_over {
                     break locked;
@@ -157,6 +191,8 @@ impl Runner {
                 .transaction()
                 .and_then(|transaction| transaction.longest_pause_ms)
                 .unwrap_or_default(),
+            reported_interruption: world.transaction().and_then(|transaction| transaction.interruption_ms()),
+            idle_tasks: processes[0].as_ref().map(Process::idle_tasks).unwrap_or_default(),
         };
         let violation = world.violation.take();
         // The tasks lock the world when they are dropped.
@@ -169,79 +205,28 @@ impl Runner {
             fs::remove_dir_all(&handle.config.state.dir).unwrap();
             fs::create_dir(&handle.config.state.dir).unwrap();
         }
-        let agent = Agent::with(AgentParts {
-            environment: handle.clone(),
+        let environment = Environment {
             clock: handle.clone(),
             consensus: handle.clone(),
             driver: handle.config.node.store.is_some().then(|| handle.clone() as _),
-            search_path: None,
-            losses: Arc::new(LossCounters::open(&handle.config.state.dir)),
-            metrics: self.metrics.clone(),
-        });
-        let tasks = agent.tasks();
-        let ready = Arc::new(AtomicU32::new((1 << tasks.len()) - 1));
-        let with_waker = |(at, task)| Some((task, Arc::new(Flag(ready.clone(), at)).into()));
-        let tasks = tasks.into_iter().enumerate().map(with_waker).collect();
-        Process { agent, kills, tasks, ready, span: tracing::info_span!("", n = handle.node + 1) }
+            relay: handle.clone(),
+            host: handle.clone(),
+            additions: Arc::default(),
+        };
+        let losses = Arc::new(LossCounters::open(&handle.config.state.dir));
+        let agent = segue_agent::assemble(&environment, losses, self.metrics.clone());
+        let tasks = segue_agent::tasks(&agent);
+        let mut process = Process {
+            agent,
+            kills,
+            tasks: (0..=tasks.len()).map(|_| None).collect(),
+            polled: tasks.iter().map(|(name, _)| (*name, false)).collect(),
+            ready: Arc::default(),
+            span: tracing::info_span!("", n = handle.node + 1),
+        };
+        for (at, (_, task)) in tasks.into_iter().enumerate() {
+            process.start(at, task);
+        }
+        process
     }
-}
-
-/// Performs the operator's actions on the leader's sidecar. Returns true once the run is over.
-fn operate(leader: &Agent, world: &Mutex<World>) -> bool {
-    let (state, at, who) = (leader.state(), leader.now(), "operator".to_owned());
-    if state.transaction.is_none() {
-        let topology = leader.topology();
-        let mut world = world.lock();
-        let is_known = world.transaction().is_none() && state.nodes.len() == world.names.len();
-        if let Some(topology) =
-            topology.ok().filter(|topology| is_known && topology.members.values().all(|node| node.in_sync))
-        {
-            let (from, to) = ("redis-6.0".parse().unwrap(), "redis-8.0".parse().unwrap());
-            let strategy = world.setup.strategy.clone();
-            world.agree(Entry::Start { at, who, from, to, strategy, topology });
-        }
-        return false;
-    }
-    let mut world = world.lock();
-    let (transaction, setup) = (world.transaction().unwrap(), &world.setup);
-    let (phase, pause) = (transaction.phase.clone(), transaction.paused.clone());
-    let (is_troubled, rolls_back) = (setup.is_troubled, setup.rolls_back);
-    let is_one_way = setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
-    let whim = if is_troubled && world.now < TROUBLE_ENDS_AT { world.rng.u8(..150) } else { u8::MAX };
-    let rollback = Command::Rollback { accept_losses: true };
-    let may_pause = is_troubled || world.setup.has_outsider;
-    world.repair(at, pause.is_some());
-    let command = match (&phase, pause) {
-        _ if phase.is_over() => {
-            world.tick_faults();
-            let is_over = world.now > world.faults.healed_at && world.is_healthy() && world.is_registered();
-            if is_over {
-                world.note_end();
-            }
-            return is_over;
-        }
-        (_, Some(pause)) if !may_pause => {
-            world.fail(format!("the upgrade needs the operator: {}", pause.why));
-            return true;
-        }
-        _ if whim == 0 => rollback.clone(),
-        _ if whim == 1 => Command::Pause,
-        _ if whim == 2 => Command::Abort,
-        (_, Some(_)) if world.rng.u8(..4) == 0 => Command::Resume,
-        (Phase::Upgraded { .. }, None) if rolls_back && !world.seen.contains(&Seen::NoReturn) => {
-            rollback.clone()
-        }
-        (Phase::Upgraded { finalize_at: None }, None) => Command::Finalize,
-        _ => return false,
-    };
-    note!(world, "the operator gives {command:?}");
-    match world.agree(Entry::Command { at, who, command: command.clone() }) {
-        EntryResponse::Rejected(_) if command == rollback && is_one_way => {
-            world.seen.extend([Seen::NoReturn])
-        }
-        EntryResponse::Rejected(why) if command == rollback && phase != Phase::Finalizing => world.fail(why),
-        EntryResponse::Rejected(why) if why.contains("segue upgrade forget") => world.repair(at, true),
-        _ => {}
-    }
-    false
 }

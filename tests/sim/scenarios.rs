@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use segue_upgrade::{
-    format,
-    steps::Generation,
-    strategy::{Finalize, MasterRestart, UpgradeStrategy},
-};
+use segue_upgrade::{format, steps::Generation, strategy::{Finalize, MasterRestart, UpgradeStrategy, Order}};
 
 use crate::{
     checks::Seen,
@@ -15,6 +11,7 @@ use crate::{
     outside::Change,
     run::{Outcome, Runner},
     setup::Setup,
+    world::TICK,
 };
 
 const INTERLEAVINGS: u64 = 20;
@@ -284,5 +281,46 @@ fn the_time_in_which_a_master_lacks_replicas_is_reported_as_a_pause() {
     setup.strategy.canary_soak = Duration::from_secs(30);
     for outcome in run(&Setup { replicas_min: 1, ..setup }, Seen::Done) {
         assert!(outcome.reported_pause.abs_diff(15_000) <= 2000, "{outcome:?}");
+    }
+}
+
+#[test]
+fn every_task_of_the_agent_runs() {
+    for outcome in run(&Setup { has_application: true, ..faults! {} }, Seen::EventDelivered) {
+        assert_eq!(outcome.idle_tasks, [""; 0]);
+    }
+    // The control: without clients, the two tasks that work on them end at once.
+    assert_eq!(run(&faults! {}, Seen::Done)[0].idle_tasks, ["host", "probes"]);
+}
+
+#[test]
+fn the_probes_measure_the_restart_of_a_single_server() {
+    let setup = Setup { has_application: true, is_durable: false, ..faults! {}.single() };
+    for outcome in run(&setup, Seen::OnlyCopySaved) {
+        let reported = outcome.reported_interruption.unwrap();
+        assert!(reported.abs_diff(outcome.longest_outage) <= 2 * TICK, "{outcome:?}");
+    }
+}
+
+#[test]
+fn a_client_that_reaches_the_replica_while_its_sidecar_is_away_is_led_to_the_master() {
+    for away in [faults! { After(15_000) => KillSidecar Node(0), 3; }, faults! { After(15_000) => FreezeSidecar Node(0), 3; }] {
+        let mut setup = Setup { has_application: true, ..away };
+        setup.strategy.order = Order::MasterFirst;
+        setup.strategy.canary = 1;
+        setup.strategy.canary_soak = Duration::from_secs(20);
+        run(&setup, Seen::StrayClientDisconnected);
+    }
+}
+
+#[test]
+fn a_rollback_loses_newer_content_only_with_consent() {
+    for mut setup in [faults! {}, faults! {}.single()] {
+        setup.strategy.soak = Duration::from_secs(20);
+        for outcome in
+            run(&Setup { writes_newer_content: true, rolls_back: true, ..setup }, Seen::RollbackRefused)
+        {
+            assert!(outcome.seen.is_superset(&[Seen::ContentLost, Seen::RolledBack].into()), "{outcome:?}");
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! A server: its role, its data, its config file, and the commands that it executes.
 
+use std::net::SocketAddr;
+
 use segue_config::StoreAddress;
 use segue_store::{driver::StoreStatus, switchover::parking_address};
 use segue_upgrade::steps::Generation;
@@ -35,6 +37,8 @@ pub enum Command {
     /// Like [`Self::Follow`], but sent by the switchover itself, so the postponement stays in effect.
     FollowPostponed(usize),
     Announce,
+    /// Closes the connections of clients.
+    Disconnect,
     RewriteConfig,
     /// Lets a replica of a shard swap roles with its master.
     FailOver,
@@ -154,8 +158,12 @@ impl Server {
     }
 }
 
+pub fn socket(server: usize) -> SocketAddr {
+    ([10, 0, 0, 1 + server as u8], FIRST_PORT + server as u16).into()
+}
+
 pub fn address(server: usize) -> StoreAddress {
-    std::net::SocketAddr::from(([127, 0, 0, 1], FIRST_PORT + server as u16)).into()
+    socket(server).into()
 }
 
 pub fn at_port(port: u16) -> usize {
@@ -213,6 +221,7 @@ impl World {
         let is_left_over = server.is_writable_replica && server.role == Role::Parked;
         if is_left_over && matches!(command, Command::Promote | Command::Release | Command::Follow(_)) {
             server.end_postponement();
+            self.disconnect_clients(at);
         }
         match command {
             Command::Status => {}
@@ -223,6 +232,7 @@ impl World {
             }
             Command::FollowPostponed(master) => self.set_role(at, Role::ReplicaOf(master)),
             Command::EndPostponement => self.servers[at].end_postponement(),
+            Command::Disconnect => drop(self.disconnect_clients(at)),
             Command::Pause(time) => {
                 self.servers[at].paused_until = self.servers[at].paused_until.max(self.now + time);
             }
@@ -277,8 +287,10 @@ impl World {
     pub fn serve(&mut self) {
         for at in 0..self.servers.len() {
             let Role::ReplicaOf(master) = self.servers[at].role else { continue };
+            let is_translated = self.translates(master, at);
             let (replica, source) = (&self.servers[at], &self.servers[master]);
-            let has_stream = source.answers(self.now)
+            let has_stream = is_translated
+                && source.answers(self.now)
                 && (source.is_master() || source.is_linked && source.role != Role::ReplicaOf(at));
             let is_linked = has_stream && replica.answers(self.now) && self.connects(at, master);
             let applies = replica.paused_until <= self.now && (!replica.is_linked || self.rng.u8(..4) > 0);

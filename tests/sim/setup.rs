@@ -12,7 +12,17 @@ use segue_upgrade::{
     strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
 };
 
-use crate::{disk::ConfigWriter, faults::Fault, host::HOOKS, outside::Change, server::address, world::Ms};
+use crate::{
+    disk::ConfigWriter,
+    faults::Fault,
+    hooks::{HOOKS, MASTER_MOVED},
+    outside::Change,
+    server::address,
+    world::Ms,
+};
+
+pub const OLD: &str = "redis-6.0";
+pub const NEW: &str = "redis-8.0";
 
 /// The default of `pause_time_max`.
 pub const PAUSE_TIME_MAX: Ms = 5000;
@@ -42,9 +52,17 @@ pub struct Setup {
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
     pub replicas_min: usize,
     pub rolls_back: bool,
-    /// True if hooks fail, step timeouts are short, and the operator interferes. Only then may the upgrade need a `resume`.
+    /// True if a client stores content that only the new release can hold, once all servers run that.
+    pub writes_newer_content: bool,
+    /// True if the driver can see clients, and so their routes.
+    pub has_application: bool,
+    /// A probe writes every 20 ms, which makes a run several times slower.
+    pub waives_probe: bool,
+    /// True if a `master_moved` hook points a load balancer at each new master.
+    pub has_balancer: bool,
+    /// True if hooks fail, step timeouts are short, and the operator interferes.
     pub is_troubled: bool,
-    /// True if hosts are changed outside Segue, which may also require a `resume`.
+    /// True if hosts are changed outside Segue.
     pub has_outsider: bool,
     /// The servers that run the new release from the start.
     pub upgraded: Vec<usize>,
@@ -67,6 +85,10 @@ impl Setup {
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
             rolls_back: false,
+            writes_newer_content: false,
+            has_application: false,
+            waives_probe: false,
+            has_balancer: false,
             is_troubled: false,
             has_outsider: false,
             upgraded: Vec::new(),
@@ -109,6 +131,10 @@ impl Setup {
             },
             replicas_min: usize::from(shards == 1 && servers > strategy.batch + 1),
             rolls_back: rng.u8(..8) == 0,
+            writes_newer_content: false,
+            has_application: false,
+            waives_probe: false,
+            has_balancer: false,
             is_troubled,
             has_outsider: false,
             upgraded: Vec::new(),
@@ -116,7 +142,59 @@ impl Setup {
             faults: (0..rng.usize(1..=4)).map(|_| Fault::random(&mut rng, shape.nodes())).collect(),
         };
         let allows_outsider = setup.format >= format::OBSERVED && setup.strategy.master_restart.is_none();
-        if allows_outsider && rng.u8(..3) == 0 { setup.with_outsider(&mut rng) } else { setup }
+        if allows_outsider && rng.u8(..3) == 0 {
+            setup.with_outsider(&mut rng)
+        } else {
+            setup.with_clients(&mut rng)
+        }
+    }
+
+    /// Adds what depends on the newest format level to some setups: a single server, applications, and newer content.
+    fn with_clients(mut self, rng: &mut Rng) -> Self {
+        if self.format < format::NEWEST || self.shape.shards > 1 {
+            return self;
+        }
+        if rng.u8(..8) == 0 {
+            self = self.single();
+            self.faults = (0..self.faults.len()).map(|_| Fault::random_for_single(rng)).collect();
+        }
+        let moves_role = self.strategy.master_restart.is_none();
+        self.has_application = rng.u8(..3) == 0;
+        self.waives_probe = self.has_application && rng.u8(..8) > 0;
+        self.has_balancer = moves_role && self.down_after.is_none() && rng.u8(..8) == 0;
+        self.writes_newer_content = (moves_role || self.is_single()) && rng.u8(..6) == 0;
+        if self.writes_newer_content {
+            self.rolls_back = true;
+            self.strategy.soak = Duration::from_secs(rng.u64(0..6));
+            self.strategy.gate_time_max = self.strategy.gate_time_max.min(Duration::from_secs(60));
+        }
+        self
+    }
+
+    /// Leaves one server, which restarts in place.
+    pub fn single(mut self) -> Self {
+        self.strategy.master_restart =
+            Some(MasterRestart { time_max: Duration::from_secs(60), is_one_way: false });
+        self.strategy.canary = 0;
+        Self { shape: Shape { servers: 1, shards: 1 }, down_after: None, replicas_min: 0, ..self }
+    }
+
+    pub const fn is_single(&self) -> bool {
+        self.shape.servers == 1
+    }
+
+    /// Returns whether the application knows only the first server's address, which its sidecar therefore has to serve.
+    pub const fn has_fixed_address(&self) -> bool {
+        self.has_application
+            && self.down_after.is_none()
+            && !self.has_balancer
+            && self.strategy.master_restart.is_none()
+    }
+
+    /// Returns whether a fault may leave the upgrade paused until the operator resumes it.
+    pub fn may_pause(&self) -> bool {
+        let is_sensitive = self.has_application || self.is_single() || self.writes_newer_content;
+        self.is_troubled || self.has_outsider || is_sensitive && !self.faults.is_empty()
     }
 
     fn with_outsider(mut self, rng: &mut Rng) -> Self {
@@ -141,6 +219,33 @@ impl Setup {
     /// Returns whether a crashed server forgets its offset. Unless the roles are saved, an election can then lose writes.
     pub fn loses_offsets(&self) -> bool {
         self.is_durable && self.is_fenced() && self.config_writer == ConfigWriter::Sidecar
+    }
+
+    pub fn config(&self, own: usize, state_dir: &Path) -> Config {
+        let node = |at: usize| {
+            let kind = if at < self.shape.servers {
+                format!("store = \"{}\"", address(at))
+            } else {
+                "witness = true".into()
+            };
+            format!("id = \"n{}\"\n{kind}\n", at + 1)
+        };
+        let mesh = |at: usize| format!("\"127.0.0.1:{}\"\n", 9000 + at);
+        let mut text =
+            format!("[state]\ndir = {state_dir:?}\n[mesh]\nlisten = {}[node]\n{}", mesh(own), node(own));
+        if own < self.shape.servers {
+            text += "protocol = \"redis\"\n[[link]]\nlisten = \"127.0.0.1:8000\"\nto = \"store\"\n";
+            write!(text, "[upgrade]\nreturn_master = {}\n{HOOKS}", self.has_fixed_address()).unwrap();
+            if self.has_balancer {
+                text += MASTER_MOVED;
+            }
+            text += "[intercept]\nmode = \"tproxy\"\non_failure = \"open\"\nstore_user = \"0\"\n";
+        }
+        for peer in (0..self.shape.nodes()).filter(|peer| *peer != own) {
+            write!(text, "[[peer]]\n{}mesh = {}", node(peer), mesh(peer)).unwrap();
+        }
+        let redis: &dyn Protocol = &Redis;
+        Config::parse(Path::new("segue.toml"), &text, &[redis.into()]).unwrap()
     }
 
     pub const fn is_fenced(&self) -> bool {
@@ -171,29 +276,6 @@ fn troubled(rng: &mut Rng, shape: Shape) -> UpgradeStrategy {
 impl Shape {
     /// Returns the number of sidecars. Two servers get a witness.
     pub fn nodes(self) -> usize {
-        self.servers.max(3)
-    }
-
-    pub fn config(self, own: usize, state_dir: &Path) -> Config {
-        let node = |at: usize| {
-            let kind = if at < self.servers {
-                format!("store = \"{}\"", address(at))
-            } else {
-                "witness = true".into()
-            };
-            format!("id = \"n{}\"\n{kind}\n", at + 1)
-        };
-        let mesh = |at: usize| format!("\"127.0.0.1:{}\"\n", 9000 + at);
-        let mut text =
-            format!("[state]\ndir = {state_dir:?}\n[mesh]\nlisten = {}[node]\n{}", mesh(own), node(own));
-        if own < self.servers {
-            text += "protocol = \"redis\"\n[[link]]\nlisten = \"127.0.0.1:8000\"\nto = \"store\"\n";
-            write!(text, "[upgrade]\ndisk_free_bytes_min = 1\n{HOOKS}").unwrap();
-        }
-        for peer in (0..self.nodes()).filter(|peer| *peer != own) {
-            write!(text, "[[peer]]\n{}mesh = {}", node(peer), mesh(peer)).unwrap();
-        }
-        let redis: &dyn Protocol = &Redis;
-        Config::parse(Path::new("segue.toml"), &text, &[redis.into()]).unwrap()
+        if self.servers == 2 { 3 } else { self.servers }
     }
 }

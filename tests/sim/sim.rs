@@ -1,24 +1,30 @@
 //! Runs the production agent on every node of a simulated cluster. Only its environment is modelled: clocks, the network, the mesh,
-//! the servers and their managers. A seed determines the setup, the faults and every interleaving.
+//! the hosts, the servers and their managers. A seed determines the setup, the faults and every interleaving.
 //!
 //! `SEGUE_SEED=42 cargo test --workspace --test sim every_seed -- --nocapture` replays one seed and prints what happens.
 
 #![allow(clippy::unwrap_used, reason = "a test that can't go on fails")]
 
 mod agreed;
+mod application;
 mod checks;
+mod content;
 mod disk;
 mod faults;
+mod hooks;
 mod host;
 mod large_upgrade;
 mod managers;
 mod mesh;
+mod operator;
 mod outside;
+mod relay;
 mod run;
 mod scenarios;
 mod server;
 mod setup;
 mod store;
+mod upkeep;
 mod world;
 
 use std::{collections::BTreeMap, num::NonZero, ops::Range, thread};

@@ -7,7 +7,7 @@ use segue_config::StoreAddress;
 use segue_core::{Protocol, Release};
 use segue_store::{
     cause::StepError,
-    control::{DataPlan, Managers, Setup, StartRole, Store, Unknown, WriteQuorum},
+    control::{DataPlan, Managers, Setup, StartRole, Store, WriteQuorum},
     driver::{
         ClusterDriver, ClusterLimits, ClusterNode, Demoted, DriverError, Moved, Shard, StoreStatus,
         Switchover, SwitchoverControl,
@@ -106,6 +106,14 @@ impl Handle {
             }
         }
         not_yet("no answer")
+    }
+
+    pub async fn read<T: Send>(
+        &self,
+        server: usize,
+        read: impl Fn(&mut World) -> T + Send + Sync,
+    ) -> Result<T, DriverError> {
+        self.query(server, Operation::Read, read).await
     }
 
     async fn connect(&self, server: usize) -> Result<Socket<'_>, DriverError> {
@@ -262,6 +270,9 @@ impl Pair for Sockets<'_> {
 
     async fn tell(&mut self) {
         drop(self.new.announce().await);
+        if self.old.handle.lock().setup.has_fixed_address() {
+            drop(self.old.send(Command::Disconnect).await);
+        }
         if self.postpones {
             drop(self.old.send(Command::EndPostponement).await);
         }
@@ -307,24 +318,24 @@ impl Fencing for Handle {
 #[async_trait]
 impl Store for Handle {
     async fn status(&self) -> Result<StoreStatus, DriverError> {
-        self.query(self.node, Operation::Read, |world| world.status(self.node)).await
+        self.read(self.node, |world| world.status(self.node)).await
     }
 
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
         let server = at_port(store.port());
-        self.query(server, Operation::Read, |world| world.status(server)).await
+        self.read(server, |world| world.status(server)).await
     }
 
     async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
         let server = store.map_or(self.node, |store| at_port(store.port()));
-        self.query(server, Operation::Read, |world| world.servers[server].branch_offset).await.ok()?
+        self.read(server, |world| world.servers[server].branch_offset).await.ok()?
     }
 
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
         let server = store.map_or(self.node, |store| at_port(store.port()));
         let is_from_log =
             |world: &mut World| world.servers[server].lacks_offset && world.servers[server].data.offset > 0;
-        let has_data_from_log = self.query(server, Operation::Read, is_from_log).await.unwrap_or(false);
+        let has_data_from_log = self.read(server, is_from_log).await.unwrap_or(false);
         Origin { has_data_from_log, ..Origin::default() }
     }
 
@@ -414,7 +425,7 @@ impl Store for Handle {
     }
 
     fn setup(&self) -> &dyn Setup {
-        &Unknown
+        self
     }
 
     async fn wait_until_down(&self) {

@@ -17,10 +17,12 @@ use segue_core::PeerName;
 use segue_upgrade::{steps::Timestamp, transaction::Transaction};
 
 use crate::{
-    checks::{Ledger, Seen},
+    application::Application,
+    checks::{Data, Ledger, Seen},
     faults::Faults,
     managers::Sentinels,
     mesh::Mesh,
+    operator::Operator,
     outside::Loss,
     server::Server,
     setup::Setup,
@@ -55,6 +57,12 @@ pub struct World {
     pub faults: Faults,
     pub loss: Option<Loss>,
     pub ledger: Ledger,
+    pub operator: Operator,
+    pub application: Application,
+    /// The server that the `master_moved` hook has last pointed a load balancer at.
+    pub balancer: Option<usize>,
+    /// The first write of content that the old release can't hold.
+    pub newer_write: Option<Data>,
     pub seen: BTreeSet<Seen>,
     pub violation: Option<String>,
 }
@@ -66,10 +74,15 @@ pub struct Sidecar {
     pub down_until: Ms,
     /// True if the sidecar will next start with an empty state directory.
     pub has_lost_state: bool,
+    pub frozen_at: Ms,
     pub frozen_until: Ms,
     /// How far the monotonic clock lags because the host was suspended.
     pub suspended: Ms,
     pub clock_ahead_ms: i64,
+    /// The settings of its relay.
+    pub is_pinned: bool,
+    pub accepts_losses: bool,
+    pub serves_fixed_address: bool,
 }
 
 impl World {
@@ -92,6 +105,10 @@ impl World {
             faults: Faults::new(&setup.faults),
             loss: None,
             ledger: Ledger::new(setup.shape.shards),
+            operator: Operator::default(),
+            application: Application::default(),
+            balancer: None,
+            newer_write: None,
             seen: BTreeSet::new(),
             violation: None,
             names,
@@ -128,6 +145,7 @@ impl World {
         self.tick_mesh();
         self.tick_managers();
         self.serve();
+        self.tick_application();
         self.after(TICK, Self::tick);
     }
 

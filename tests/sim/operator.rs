@@ -1,0 +1,183 @@
+//! The operator, who gives commands to the leader's sidecar, one at a time.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use segue_agent::{
+    Agent,
+    control::{
+        UpgradeControl,
+        commands::{CommandError, Commands},
+    },
+};
+use segue_api::cause_code::CauseCode;
+use segue_upgrade::{
+    format,
+    plan::Command,
+    request::UpgradeRequest,
+    rollback::consent::Terms,
+    state::{Entry, EntryResponse},
+    transaction::{PauseCause, Phase},
+};
+
+use crate::{
+    checks::Seen,
+    faults::TROUBLE_ENDS_AT,
+    setup::{NEW, OLD},
+    world::{Handle, Ms, World, note},
+};
+
+const WHO: &str = "operator";
+
+/// Time within which the sidecars have recovered from a fault, and a write has reached every replica.
+const SETTLED_AFTER: Ms = 10_000;
+
+#[derive(Default)]
+pub struct Operator {
+    /// Set once a rollback has been refused, or has stalled, because of newer content.
+    pub accepts_losses: bool,
+}
+
+pub enum Next {
+    Wait,
+    /// Runs a command in the leader's process.
+    Run(BoxFuture<'static, ()>),
+    /// The run is over.
+    End,
+}
+
+/// Decides on the operator's next action. Nothing new is commanded while `is_busy`.
+pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next {
+    if leader.state().transaction.is_none() {
+        return if is_busy { Next::Wait } else { start(leader, handle) };
+    }
+    let at = leader.now();
+    let mut world = handle.lock();
+    let (transaction, setup) = (world.transaction().unwrap(), &world.setup);
+    let (phase, pause) = (transaction.phase.clone(), transaction.paused.clone());
+    let (is_troubled, rolls_back) = (setup.is_troubled, setup.rolls_back);
+    let whim = if is_troubled && world.now < TROUBLE_ENDS_AT { world.rng.u8(..150) } else { u8::MAX };
+    let is_stalled = matches!(phase, Phase::RollingBack { .. })
+        && world.newer_write.is_some()
+        && !world.operator.accepts_losses;
+    world.repair(at, pause.is_some());
+    let command = match (&phase, pause) {
+        _ if phase.is_over() => return world.await_health(),
+        _ if is_busy => return Next::Wait,
+        (_, Some(_)) if is_stalled => {
+            world.operator.accepts_losses = true;
+            return roll_back(leader, handle, &world);
+        }
+        (_, Some(pause)) if !world.setup.may_pause() => {
+            world.fail(format!("the upgrade needs the operator: {}", pause.why));
+            return Next::End;
+        }
+        _ if whim == 0 => return roll_back(leader, handle, &world),
+        _ if whim == 1 => Command::Pause,
+        _ if whim == 2 => Command::Abort,
+        (Phase::RollingBack { .. }, Some(pause))
+            if world.operator.accepts_losses && pause.cause != PauseCause::Operator =>
+        {
+            return roll_back(leader, handle, &world);
+        }
+        (_, Some(_)) if world.rng.u8(..4) == 0 => Command::Resume,
+        (Phase::Upgraded { .. }, None) if rolls_back && !world.seen.contains(&Seen::NoReturn) => {
+            return roll_back(leader, handle, &world);
+        }
+        (Phase::Upgraded { finalize_at: None }, None) => Command::Finalize,
+        _ => return Next::Wait,
+    };
+    note!(world, "the operator gives {command:?}");
+    let response = world.agree(Entry::Command { at, who: WHO.to_owned(), command });
+    if matches!(response, EntryResponse::Rejected(why) if why.contains("segue upgrade forget")) {
+        world.repair(at, true);
+    }
+    Next::Wait
+}
+
+fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
+    let (state, at, topology) = (leader.state(), leader.now(), leader.topology());
+    let mut world = handle.lock();
+    let is_known = world.transaction().is_none() && state.nodes.len() == world.names.len();
+    let Some(topology) =
+        topology.ok().filter(|topology| is_known && topology.members.values().all(|node| node.in_sync))
+    else {
+        return Next::Wait;
+    };
+    // The command would raise the format level, because all sidecars here know the newest.
+    if world.setup.format < format::NEWEST {
+        let (from, to, strategy) = (OLD.parse().unwrap(), NEW.parse().unwrap(), world.setup.strategy.clone());
+        world.agree(Entry::Start { at, who: WHO.to_owned(), from, to, strategy, topology });
+        return Next::Wait;
+    }
+    // A witness has no strategy in its config.
+    if handle.config.upgrade.is_none() {
+        world.elect(Some(handle.node));
+        return Next::Wait;
+    }
+    let waivers = if world.setup.waives_probe { vec![CauseCode::PROBE] } else { Vec::new() };
+    let (leader, handle) = (leader.clone(), handle.clone());
+    Next::Run(Box::pin(async move {
+        let request = UpgradeRequest { to: NEW.to_owned(), ..UpgradeRequest::default() };
+        let commands = Commands { control: &*leader, clock: &*handle };
+        let started = commands.start(WHO.to_owned(), &request, false, waivers).await;
+        note!(handle.lock(), "the start is answered with {started:?}");
+    }))
+}
+
+fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
+    let terms = Terms { accept_losses: world.operator.accepts_losses, ..Terms::default() };
+    note!(world, "the operator rolls back on {terms:?}");
+    let is_first = !matches!(world.transaction().unwrap().phase, Phase::RollingBack { .. });
+    let must_be_refused = is_first && !terms.accept_losses && world.is_newer_content_evident();
+    let (leader, handle, asked_at) = (leader.clone(), handle.clone(), world.now);
+    Next::Run(Box::pin(async move {
+        let commands = Commands { control: &*leader, clock: &*handle };
+        let response = commands.roll_back(WHO.to_owned(), terms, false).await;
+        let mut world = handle.lock();
+        let was_undisturbed = world.faults.armed_at < asked_at;
+        world.check_rollback(response, must_be_refused && was_undisturbed);
+    }))
+}
+
+impl World {
+    fn await_health(&mut self) -> Next {
+        self.tick_faults();
+        if self.now <= self.faults.healed_at || !self.is_healthy() || !self.is_registered() {
+            return Next::Wait;
+        }
+        self.note_end();
+        Next::End
+    }
+
+    /// Returns whether an assessment can't miss the newer content.
+    fn is_newer_content_evident(&self) -> bool {
+        let is_calm = self.faults.healed_at == 0 || self.now > self.faults.healed_at + SETTLED_AFTER;
+        is_calm && (0..self.servers.len()).all(|at| self.has_newer_content(at))
+    }
+
+    fn check_rollback(&mut self, response: Result<EntryResponse, CommandError>, must_be_refused: bool) {
+        note!(self, "the rollback is answered with {response:?}");
+        let phase = &self.transaction().unwrap().phase;
+        let is_too_late = phase.is_over() || *phase == Phase::Finalizing;
+        let is_one_way = self.setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
+        match response {
+            Ok(EntryResponse::Done) if must_be_refused => {
+                self.fail(
+                    "a rollback that would lose content begins without the operator's consent".to_owned(),
+                );
+            }
+            Ok(EntryResponse::Rejected(_)) if is_one_way => self.seen.extend([Seen::NoReturn]),
+            Ok(EntryResponse::Rejected(why))
+                if why.contains("--accept-losses") && self.newer_write.is_some() =>
+            {
+                self.seen.insert(Seen::RollbackRefused);
+                self.operator.accepts_losses = true;
+            }
+            // The only copy was silent during the assessment, so the operator tries again.
+            Ok(EntryResponse::Rejected(why)) if why.contains("--force") && self.faults.healed_at > 0 => {}
+            Ok(EntryResponse::Rejected(why)) if !is_too_late => self.fail(why),
+            _ => {}
+        }
+    }
+}
