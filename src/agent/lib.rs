@@ -85,7 +85,7 @@ pub fn assemble(environment: &Environment, losses: Arc<LossCounters>, metrics: M
     let roles = Arc::new(Roles::new(&node, &mesh, metrics.clone()));
     let master_moved = Arc::new(MasterMoved::new(&node, &mesh));
     let routes = Arc::new(Routes::new(&node, &mesh));
-    let fixed_address = Arc::new(FixedAddress::new(&node, &mesh, &routes));
+    let fixed_address = Arc::new(FixedAddress::new(&node, &mesh, &roles, &routes));
     let outside_replicas = Arc::new(OutsideReplicas::new(&node, &mesh));
     let evidence = Arc::new(Recorder::new(&node, &mesh));
     let steps = Steps::new(&node, &mesh, &roles, &routes, &fixed_address, &evidence);

@@ -91,8 +91,11 @@ impl World {
         let is_carried = connection == Some(carried);
         self.seen.extend((is_carried && !is_home).then_some(Seen::Carried));
         self.application.is_owed &= !is_home;
-        let can_help = self.is_awake(HOME) && self.servers[HOME].frozen_until <= self.now;
-        if is_carried || !self.application.is_owed || !can_help {
+        let server = &self.servers[HOME];
+        let can_help = self.is_awake(HOME)
+            && server.frozen_until <= self.now
+            && self.connects(HOME, self.ledger.master(0));
+        if is_carried || server.is_master() || !self.application.is_owed || !can_help {
             self.application.served_at = self.now;
         } else if self.now > self.application.served_at + STRANDED_TIME_MAX {
             self.fail(format!("the application can't write through the address of {}", self.names[HOME]));

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use segue_upgrade::{format, steps::Generation, strategy::{Finalize, MasterRestart, UpgradeStrategy, Order}};
+use segue_upgrade::{
+    format,
+    steps::Generation,
+    strategy::{Finalize, MasterRestart, Order, UpgradeStrategy},
+};
 
 use crate::{
     checks::Seen,
@@ -304,7 +308,10 @@ fn the_probes_measure_the_restart_of_a_single_server() {
 
 #[test]
 fn a_client_that_reaches_the_replica_while_its_sidecar_is_away_is_led_to_the_master() {
-    for away in [faults! { After(15_000) => KillSidecar Node(0), 3; }, faults! { After(15_000) => FreezeSidecar Node(0), 3; }] {
+    for away in [
+        faults! { After(15_000) => KillSidecar Node(0), 3; },
+        faults! { After(15_000) => FreezeSidecar Node(0), 3; },
+    ] {
         let mut setup = Setup { has_application: true, ..away };
         setup.strategy.order = Order::MasterFirst;
         setup.strategy.canary = 1;
@@ -323,4 +330,10 @@ fn a_rollback_loses_newer_content_only_with_consent() {
             assert!(outcome.seen.is_superset(&[Seen::ContentLost, Seen::RolledBack].into()), "{outcome:?}");
         }
     }
+}
+
+#[test]
+fn a_client_is_led_to_the_master_after_an_interrupted_switchover() {
+    let setup = faults! { At(Release) => DropOutgoing Target, 3; };
+    run(&Setup { has_application: true, waives_probe: true, ..setup }, Seen::StrayClientDisconnected);
 }

@@ -43,6 +43,9 @@ const FAILURES_MAX: usize = 10;
 #[test]
 fn seeds_with_rare_combinations_of_faults_end_well() {
     for seed in [
+        10_588,
+        11_603,
+        13_511,
         27_485,
         38_404,
         56_470,

@@ -12,54 +12,62 @@ use segue_upgrade::{steps::Step, transaction::Transaction};
 use tokio::sync::Mutex;
 
 use super::{Routes, Survey, client_route::ClientRoute};
-use crate::{PERIOD, environment::host::Rules, mesh::Mesh, node::Node};
+use crate::{PERIOD, environment::host::Rules, mesh::Mesh, node::Node, roles::Roles};
 
-/// If a sleep between two polls lasts longer than this, the sidecar assumes that it was frozen and that clients may have reached
+/// If two polls are further apart than this, the sidecar assumes that it was frozen and that clients may have reached
 /// the server directly. The interception guard process lets them bypass a sidecar that has been unresponsive for 1.5 s.
 const HUNG_AFTER: Duration = Duration::from_millis(1400);
 
 pub(crate) struct FixedAddress {
     node: Arc<Node>,
     mesh: Arc<Mesh>,
+    roles: Arc<Roles>,
     routes: Arc<Routes>,
     /// Serializes starting and stopping the interception of the server's clients.
     changing: Mutex<()>,
 }
 
 impl FixedAddress {
-    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>, routes: &Arc<Routes>) -> Self {
-        Self { node: node.clone(), mesh: mesh.clone(), routes: routes.clone(), changing: Mutex::default() }
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>, roles: &Arc<Roles>, routes: &Arc<Routes>) -> Self {
+        Self {
+            node: node.clone(),
+            mesh: mesh.clone(),
+            roles: roles.clone(),
+            routes: routes.clone(),
+            changing: Mutex::default(),
+        }
     }
 
-    /// Supervises the forwarding of this node's clients to a master on another node. It disconnects clients that
-    /// bypassed the sidecar, and stops forwarding once this node is master again.
+    /// Supervises the forwarding of this node's clients to a master on another node. It disconnects those that are connected to the
+    /// replica itself, and stops forwarding once this node is master again.
     pub async fn run(&self) {
-        // While no sidecar ran, or while it hung, clients have reached the server itself.
+        let Self { node, roles, .. } = self;
+        let Some(driver) = &node.driver else { return };
+        // Clients reach the server itself until the forwarding begins, and while no sidecar works. A switchover disconnects them,
+        // unless it is interrupted.
         let mut may_have_strays = true;
         let mut had_bridge = false;
+        let mut round_at = node.clock.uptime();
         loop {
-            let slept_at = self.node.clock.now();
-            self.node.clock.sleep(PERIOD).await;
-            if self.node.clock.since(slept_at) > HUNG_AFTER {
-                // The guard needs a moment to restore the rules.
+            node.clock.sleep(PERIOD).await;
+            let previous_at = std::mem::replace(&mut round_at, node.clock.uptime());
+            // After a freeze, the guard needs a moment to restore the rules.
+            if round_at.saturating_sub(previous_at) > HUNG_AFTER || !node.relay.serves_fixed_address() {
                 may_have_strays = true;
-                continue;
-            }
-            if !self.node.relay.serves_fixed_address() {
-                may_have_strays = false;
                 continue;
             }
             let _changing = self.changing.lock().await;
-            let has_bridge = self.node.host.has_filtered_bridge();
+            let has_bridge = node.host.has_filtered_bridge();
             // After a boot, the host's first bridge may have come after the rules.
             if has_bridge && !had_bridge {
-                self.node.host.reinstall_fixed_address(self.node.config()).await;
+                node.host.reinstall_fixed_address(node.config()).await;
                 may_have_strays = true;
             }
             had_bridge = has_bridge;
-            if self.is_role_back().await {
+            let Ok(own) = driver.status().await else { continue };
+            if own.is_master && self.is_role_back() {
                 self.end().await;
-            } else if may_have_strays {
+            } else if !own.is_master && may_have_strays && !roles.is_switching_over() {
                 may_have_strays = !self.disconnect_strays().await;
             }
         }
@@ -117,21 +125,18 @@ impl FixedAddress {
         }
     }
 
-    /// Disconnects clients that reached this node's server directly while it is a replica, so that they reconnect through the
-    /// sidecar. Returns false if this isn't possible yet and should be retried.
+    /// Disconnects the clients of this node's replica, so that they reconnect through the sidecar. Returns false if this isn't
+    /// possible yet and should be retried.
     async fn disconnect_strays(&self) -> bool {
-        let (Some(driver), Some(upkeep)) = (&self.node.driver, self.node.upkeep()) else { return true };
-        let has_rules = self.node.host.rules(&self.node.config()) == Rules::Installed;
-        match driver.status().await {
-            Ok(own) if own.is_master => return true,
-            Ok(_) if has_rules => {}
-            _ => return false,
+        let Some(upkeep) = self.node.upkeep() else { return true };
+        if self.node.host.rules(&self.node.config()) != Rules::Installed {
+            return false;
         }
         let disconnected = upkeep.disconnect_clients(&|from| self.node.relay.would_divert(from)).await;
         if let Ok(clients @ 1..) = disconnected {
             tracing::warn!(
                 clients,
-                "clients had reached this node's replica while the sidecar was away, and were disconnected"
+                "clients had reached this node's replica without the sidecar, and were disconnected"
             );
         }
         disconnected.is_ok()
@@ -141,14 +146,13 @@ impl FixedAddress {
         transaction.options().is_some_and(|options| options.return_to.contains(&self.node.name))
     }
 
-    async fn is_role_back(&self) -> bool {
-        let Some(driver) = &self.node.driver else { return false };
-        let is_master = driver.status().await.is_ok_and(|own| own.is_master);
+    /// Returns whether this node's server, which is master, will stay that.
+    fn is_role_back(&self) -> bool {
         let state = self.mesh.state();
         let may_leave = |running: &Transaction| {
             let is_leaving = running.unfinished().any(|action| action.step == Step::MoveMaster);
             is_leaving || !self.is_home(running) || !running.topology.is_master(&self.node.name)
         };
-        is_master && self.mesh.is_current() && !state.running().is_some_and(may_leave)
+        self.mesh.is_current() && !state.running().is_some_and(may_leave)
     }
 }
