@@ -1,4 +1,4 @@
-//! Sockets, TLS, atomic files and child processes.
+//! Sockets, TLS, atomic files, child processes, `/proc` and polling.
 //!
 //! Internal crate. It must not depend on any other Segue crate.
 
@@ -12,6 +12,8 @@ pub mod http;
 mod legacy;
 pub mod log_throttle;
 pub mod net;
+pub mod poll;
 pub mod process;
+pub mod procfs;
 pub mod tls;
 pub mod tool;

@@ -165,13 +165,7 @@ struct Noted {
 impl Noted {
     fn of(group: Pid) -> Option<Self> {
         let group = group.as_raw_pid();
-        let text = fs::read_to_string(format!("/proc/{group}/stat")).ok()?;
-        // The name of the program stands in parentheses, and may contain anything.
-        let (_, fields) = text.rsplit_once(')')?;
-        let mut fields = fields.split_whitespace();
-        let state = fields.next()?;
-        let started = fields.nth(18)?.parse().ok()?;
-        (state != "Z").then_some(Self { group, started })
+        Some(Self { group, started: crate::procfs::Stat::of(group)?.started })
     }
 
     fn runs(self) -> bool {

@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
+use segue_base::procfs::{Stat, TcpSocket, TcpState, available_bytes, tcp_sockets};
 
 use crate::{
     account::Account,
@@ -28,10 +29,7 @@ impl Process {
     /// Returns the process with this ID, unless it has exited.
     #[must_use]
     pub fn of(pid: i32) -> Option<Self> {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let mut fields = text.rsplit_once(')')?.1.split_whitespace();
-        fields.next().filter(|state| *state != "Z")?;
-        Some(Self { pid, started: fields.nth(18)?.parse().ok()? })
+        Some(Self { pid, started: Stat::of(pid)?.started })
     }
 
     pub fn all() -> impl Iterator<Item = Self> {
@@ -199,7 +197,6 @@ pub fn listening_ports() -> BTreeSet<u16> {
 
 /// Returns a connectable address for each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.
 fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
-    const LISTEN: &str = "0A";
     let listener = |TcpSocket { local, inode, .. }| {
         let ip = match local.ip() {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
@@ -208,54 +205,17 @@ fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
         };
         (format!("socket:[{inode}]").into(), SocketAddr::new(ip, local.port()))
     };
-    tcp_sockets(LISTEN).into_iter().map(listener).collect()
+    tcp_sockets(TcpState::Listening).unwrap_or_default().into_iter().map(listener).collect()
 }
 
 /// Returns the local address of each established TCP connection, keyed by its remote address.
 #[must_use]
 pub fn local_ends() -> BTreeMap<SocketAddr, SocketAddr> {
-    const ESTABLISHED: &str = "01";
-    tcp_sockets(ESTABLISHED).into_iter().map(|socket| (socket.remote, socket.local)).collect()
-}
-
-struct TcpSocket {
-    local: SocketAddr,
-    remote: SocketAddr,
-    inode: u64,
-}
-
-fn tcp_sockets(state: &str) -> Vec<TcpSocket> {
-    let socket = |line: &str| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let [_, local, remote, own_state, _, _, _, _, _, inode, ..] = *fields else { return None };
-        if own_state != state {
-            return None;
-        }
-        Some(TcpSocket { local: address_in(local)?, remote: address_in(remote)?, inode: inode.parse().ok()? })
-    };
-    let tables = ["tcp", "tcp6"]
-        .map(|name| fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect()
-}
-
-/// The kernel prints an address as 32-bit words in this host's byte order.
-fn address_in(field: &str) -> Option<SocketAddr> {
-    let (host, port) = field.rsplit_once(':')?;
-    let word = |at| u32::from_str_radix(host.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
-    let bytes: Vec<u8> = (0..host.len()).step_by(8).filter_map(word).flatten().collect();
-    let ip = match <[u8; 4]>::try_from(&*bytes) {
-        Ok(ipv4) => IpAddr::from(ipv4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
-    };
-    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
-}
-
-/// Returns the host's available memory (`MemAvailable`), in bytes.
-#[must_use]
-pub fn available_bytes() -> Option<u64> {
-    let info = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = info.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+    tcp_sockets(TcpState::Established)
+        .into_iter()
+        .flatten()
+        .map(|socket| (socket.remote, socket.local))
+        .collect()
 }
 
 /// Returns how much more memory a process that has `resident_bytes` could get from its host and its control groups.

@@ -17,11 +17,12 @@ use std::{
         mpsc::{RecvTimeoutError, Sender, channel},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use prometheus::IntCounter;
 use rustix::io::ioctl_fionbio;
+use segue_base::poll::Poller;
 use segue_config::{Config, FailMode};
 
 use super::{
@@ -165,14 +166,13 @@ pub fn guard(
     let mut watch = Watch::new(plan, state_dir, read_plan, &tell);
     watch.run(&sender, &events);
     // The sidecar that has just ended may still hold its lock, and the guard of a successor may have no standby yet.
-    let until = Instant::now() + END_TIME_MAX;
+    let poller = Poller::new(END_TIME_MAX, END_CHECK_PERIOD);
     let _alone = loop {
         match lock_alone(state_dir)? {
             Some(lock) => break lock,
-            None if Instant::now() >= until => return Ok(()),
-            None => thread::sleep(END_CHECK_PERIOD),
+            None if poller.again_blocking() => watch.release_unwanted(),
+            None => return Ok(()),
         }
-        watch.release_unwanted();
     };
     watch.release();
     match on_failure {

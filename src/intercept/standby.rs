@@ -8,9 +8,10 @@
 use std::{
     io::{Read, Write},
     process::{Child, Command, Stdio},
-    thread,
     time::{Duration, Instant},
 };
+
+use segue_base::poll::Poller;
 
 use super::{
     InterceptError, Plan,
@@ -94,12 +95,11 @@ impl Owner {
             let line = ruleset(plan, &table).replace('\n', ";") + "\n";
             let _unread = stdin.write_all(line.as_bytes()).and_then(|()| stdin.flush());
         }
-        let until = Instant::now() + ADD_TIME_MAX;
+        let poller = Poller::new(ADD_TIME_MAX, POLL_PERIOD);
         while !is_installed(&table)? {
-            if !owner.is_running() || Instant::now() >= until {
+            if !owner.is_running() || !poller.again_blocking() {
                 return Err(owner.failure());
             }
-            thread::sleep(POLL_PERIOD);
         }
         Ok(owner)
     }
@@ -144,15 +144,14 @@ fn prefix(plan: &Plan) -> String {
 /// # Errors
 /// A guard keeps its table for longer than [`END_TIME_MAX`], or the tables can't be listed.
 pub fn await_removal(plan: &Plan, is_wanted: impl Fn() -> bool) -> Result<(), InterceptError> {
-    let until = Instant::now() + END_TIME_MAX;
+    let poller = Poller::new(END_TIME_MAX, POLL_PERIOD);
     while let Some(pid) = owner_pid(plan, &nft(&["list", "tables"], "")?) {
         if is_wanted() {
             return Ok(());
         }
-        if Instant::now() >= until {
+        if !poller.again_blocking() {
             return Err(InterceptError::StillGuarded { table: name(plan, pid), pid });
         }
-        thread::sleep(POLL_PERIOD);
     }
     Ok(())
 }

@@ -14,11 +14,11 @@ use std::{
     },
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _},
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use rustix::{process::Uid, thread::set_thread_uid};
-use segue_base::accounts::uid;
+use segue_base::{accounts::uid, poll::Poller};
 use segue_config::{Cidr, Config, Peer, StoreProcess};
 use socket2::{Domain, Socket, Type};
 
@@ -133,15 +133,14 @@ fn prove(
             Ok(connection) => format!("{connection} did not reach it"),
             Err(error) => error,
         };
-        let deadline = Instant::now() + CONNECT_TIME_MAX;
+        let poller = Poller::new(CONNECT_TIME_MAX, POLL_INTERVAL);
         loop {
             if counters(plan)?.get(&rule.name).is_some_and(|after| *after > before) {
                 return Ok(Outcome::Proved);
             }
-            if Instant::now() >= deadline {
+            if !poller.again_blocking() {
                 break;
             }
-            thread::sleep(POLL_INTERVAL);
         }
     }
     Ok(Outcome::NotProved(reason))

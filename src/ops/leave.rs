@@ -12,12 +12,12 @@ use std::{collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 
 use segue_agent::environment::host::LocalHost;
 use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
+use segue_base::poll::Poller;
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
 use segue_store::{control::Store, driver::StoreStatus};
 use segue_upgrade::{status::phase_kind::PhaseKind, steps::Step};
-use tokio::time::{Instant, sleep};
 
 use crate::{
     Error, Event, Progress, Servers,
@@ -295,21 +295,20 @@ async fn leave_sidecars(
 
 /// Waits until this node's server has a working replication link to `master`.
 async fn wait_until_linked(driver: &dyn Store, master: &StoreAddress) -> Result<(), String> {
-    let mut until = Instant::now() + LINK_TIME_MAX;
+    let mut poller = Poller::new(LINK_TIME_MAX, POLL_PERIOD);
     loop {
         let why = match driver.status().await {
             Ok(own) if own.link_up && own.follows.as_ref() == Some(master) => return Ok(()),
             Ok(own) if own.loading => {
-                until = Instant::now() + LINK_TIME_MAX;
+                poller.restart();
                 String::new()
             }
             Ok(_) => "its link does not come up; see the server's log".to_owned(),
             Err(error) => error.to_string(),
         };
-        if Instant::now() >= until {
+        if !poller.again().await {
             return Err(why);
         }
-        sleep(POLL_PERIOD).await;
     }
 }
 

@@ -1,14 +1,9 @@
 //! Prometheus metrics for the sidecar process. Metric names and labels are a stable interface.
 
-use std::{
-    fs,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use prometheus::{Counter, IntCounter, IntGauge, Registry, core::Collector, proto::MetricFamily};
-
-/// Clock ticks per second in the CPU times that Linux reports (`USER_HZ`). This is the same on all architectures.
-const TICKS_PER_S: f64 = 100.0;
+use segue_base::procfs;
 
 pub struct ProcessMetrics {
     registry: Registry,
@@ -71,28 +66,12 @@ impl ProcessMetrics {
     /// Refreshes the CPU and memory usage, and returns all process metrics. If `/proc` is unavailable, those two keep their
     /// previous values.
     pub fn gather(&self) -> Vec<MetricFamily> {
-        if let Some(used) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(cpu_seconds) {
-            self.cpu_seconds.inc_by((used - self.cpu_seconds.get()).max(0.0));
-        }
-        if let Some(used) = fs::read_to_string("/proc/self/status").ok().as_deref().and_then(memory_bytes) {
-            self.memory_bytes.set(used);
+        if let Some(used) = procfs::Stat::own() {
+            self.cpu_seconds.inc_by((used.cpu_seconds() - self.cpu_seconds.get()).max(0.0));
+            self.memory_bytes.set(used.resident_bytes().try_into().unwrap_or(i64::MAX));
         }
         self.registry.gather()
     }
-}
-
-/// Parses the total user and system CPU time, in seconds, from the contents of `/proc/<pid>/stat`.
-fn cpu_seconds(stat: &str) -> Option<f64> {
-    // The program's name may contain blanks and parentheses.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut times = fields.split_whitespace().skip(11).map_while(|ticks| ticks.parse::<u32>().ok());
-    Some((f64::from(times.next()?) + f64::from(times.next()?)) / TICKS_PER_S)
-}
-
-/// Parses the resident set size, in bytes, from the contents of `/proc/<pid>/status`.
-fn memory_bytes(status: &str) -> Option<i64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<i64>().ok()?.checked_mul(1024)
 }
 
 #[cfg(test)]
@@ -101,9 +80,6 @@ mod tests {
 
     #[test]
     fn processor_time_and_memory_are_read_from_proc() {
-        let stat = "7 (a ) b) S 1 7 7 0 -1 4194560 2085 0 0 0 150 50 3 4 20 0 5 0 96 1 2";
-        assert_eq!(cpu_seconds(stat), Some(2.0));
-        assert_eq!(memory_bytes("Name:\tsegue\nVmRSS:\t    2048 kB\n"), Some(2 * 1024 * 1024));
         let metrics = ProcessMetrics::new().unwrap();
         metrics.gather();
         assert!(metrics.memory_bytes.get() > 100_000 && metrics.started.get() > 1_700_000_000);

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::RwLock;
+use segue_base::poll::Poller;
 use segue_core::PeerName;
 use tokio::{
     sync::{Mutex, Notify},
@@ -71,13 +72,12 @@ struct Search {
 impl MasterFinder {
     /// Returns the current master, waiting up to [`MASTER_TIME_MAX`] for there to be one.
     pub async fn find(&self, directory: &NodeDirectory) -> Option<PeerName> {
-        let until = Instant::now() + MASTER_TIME_MAX;
+        let poller = Poller::new(MASTER_TIME_MAX, RETRY_PERIOD);
         loop {
             let found = self.find_together(directory).await;
-            if found.is_some() || Instant::now() >= until {
+            if found.is_some() || !poller.again().await {
                 return found;
             }
-            tokio::time::sleep(RETRY_PERIOD).await;
         }
     }
 

@@ -1,13 +1,13 @@
 //! Lists the addresses that any process in this network namespace is listening on.
 
-use std::{
-    fs, io,
-    net::{IpAddr, SocketAddr},
-};
+use std::{io, net::SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::tls::TlsOptions;
+use crate::{
+    procfs::{TcpState, tcp_sockets},
+    tls::TlsOptions,
+};
 
 /// A port on which a server accepts clients, with what it takes to accept them in its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,17 +16,12 @@ pub struct ClientPort {
     pub tls: Option<TlsOptions>,
 }
 
-const LISTEN_STATE: &str = "0A";
-
 /// Returns the addresses of the listening TCP sockets.
 ///
 /// # Errors
 /// `/proc` can't be read.
 pub fn addresses() -> io::Result<Vec<SocketAddr>> {
-    let ipv4 = fs::read_to_string("/proc/self/net/tcp")?;
-    // A kernel without IPv6 has no such file.
-    let ipv6 = fs::read_to_string("/proc/self/net/tcp6").unwrap_or_default();
-    Ok(ipv4.lines().chain(ipv6.lines()).filter_map(listener_in).collect())
+    Ok(tcp_sockets(TcpState::Listening)?.into_iter().map(|socket| socket.local).collect())
 }
 
 /// Returns whether a socket bound to `listener` would accept connections to `destination`.
@@ -34,23 +29,6 @@ pub fn addresses() -> io::Result<Vec<SocketAddr>> {
 pub fn accepts(listener: SocketAddr, destination: SocketAddr) -> bool {
     let is_wildcard = listener.ip().is_unspecified() && listener.is_ipv4() == destination.is_ipv4();
     listener.port() == destination.port() && (is_wildcard || listener.ip() == destination.ip())
-}
-
-fn listener_in(line: &str) -> Option<SocketAddr> {
-    let [_number, local, _remote, LISTEN_STATE, ..] = *line.split_whitespace().collect::<Vec<_>>() else {
-        return None;
-    };
-    let (ip, port) = local.split_once(':')?;
-    // The kernel prints an address as 32-bit numbers in the host's byte order.
-    let mut bytes = Vec::new();
-    for word in ip.as_bytes().chunks(8) {
-        bytes.extend(u32::from_str_radix(str::from_utf8(word).ok()?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(&*bytes) {
-        Ok(ipv4) => IpAddr::from(ipv4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
-    };
-    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
 #[cfg(test)]

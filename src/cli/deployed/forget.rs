@@ -1,12 +1,13 @@
 //! `segue upgrade forget`: removes a permanently lost node from the cluster.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyper::Method;
 use segue_api::{
     facts::FullStatus,
     upgrade::{UpgradeNode, UpgradeStatus},
 };
+use segue_base::poll::Poller;
 use segue_ops::{
     client::{self, Sidecar},
     deploy::{self, Inventory},
@@ -92,15 +93,14 @@ pub async fn run(
 
 /// Gives the mesh time to notice sidecars that have just been stopped, and to replace its leader. Returns the last status.
 async fn await_silence(sidecar: &Sidecar, nodes: &[&str]) -> Result<FullStatus, Failure> {
-    let deadline = Instant::now() + NOTICE_TIME_MAX;
+    let poller = Poller::new(NOTICE_TIME_MAX, POLL_PERIOD);
     loop {
         let status = fetch_status(sidecar).await?;
         let answering = status.mesh.members.iter().filter(|member| member.reachable).map(|member| &member.id);
         let is_noticed = answering.chain(&status.mesh.leader).all(|id| !nodes.contains(&&**id));
-        if is_noticed || Instant::now() >= deadline {
+        if is_noticed || !poller.again().await {
             return Ok(status);
         }
-        tokio::time::sleep(POLL_PERIOD).await;
     }
 }
 

@@ -1,10 +1,11 @@
 //! `segue translate`: changes the translation settings of a running sidecar.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
+use segue_base::poll::Poller;
 use segue_core::{LossPolicy, Mode};
 use segue_ops::{
     Event,
@@ -136,7 +137,7 @@ fn pin_warning(args: &Arguments, before: &TranslationStatus) -> Option<String> {
 
 /// Waits briefly until all nodes report an agreed change, and describes which of them do.
 async fn await_all(admin: &Sidecar, change: &TranslationChange) -> String {
-    let deadline = Instant::now() + CONFIRM_TIME_MAX;
+    let poller = Poller::new(CONFIRM_TIME_MAX, POLL_PERIOD);
     loop {
         let Ok(status) = fetch_status(admin).await else {
             return "the change is recorded for all nodes, but none has confirmed it: see segue status\n"
@@ -146,14 +147,13 @@ async fn await_all(admin: &Sidecar, change: &TranslationChange) -> String {
         if silent.is_empty() {
             return format!("the change applies to all nodes: {}\n", names(confirmed));
         }
-        if Instant::now() >= deadline {
+        if !poller.again().await {
             let confirmed = if confirmed.is_empty() { "none".to_owned() } else { names(confirmed) };
             return format!(
                 "the change is recorded for all nodes\nconfirmed: {confirmed}\nnot confirmed: {}; see segue status, and the log there\n",
                 names(silent)
             );
         }
-        tokio::time::sleep(POLL_PERIOD).await;
     }
 }
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use segue_api::{facts::FullStatus, upgrade::NodeRole};
+use segue_base::poll::Poller;
 use segue_ops::client::Sidecar;
-use tokio::time::{Instant, sleep};
 
 use super::{
     super::Failure,
@@ -18,7 +18,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Waits up to `SETTLE_TIME_MAX` for replicas to resync after the previous upgrade, then returns the current status.
 pub(super) async fn await_replicas(admin: &Sidecar) -> Result<FullStatus, Failure> {
-    let deadline = Instant::now() + SETTLE_TIME_MAX;
+    let poller = Poller::new(SETTLE_TIME_MAX, REFRESH);
     let mut status = fetch(admin).await?;
     if !recovering(&status).is_empty() {
         progress::notify(&format!(
@@ -26,8 +26,7 @@ pub(super) async fn await_replicas(admin: &Sidecar) -> Result<FullStatus, Failur
             names(recovering(&status))
         ));
     }
-    while !recovering(&status).is_empty() && Instant::now() < deadline {
-        sleep(REFRESH).await;
+    while !recovering(&status).is_empty() && poller.again().await {
         status = fetch(admin).await?;
     }
     Ok(status)

@@ -1,10 +1,6 @@
 //! The full-screen terminal view of a running upgrade.
 
-use std::{
-    io,
-    ops::ControlFlow,
-    time::{Duration, Instant},
-};
+use std::{io, ops::ControlFlow, time::Duration};
 
 use ratatui::{
     DefaultTerminal, Frame,
@@ -18,6 +14,7 @@ use segue_api::{
     facts::FullStatus,
     upgrade::{StepState, TransactionStatus, UpgradeNode},
 };
+use segue_base::poll::Poller;
 
 use super::{
     journal::{self, Event},
@@ -84,7 +81,7 @@ impl Screen {
 
     /// Sleeps for `time` while polling the keyboard. Returns `Break` if the user quits with q, Esc or Ctrl-C.
     pub async fn pause(&mut self, time: Duration) -> io::Result<ControlFlow<()>> {
-        let until = Instant::now() + time;
+        let poller = Poller::new(time, KEYS_INTERVAL);
         loop {
             while event::poll(Duration::ZERO)? {
                 let event::Event::Key(key) = event::read()? else { continue };
@@ -93,10 +90,9 @@ impl Screen {
                     return Ok(ControlFlow::Break(()));
                 }
             }
-            if Instant::now() >= until {
+            if !poller.again().await {
                 return Ok(ControlFlow::Continue(()));
             }
-            tokio::time::sleep(KEYS_INTERVAL).await;
         }
     }
 }

@@ -20,6 +20,7 @@ pub mod legacy;
 pub mod node;
 mod only_copy;
 pub mod rehearse;
+mod scratch;
 mod sentinels;
 pub mod server;
 mod switchover;

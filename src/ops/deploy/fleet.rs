@@ -1,12 +1,9 @@
 //! Commands that run on all hosts of a deployed cluster.
 
-use std::{
-    collections::BTreeSet,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use segue_api::upgrade::{NodeRole, UpgradeNode, UpgradeStatus};
+use segue_base::poll::Poller;
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
 use serde::Deserialize;
@@ -140,17 +137,16 @@ impl Fleet {
 
     /// Waits until the mesh has a leader and every node is reachable and satisfies `is_ready`. Returns false on timeout.
     fn await_nodes(&mut self, time_max: Duration, is_ready: fn(&UpgradeNode) -> bool) -> bool {
-        let until = Instant::now() + time_max;
+        let poller = Poller::new(time_max, POLL_PERIOD);
         let count = self.0.len();
         let are_ready = |status: UpgradeStatus| {
             let ready = status.nodes.iter().filter(|node| node.reachable && is_ready(node));
             status.mesh.leader.is_some() && ready.count() >= count
         };
         while !self.status().is_some_and(are_ready) {
-            if Instant::now() >= until {
+            if !poller.again_blocking() {
                 return false;
             }
-            thread::sleep(POLL_PERIOD);
         }
         true
     }

@@ -5,12 +5,11 @@ use std::{
     fs,
     net::{IpAddr, ToSocketAddrs},
     path::{Path, PathBuf},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
-use segue_base::tls::AuthClients;
+use segue_base::{poll::Poller, tls::AuthClients};
 use segue_config::{Secret, StoreAddress};
 use segue_hosts::{
     command::{run, tool},
@@ -361,14 +360,13 @@ fn write_files(instance: Instance, files: &[(String, String)]) -> Result<()> {
 /// Signals the running sidecar to hand its sockets over to a new process, and waits for the handover to complete.
 fn replace_sidecar(unit: &Unit, old_pid: &str) -> Result<()> {
     unit.control(&["kill", "--kill-who=main", "--signal=SIGUSR2"])?;
-    let deadline = Instant::now() + TAKEOVER_TIME_MAX;
+    let poller = Poller::new(TAKEOVER_TIME_MAX, POLL_PERIOD);
     while unit.property("MainPID")? == old_pid {
         ensure!(
-            Instant::now() < deadline,
+            poller.again_blocking(),
             "the new sidecar doesn't start, and the old one continues: {}",
             unit.journal()
         );
-        thread::sleep(POLL_PERIOD);
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use segue::{consensus::etcd, relay::stream_state, stores};
 
+const FROM_PROC: u8 = 252;
 const SUPERVISORD_CONFIG: u8 = 253;
 const FROM_ETCD: u8 = 254;
 const SAVED_STREAM: u8 = 255;
@@ -11,6 +12,7 @@ pub fn read(data: &[u8]) {
     let Some((&from, answer)) = data.split_first() else { return };
     let text = || String::from_utf8_lossy(answer);
     match from {
+        FROM_PROC => segue_base::procfs::fuzz_text(&text()),
         SUPERVISORD_CONFIG => segue_hosts::supervisor::fuzz_config(answer),
         FROM_ETCD => etcd::fuzz_answer(answer),
         SAVED_STREAM => stream_state::fuzz_file(answer),

@@ -3,16 +3,9 @@
 //! Each group of the sample is loaded by a server of its own, and measures what flushing it frees. Only the tables that hold the keys
 //! are calculated, because they grow in steps.
 
-use std::{
-    fs::{self, File, Permissions},
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    process::Stdio,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use redis::Connection;
 use segue_api::assessment::Usage;
 use segue_config::secret;
@@ -27,7 +20,8 @@ use super::{sample::Sample, slots};
 use crate::{
     files::{Word, join},
     info::Info,
-    node::{Build, Started, cluster_port, log_tail},
+    node::{Build, cluster_port},
+    scratch::{self, ScratchServer},
 };
 
 /// What a server allocates while it serves, such as a latency histogram for each command.
@@ -40,7 +34,6 @@ const HAS_SLOT_TABLES: Since = redis(7, 4).redict(7, 3).valkey(8, 0);
 const SLOT_EXPIRIES_BYTES: u64 = 128;
 const DATABASES_DEFAULT: u64 = 16;
 const LOAD_TIME_MAX: Duration = Duration::from_secs(300);
-const POLL_PERIOD: Duration = Duration::from_millis(2);
 
 /// The server on which a sample is measured.
 pub struct Estimator<'a> {
@@ -69,7 +62,7 @@ pub fn shapes_memory(name: &str) -> bool {
     PARTS.iter().any(|part| name.contains(part))
 }
 
-struct Weight {
+struct Footprint {
     loaded_bytes: u64,
     empty_bytes: u64,
 }
@@ -78,23 +71,24 @@ impl Estimator<'_> {
     /// Returns the memory that the release would use for all of the sampled data. `may_go_on` can cancel the work.
     pub(super) fn estimate(&self, sample: &Sample, may_go_on: &dyn Fn() -> Result<()>) -> Result<u64> {
         let level = self.build.level()?;
-        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
+        let dir = scratch::private_dir()?;
         let has_slot_tables = self.is_of_cluster() && HAS_SLOT_TABLES.has(level);
         let databases = sample.tables.last_key_value().map_or(1, |(db, _)| db.saturating_add(1));
         let load = |in_cluster| self.load(dir.path(), databases, in_cluster, may_go_on);
         let mut total = SERVING_BYTES + load(self.is_of_cluster())?.empty_bytes as f64;
         for (shape, group) in &sample.groups {
             sample.write(*shape, group, &dir.path().join("dump.rdb")).context("cannot write a sample")?;
-            let Weight { loaded_bytes, empty_bytes } = load(self.is_of_cluster() && !has_slot_tables)?;
-            let mut weight = loaded_bytes.saturating_sub(empty_bytes) as f64;
+            let Footprint { loaded_bytes, empty_bytes } = load(self.is_of_cluster() && !has_slot_tables)?;
+            let mut bytes = loaded_bytes.saturating_sub(empty_bytes) as f64;
             // Each database has one table for all keys, and one for those that expire.
             let tables = if shape.expires { 2.0 } else { 1.0 };
-            weight -= tables * group.picked_keys().map(|keys| table_bytes(level, keys)).sum::<f64>();
-            total += weight.max(0.0) * group.bytes as f64 / group.picked_bytes.max(1) as f64;
+            bytes -= tables * group.picked_keys().map(|keys| table_bytes(level, keys)).sum::<f64>();
+            total += bytes.max(0.0) * group.bytes as f64 / group.picked_bytes.max(1) as f64;
         }
         total += sample.tables.values().flatten().map(|entries| table_bytes(level, *entries)).sum::<f64>();
         if has_slot_tables {
-            let slot_bytes = slots::weigh_one(&dir.path().join("dump.rdb"), || Ok(load(true)?.loaded_bytes))?;
+            let slot_bytes =
+                slots::measure_one(&dir.path().join("dump.rdb"), || Ok(load(true)?.loaded_bytes))?;
             for counts in sample.tables.values() {
                 let [with_keys, with_expiries] =
                     counts.map(|keys| keys.min(self.used_slots.unwrap_or(slots::ALL)));
@@ -115,51 +109,36 @@ impl Estimator<'_> {
         databases: u64,
         in_cluster: bool,
         may_go_on: &dyn Fn() -> Result<()>,
-    ) -> Result<Weight> {
+    ) -> Result<Footprint> {
         let password = secret::random()?;
-        fs::write(dir.join("conf"), self.config(password.reveal(), databases, in_cluster)?)?;
-        let log = File::create(dir.join("log"))?;
-        let mut command = self.build.command();
-        command.arg("conf").current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let mut started =
-            Started(command.spawn().with_context(|| format!("cannot run {}", self.build.program.display()))?);
-
-        let until = Instant::now() + LOAD_TIME_MAX;
-        while started.0.try_wait()?.is_none() {
+        fs::write(dir.join(scratch::CONFIG), self.config(dir, password.reveal(), databases, in_cluster)?)?;
+        let flush_when_loaded = |socket: &Path| {
             may_go_on()?;
-            ensure!(
-                Instant::now() < until,
-                "{} did not load a sample within {LOAD_TIME_MAX:?}",
-                self.build.name()
-            );
-            if let Ok(mut server) = connect(&dir.join("socket"), password.reveal())
-                && let Ok(state) = info(&mut server, "default")
-            {
-                let is_affordable =
-                    self.usage.spare_bytes.is_none_or(|spare| state.number("used_memory") < spare / 2);
-                ensure!(is_affordable, "there is too little free memory to load a sample");
-                if !state.is_set("loading") {
-                    let loaded_bytes = info(&mut server, "memory")?.number("used_memory");
-                    redis::cmd("FLUSHALL").exec(&mut server)?;
-                    return Ok(Weight {
-                        loaded_bytes,
-                        empty_bytes: info(&mut server, "memory")?.number("used_memory"),
-                    });
-                }
+            let Ok(mut server) = connect(socket, password.reveal()) else { return Ok(None) };
+            let Ok(state) = info(&mut server, "default") else { return Ok(None) };
+            let is_affordable =
+                self.usage.spare_bytes.is_none_or(|spare| state.number("used_memory") < spare / 2);
+            ensure!(is_affordable, "there is too little free memory to load a sample");
+            if state.is_set("loading") {
+                return Ok(None);
             }
-            thread::sleep(POLL_PERIOD);
-        }
-        bail!("{} can't load a sample: {}", self.build.name(), log_tail(&dir.join("log")).unwrap_or_default())
+            let loaded_bytes = info(&mut server, "memory")?.number("used_memory");
+            redis::cmd("FLUSHALL").exec(&mut server)?;
+            Ok(Some(Footprint {
+                loaded_bytes,
+                empty_bytes: info(&mut server, "memory")?.number("used_memory"),
+            }))
+        };
+        let mut server = ScratchServer::start(self.build, dir)?;
+        let footprint = server.wait_for(LOAD_TIME_MAX, flush_when_loaded)?;
+        footprint.with_context(|| format!("{} can't load a sample: {}", self.build.name(), server.log()))
     }
 
-    fn config(&self, password: &str, databases: u64, in_cluster: bool) -> Result<Vec<u8>> {
+    fn config(&self, dir: &Path, password: &str, databases: u64, in_cluster: bool) -> Result<Vec<u8>> {
         let level = self.build.level()?;
         let mut options = vec![
-            ("port", "0".to_owned()),
             ("bind", "127.0.0.1".to_owned()),
-            ("unixsocket", "socket".to_owned()),
             ("requirepass", password.to_owned()),
-            ("save", String::new()),
             // With these, nothing but the flush changes the memory between two queries.
             ("hz", "1".to_owned()),
             ("latency-tracking", "no".to_owned()),
@@ -178,8 +157,8 @@ impl Estimator<'_> {
         options.extend(shaping.map(|(name, value)| (&**name, String::from_utf8_lossy(value).into_owned())));
         options.retain(|(name, _)| !lacks_option(level, name));
 
-        let mut lines: Vec<_> =
-            options.iter().map(|(name, value)| join(&[name.as_bytes(), value.as_bytes()])).collect();
+        let mut lines = scratch::isolated_config(dir);
+        lines.extend(options.iter().map(|(name, value)| join(&[name.as_bytes(), value.as_bytes()])));
         lines
             .extend(self.modules.iter().map(|module| join(&[&[b"loadmodule".to_vec()], &**module].concat())));
         Ok(lines.join(&b'\n'))

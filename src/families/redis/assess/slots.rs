@@ -27,7 +27,7 @@ pub async fn count_used(server: &mut Connection) -> Option<u64> {
 }
 
 /// Compares keys that share a slot with keys that don't. `load` returns the memory of a server that has loaded `file`.
-pub fn weigh_one(file: &Path, load: impl Fn() -> Result<u64>) -> Result<u64> {
+pub fn measure_one(file: &Path, load: impl Fn() -> Result<u64>) -> Result<u64> {
     let keys = |prefix: &str| Vec::from_iter((0..BATCH).map(|number| format!("{prefix}{number}")));
     fs::write(file, snapshot(&keys("{a}")))?;
     let together_bytes = load()?;

@@ -32,7 +32,7 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
     for sample in 1..=samples {
         let list: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         let is_last = sample == samples || list.lines().count() * (lists.len() + 1) > LINES_MAX;
-        lists.push(if is_local && !list.contains(" laddr=") { with_local_ends(&list) } else { list });
+        lists.push(if is_local && !list.contains(" laddr=") { with_local_ends(&list).await } else { list });
         if is_last {
             break;
         }
@@ -44,8 +44,9 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
 }
 
 /// Adds the field `laddr`, which a server before 6.2 lacks, from the kernel's sockets.
-fn with_local_ends(list: &str) -> String {
-    let local_ends = local_ends();
+async fn with_local_ends(list: &str) -> String {
+    // A large table of sockets would hold up the mesh, which shares this thread.
+    let local_ends = tokio::task::spawn_blocking(local_ends).await.unwrap_or_default();
     let complete =
         |line| match client_field(line, "addr").and_then(|from| local_ends.get(&from.parse().ok()?)) {
             Some(to) => format!("{line} laddr={to}\n"),
@@ -167,14 +168,14 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_kernel_supplies_the_address_that_a_client_has_dialled() {
+    #[tokio::test]
+    async fn the_kernel_supplies_the_address_that_a_client_has_dialled() {
         let listener = std::net::TcpListener::bind("127.0.0.9:0").unwrap();
         let dialled = listener.local_addr().unwrap();
         let client = std::net::TcpStream::connect(dialled).unwrap();
         let from = client.local_addr().unwrap();
         let _accepted = listener.accept().unwrap();
-        let list = with_local_ends(&format!("addr={from} flags=N cmd=set"));
+        let list = with_local_ends(&format!("addr={from} flags=N cmd=set")).await;
         assert_eq!(ends(list.trim_end()), Some(Ends::Tcp { from: from.ip(), to: Some(dialled) }));
     }
 

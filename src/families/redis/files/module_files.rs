@@ -4,27 +4,24 @@
 
 use std::{
     collections::BTreeMap,
-    env,
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
+    fs,
     path::{Path, PathBuf},
-    process::Stdio,
     sync::{Arc, OnceLock},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use redis::{Client, ConnectionAddr, FromRedisValue, Value};
 use segue_core::Module;
 use segue_redis::{rdb::is_bundled, widespread_types};
 
 use super::{join, modules};
-use crate::node::{Build, Started};
+use crate::{
+    node::Build,
+    scratch::{self, ScratchServer},
+};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-const POLL_PERIOD: Duration = Duration::from_millis(2);
-const SOCKET: &str = "socket";
 
 /// The module binaries of a server that is about to start.
 #[derive(Clone)]
@@ -56,33 +53,22 @@ fn is_widespread(module: &Path) -> bool {
     modules::lacking(types, &[module.to_owned()]).len() < widespread_types().count()
 }
 
-fn load(server: &Build, module: &Path) -> Result<Module> {
-    // Unlike /tmp, /dev/shm is writable in a read-only container.
-    let create = |parent: &Path| {
-        tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
-    };
-    let dir = create(&env::temp_dir()).or_else(|_| create("/dev/shm".as_ref()))?;
+fn load(build: &Build, module: &Path) -> Result<Module> {
+    let dir = scratch::private_dir()?;
     let module = std::path::absolute(module)?;
-    let directive = join(&[b"loadmodule".as_slice(), module.as_os_str().as_encoded_bytes()]);
-    let options = format!("port 0\nunixsocket {SOCKET}\nsave \"\"\n");
-    fs::write(dir.path().join("conf"), [options.into_bytes(), directive].concat())?;
+    let mut lines = scratch::isolated_config(dir.path());
+    lines.push(join(&[b"loadmodule".as_slice(), module.as_os_str().as_encoded_bytes()]));
+    fs::write(dir.path().join(scratch::CONFIG), lines.join(&b'\n'))?;
 
-    let mut command = server.command();
-    command.arg("conf").current_dir(dir.path());
-    let mut started =
-        Started(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
-    let client = Client::open(ConnectionAddr::Unix(dir.path().join(SOCKET)))?;
-    let deadline = Instant::now() + ANSWER_TIME_MAX;
-    while started.0.try_wait()?.is_none() && Instant::now() < deadline {
-        if let Ok(listed) = list_modules(&client) {
-            return listed.into_iter().find(|own| !is_bundled(&own.name)).context("no module is listed");
-        }
-        thread::sleep(POLL_PERIOD);
-    }
-    bail!("{} doesn't start with {}", server.name(), module.display())
+    let listed = ScratchServer::start(build, dir.path())?
+        .wait_for(ANSWER_TIME_MAX, |socket| Ok(list_modules(socket).ok()))?;
+    let listed =
+        listed.with_context(|| format!("{} doesn't start with {}", build.name(), module.display()))?;
+    listed.into_iter().find(|own| !is_bundled(&own.name)).context("no module is listed")
 }
 
-fn list_modules(client: &Client) -> Result<Vec<Module>> {
+fn list_modules(socket: &Path) -> Result<Vec<Module>> {
+    let client = Client::open(ConnectionAddr::Unix(socket.to_owned()))?;
     let mut connection = client.get_connection_with_timeout(ANSWER_TIME_MAX)?;
     connection.set_read_timeout(Some(ANSWER_TIME_MAX))?;
     let listed: Vec<BTreeMap<String, Value>> = redis::cmd("MODULE").arg("LIST").query(&mut connection)?;

@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::{Result, bail};
 use segue_api::assessment::{Answer, Finding, Reading};
+use segue_base::procfs::available_bytes;
 use segue_config::hook::Hook;
-use segue_hosts::process::available_bytes;
 use segue_redis::{SharedModules, releases};
 use segue_store::upkeep::{Activity, Work};
 

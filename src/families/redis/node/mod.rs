@@ -79,7 +79,7 @@ pub use server::{ServerFiles, log_tail};
 pub use trial::{LoadingBar, Refusal, Trial, trial};
 
 pub use crate::server::effective::Effective;
-pub(crate) use trial::{Started, cluster_port};
+pub(crate) use trial::cluster_port;
 
 /// The context for running one task on this node.
 struct Node<'a> {

@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, ensure};
 use indicatif::BinaryBytes;
 use segue_api::{cause_code::CauseCode, code::Code};
-use segue_hosts::{helper::Request, process::available_bytes};
+use segue_base::procfs::available_bytes;
+use segue_hosts::helper::Request;
 
 use super::server::Running;
 

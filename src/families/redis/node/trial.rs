@@ -2,12 +2,11 @@
 //! and Unix socket, and has no master.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{Read, Write},
     net::{Ipv4Addr, TcpListener},
     os::unix::{ffi::OsStrExt, process::ExitStatusExt},
     path::{Path, PathBuf},
-    process::{Child, Stdio},
     time::{Duration, Instant},
 };
 
@@ -33,6 +32,7 @@ use crate::{
     connection::Connection,
     files::{Word, access, join, path_of},
     info::Info,
+    scratch::{self, ScratchServer},
     server::effective::{Effective, OF_RUN, PLACES, is_tls_path},
 };
 
@@ -58,20 +58,11 @@ pub struct Refusal {
     pub was_killed: bool,
 }
 
-/// A guard that kills the trial server when dropped.
-pub struct Started(pub Child);
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        let _exited = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 /// A trial server that is ready. It is killed when this is dropped.
 pub struct Trial {
     pub connection: Connection,
-    _server: Started,
-    dir: TempDir,
+    server: ScratchServer,
+    _dir: TempDir,
 }
 
 /// Starts `build` with `files` plus the `extra` config lines, and returns its effective settings, users and modules.
@@ -107,29 +98,25 @@ impl Trial {
         let has_users = !lacks_option(build.level()?, "user");
         let password = has_users.then(secret::random).transpose()?.map(|secret| secret.reveal().to_owned());
         let (dir, origins, mut server) = account.run(|| {
-            // A read-only container has no other place to write to.
-            let dir = tempfile::tempdir().or_else(|_| tempfile::tempdir_in("/dev/shm"))?;
+            let dir = scratch::private_dir()?;
             let data_dir = data.map_or(dir.path(), |(data, _)| data);
             let origins = write_config((dir.path(), data_dir), files, extra, password.as_ref())?;
-            let log = File::create(dir.path().join("log"))?;
-            let mut command = build.command();
-            command.arg(dir.path().join("conf")).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-            let child = command.spawn().with_context(|| format!("cannot run {}", build.program.display()))?;
-            Ok((dir, origins, Started(child)))
+            let server = ScratchServer::start(build, dir.path())?;
+            Ok((dir, origins, server))
         })?;
         let options = connect_options(files, extra, password);
         let mut bar = data.map(|(_, progress)| LoadingBar::new(progress));
         let until = Instant::now() + START_TIME_MAX;
         let status = loop {
-            if let Some(status) = server.0.try_wait()? {
+            if let Some(status) = server.exit_status()? {
                 break status;
             }
             // A server listens before it has loaded its users and modules, and may still exit.
-            if let Ok(mut connection) = Connection::open_socket(&dir.path().join("socket"), &options).await
+            if let Ok(mut connection) = Connection::open_socket(&server.socket(), &options).await
                 && let Ok(info) = connection.info().await
             {
                 if !info.is_set("loading") {
-                    return Ok(Self { connection, _server: server, dir });
+                    return Ok(Self { connection, server, _dir: dir });
                 }
                 bar.iter_mut().for_each(|bar| bar.show(&info));
             } else {
@@ -142,7 +129,7 @@ impl Trial {
             }
             reporter.pause().await?;
         };
-        let log = account.run(|| Ok(log_tail(&dir.path().join("log")).unwrap_or_default()))?;
+        let log = account.run(|| Ok(server.log()))?;
         let mut refusal = refusal(build, files, &log, &origins, dir.path());
         refusal.was_killed = status.signal() == Some(Signal::KILL.as_raw()) || status.success();
         if data.is_some() {
@@ -155,7 +142,7 @@ impl Trial {
     /// Returns the last lines of the server's log.
     #[must_use]
     pub fn log(&self) -> String {
-        log_tail(&self.dir.path().join("log")).unwrap_or_default()
+        self.server.log()
     }
 }
 
@@ -217,10 +204,13 @@ pub async fn trial_in_sandbox(
     let dir = sandbox.directory();
     account.run(|| write_config((&dir, &dir), files, extra, None))?;
     let executable = build.packages.as_ref().map(Packages::root).filter(|root| root.exists());
-    sandbox.start(build.command().arg(dir.join("conf")), executable.as_ref().unwrap_or(&build.program))?;
+    sandbox.start(
+        build.command().arg(dir.join(scratch::CONFIG)),
+        executable.as_ref().unwrap_or(&build.program),
+    )?;
     let until = Instant::now() + START_TIME_MAX;
     while sandbox.runs() && Instant::now() < until {
-        if account.run(|| answers(&dir.join("socket"))).is_ok() {
+        if account.run(|| answers(&dir.join(scratch::SOCKET))).is_ok() {
             return Ok(());
         }
         reporter.pause().await?;
@@ -270,7 +260,7 @@ fn write_config(
     }
     let mut add = |words: &[&[u8]]| text.extend(join(words).into_iter().chain(*b"\n"));
     add(&[b"dir", data_dir.as_os_str().as_bytes()]);
-    add(&[b"unixsocket", dir.join("socket").as_os_str().as_bytes()]);
+    add(&[b"unixsocket", dir.join(scratch::SOCKET).as_os_str().as_bytes()]);
     add(&[b"unixsocketperm", b"700"]);
     add(&[b"bind", b"127.0.0.1"]);
     add(&[b"port", b"0"]);
@@ -286,7 +276,7 @@ fn write_config(
         }
         None => text.extend(user.bytes()),
     }
-    fs::write(dir.join("conf"), text)?;
+    fs::write(dir.join(scratch::CONFIG), text)?;
     Ok(origins)
 }
 

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use segue_base::poll::Poller;
 use segue_compare::{Comparer, Comparison, Cursor, DIFFERENCES_KEPT_MAX, Which};
 use segue_core::{Grade, Limits, Loss};
 use segue_ops::Error;
@@ -20,7 +21,7 @@ use segue_redis::{
 use segue_store::driver::ConnectOptions;
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -339,9 +340,9 @@ impl Examiner<'_> {
         }
         self.release().await?;
         gate.close();
-        let until = Instant::now() + SETTLE_TIME_MAX;
+        let poller = Poller::new(SETTLE_TIME_MAX, POLL_PERIOD);
         let mut last = None;
-        while Instant::now() < until {
+        while !poller.is_over() {
             self.stage.check()?;
             let position = self.position().await?;
             // Twice, because the reference server may not have read everything that the gate has sent.
@@ -350,7 +351,7 @@ impl Examiner<'_> {
                 return Ok(position.offset);
             }
             last = Some(position);
-            sleep(POLL_PERIOD).await;
+            poller.again().await;
         }
         let waited = humantime::format_duration(SETTLE_TIME_MAX);
         Err(self.stage.failure(&format!(

@@ -3,12 +3,12 @@
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
+use segue_base::poll::Poller;
 use segue_config::{Config, Credentials, secret};
 use segue_core::{Protocol, Release};
 use segue_ops::{Error, split_command};
 use segue_redis::{Redis, capabilities::DATABASES};
 use segue_store::driver::{ConnectOptions, Probe};
-use tokio::time::{Instant, sleep};
 
 use super::stage::Stage;
 use crate::{RedisProbe, rehearse::commands};
@@ -143,7 +143,7 @@ async fn await_release(
 ) -> Result<(String, Option<u64>), Error> {
     let name = wanted.name;
     let probe = RedisProbe(Redis.capabilities());
-    let until = Instant::now() + START_TIME_MAX;
+    let poller = Poller::new(START_TIME_MAX, POLL_PERIOD);
     let (server, capabilities) = loop {
         stage.check()?;
         match probe.identify(store).await {
@@ -153,11 +153,11 @@ async fn await_release(
                     "{name} requires a password; omit its requirepass, because the rehearsal sets one"
                 )));
             }
-            Err(error) if Instant::now() >= until => {
+            Err(error) if !poller.again().await => {
                 let waited = humantime::format_duration(START_TIME_MAX);
                 return Err(stage.failure(&format!("{name} does not answer after {waited}: {error}")));
             }
-            Err(_) => sleep(POLL_PERIOD).await,
+            Err(_) => {}
         }
     };
     let version = format!("{} {}", server.store, server.version);

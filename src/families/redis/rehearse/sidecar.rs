@@ -7,7 +7,7 @@ use std::{
 };
 
 use segue_api::{LossesStatus, Status};
-use segue_base::atomic_file;
+use segue_base::{atomic_file, poll::Poller};
 use segue_config::{Config, Credentials, ReleaseSetting, StoreAddress, admin::TOKEN_FILE};
 use segue_ops::{
     Error,
@@ -15,7 +15,6 @@ use segue_ops::{
     token,
 };
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use super::{options::RehearseOptions, scratch::Scratch, stage::Stage};
 
@@ -53,14 +52,13 @@ pub async fn start(
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
     stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
     let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), Some(token));
-    let until = Instant::now() + START_TIME_MAX;
+    let poller = Poller::new(START_TIME_MAX, POLL_PERIOD);
     while client::get(&admin, "/readyz").await.is_err() {
         stage.check()?;
-        if Instant::now() >= until {
+        if !poller.again().await {
             let waited = humantime::format_duration(START_TIME_MAX);
             return Err(stage.failure(&format!("the sidecar of the rehearsal is not ready after {waited}")));
         }
-        sleep(POLL_PERIOD).await;
     }
     Ok(Sidecar { admin, link: link.into() })
 }

@@ -1,7 +1,7 @@
 //! The temporary directory of a rehearsal, and the child processes that run in it.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read as _, Seek as _, SeekFrom},
     net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
@@ -9,16 +9,13 @@ use std::{
     time::Duration,
 };
 
-use segue_base::process::ProcessGroup;
+use segue_base::{poll::Poller, process::ProcessGroup};
 use segue_ops::{Error, Event, Progress, escape_control};
 use segue_store::driver::ConnectOptions;
 use tempfile::TempDir;
-use tokio::{
-    process::{Child, Command},
-    time::{Instant, sleep},
-};
+use tokio::process::{Child, Command};
 
-use crate::rehearse::commands;
+use crate::{rehearse::commands, scratch::Watchdog};
 
 /// Maximum number of trailing lines of a child's output to include in an error. They are taken from its last `SHOWN_BYTES_MAX`
 /// bytes.
@@ -28,8 +25,6 @@ const SHOWN_BYTES_MAX: u64 = 4096;
 /// background.
 const DETACHED_TIME_MAX: Duration = Duration::from_secs(5);
 const DETACHED_POLL_PERIOD: Duration = Duration::from_millis(100);
-/// The `oom_score_adj` value that makes a process the OOM killer's first choice.
-const FIRST_TO_END: &str = "1000";
 
 /// Owns a rehearsal's temporary directory and child processes. Dropping it kills the processes, whereas [`Stage::end`] shuts them
 /// down gracefully and leaves no files behind.
@@ -45,15 +40,11 @@ struct Program {
     name: &'static str,
     child: Child,
     group: ProcessGroup,
-    /// A watchdog that kills the child if this process is killed.
-    guard: Child,
+    watchdog: Option<Watchdog>,
     output: PathBuf,
     /// How to connect to the server that this child started, which may have been daemonized.
     store: Option<ConnectOptions>,
 }
-
-/// The watchdog's shell script. It waits for stdin to close, then kills a process group and removes a directory.
-const GUARD: &str = r#"read -r _; kill -s KILL -- "-$1"; sleep 1; rm -rf -- "$2""#;
 
 impl Stage {
     /// Creates the temporary directory in `parent`, or in the system's temporary directory.
@@ -100,21 +91,9 @@ impl Stage {
             ProcessGroup::spawn(&mut command)
         });
         let (child, group) = started.map_err(Error::cannot("run", program))?;
-        let pid = child.id().unwrap_or_default().to_string();
-        // Without it, the kernel would choose the largest process, which may be the live server.
-        let _not_allowed = fs::write(format!("/proc/{pid}/oom_score_adj"), FIRST_TO_END);
-        let guard = Command::new("/bin/sh")
-            .args(["-c", GUARD, "segue-guard", &pid])
-            .arg(self.directory())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            // A ctrl-c must not end it.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
+        let watchdog = Watchdog::of(child.id().unwrap_or_default(), self.directory())
             .map_err(|error| Error::failed(format_args!("cannot run /bin/sh: {error}")))?;
-        self.programs.push(Program { name, child, group, guard, output, store });
+        self.programs.push(Program { name, child, group, watchdog: Some(watchdog), output, store });
         Ok(())
     }
 
@@ -171,8 +150,8 @@ impl Stage {
 impl Program {
     async fn end(mut self) {
         self.end_store().await;
-        // The guard ends first, because another process may get the number of an ended one.
-        let _ended = self.guard.kill().await;
+        // First, because another process may get the PID of one that has exited.
+        self.watchdog = None;
         self.group.end(&mut self.child).await;
     }
 
@@ -180,10 +159,9 @@ impl Program {
     async fn end_store(&mut self) {
         let Some(store) = &self.store else { return };
         let is_detached = matches!(self.child.try_wait(), Ok(Some(status)) if status.success());
-        let until = Instant::now() + if is_detached { DETACHED_TIME_MAX } else { Duration::ZERO };
-        while !commands::shut_down(store).await && Instant::now() < until {
-            sleep(DETACHED_POLL_PERIOD).await;
-        }
+        let poller =
+            Poller::new(if is_detached { DETACHED_TIME_MAX } else { Duration::ZERO }, DETACHED_POLL_PERIOD);
+        while !commands::shut_down(store).await && poller.again().await {}
     }
 
     fn shown_output(&self) -> String {

@@ -3,12 +3,12 @@
 use std::{convert::Infallible, future::pending, time::Duration};
 
 use segue_api::code::Code;
+use segue_base::poll::Poller;
 use segue_config::StoreAddress;
 use segue_store::{
     cause::{Cause, StepError},
     driver::{ConnectOptions, DriverError, Manager},
 };
-use tokio::time::Instant;
 
 use super::{
     super::connection::{Connection, StoreError, client_field, connect, not_yet, same_address},
@@ -77,7 +77,7 @@ impl SentinelWatch {
             }
         }
         // After a move of the role, a Sentinel names the old master until its next hello.
-        let until = Instant::now() + HELLO_AGE_MAX;
+        let poller = Poller::new(HELLO_AGE_MAX, POLL_PERIOD);
         loop {
             let info = own.info().await.map_err(not_yet(options))?;
             let Some(manager) = self.managers().into_iter().next() else { return Ok(Vec::new()) };
@@ -85,10 +85,9 @@ impl SentinelWatch {
             if same_address(&follows, &manager.master).await {
                 break;
             }
-            if Instant::now() >= until {
+            if !poller.again().await {
                 return Err(other_address(&manager, &follows, options));
             }
-            tokio::time::sleep(POLL_PERIOD).await;
         }
         let mut missing = Vec::new();
 
@@ -109,17 +108,16 @@ impl SentinelWatch {
         own: &mut Connection,
         options: &ConnectOptions,
     ) -> Result<(), StepError> {
-        let until = Instant::now() + HELLO_AGE_MAX;
+        let poller = Poller::new(HELLO_AGE_MAX, POLL_PERIOD);
         loop {
             let heard: u64 = self.groups().iter().map(|group| group.heard.len() as u64).sum();
             let listening = count(own).await.map_err(not_yet(options))?;
             if heard >= listening {
                 return Ok(());
             }
-            if Instant::now() >= until {
+            if !poller.again().await {
                 return if heard > 0 { Ok(()) } else { Err(unheard(listening, options)) };
             }
-            tokio::time::sleep(POLL_PERIOD).await;
         }
     }
 }

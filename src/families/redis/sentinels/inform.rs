@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use redis::Cmd;
 use segue_api::code::Code;
+use segue_base::poll::Poller;
 use segue_config::StoreAddress;
 use segue_store::{
     cause::{Cause, StepError},
@@ -200,14 +201,14 @@ pub async fn confirm(
     for group in watch.groups() {
         informed.push((inform(&group, own, new_master, address).await, group.name));
     }
-    let until = Instant::now() + ADOPTION_TIME_MAX;
+    let poller = Poller::new(ADOPTION_TIME_MAX, POLL_PERIOD);
     for (outcome, name) in informed {
         loop {
-            let is_late = Instant::now() >= until;
+            let is_late = poller.is_over();
             let why = match watch.groups().iter().find(|group| group.name == name) {
                 Some(group) if group.confirms(address, since, is_late).await => break,
                 _ if !is_late => {
-                    tokio::time::sleep(POLL_PERIOD).await;
+                    poller.again().await;
                     continue;
                 }
                 Some(group) => group.dissenter(address).await,
@@ -321,7 +322,7 @@ pub(super) async fn open(
 async fn is_connected(hello: &Hello, own: &ConnectOptions) -> Result<bool, StoreError> {
     let mut store = Connection::open(own).await?;
     let name = format!("sentinel-{}-cmd", hello.run_id.get(..RUN_ID_PART).unwrap_or(&hello.run_id));
-    let until = Instant::now() + RECONNECT_TIME_MAX;
+    let poller = Poller::new(RECONNECT_TIME_MAX, POLL_PERIOD);
     loop {
         let clients: String = store.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         let named = clients.lines().filter(|line| client_field(line, "name") == Some(&name));
@@ -330,9 +331,8 @@ async fn is_connected(hello: &Hello, own: &ConnectOptions) -> Result<bool, Store
                 return Ok(true);
             }
         }
-        if Instant::now() >= until {
+        if !poller.again().await {
             return Ok(false);
         }
-        tokio::time::sleep(POLL_PERIOD).await;
     }
 }

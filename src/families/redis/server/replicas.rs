@@ -1,6 +1,8 @@
 //! Lists a server's replicas, including those that repeatedly fail to sync.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use segue_base::poll::Poller;
 
 use crate::{
     connection::{Connection, StoreError},
@@ -27,9 +29,8 @@ pub async fn list(
 ) -> Result<Vec<(String, u16)>, StoreError> {
     let listed = |info: &Info| info.replicas().into_iter().map(|replica| (replica.ip, replica.port));
     let mut found: Vec<_> = listed(info).collect();
-    let until = Instant::now() + SEARCH_TIME;
-    while searches && Instant::now() < until {
-        tokio::time::sleep(SEARCH_PERIOD).await;
+    let poller = Poller::new(SEARCH_TIME, SEARCH_PERIOD);
+    while searches && poller.again().await {
         let text: String = server.ask(redis::cmd("INFO").arg("replication")).await?;
         let new: Vec<_> = listed(&text.into()).filter(|replica| !found.contains(replica)).collect();
         found.extend(new);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use segue_base::poll::Poller;
 use segue_config::StoreAddress;
 use segue_store::driver::{ConnectOptions, DriverError};
 use tokio::time::Instant;
@@ -80,7 +81,7 @@ impl StorePair<'_> {
 /// there is no master for as long as the successor is unreachable. A failover that is stuck at that stage is aborted, which
 /// restores the old master.
 pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> DriverError {
-    let until = Instant::now() + HANDSHAKE_TIME_MAX;
+    let poller = Poller::new(HANDSHAKE_TIME_MAX, POLL_PERIOD);
     let not_yet = |why: &str| DriverError::NotYet(format!("{}: {why}", options.address));
     loop {
         let info = match own.info().await {
@@ -88,7 +89,7 @@ pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> Dri
             Err(error) => return not_yet(&error.to_string()),
         };
         match info.get(FAILOVER_STATE) {
-            Some(IN_HANDSHAKE) if Instant::now() >= until => {
+            Some(IN_HANDSHAKE) if !poller.again().await => {
                 return match own.ask::<()>(redis::cmd("FAILOVER").arg("ABORT")).await {
                     Ok(()) => not_yet(
                         "it is master again: its FAILOVER was aborted, because the replica did not answer",
@@ -102,6 +103,5 @@ pub async fn end_failover(own: &mut Connection, options: &ConnectOptions) -> Dri
             _ if info.is_failing_over() => return not_yet("a FAILOVER is under way"),
             _ => return not_yet("a FAILOVER has just ended"),
         }
-        tokio::time::sleep(POLL_PERIOD).await;
     }
 }

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use redis::Cmd;
+use segue_base::poll::Poller;
 use segue_config::StoreAddress;
 use segue_store::driver::{ConnectOptions, PROMOTED_TIME_MAX, RoleListener};
-use tokio::time::Instant;
 
 use crate::connection::{Connection, StoreError, subscribe};
 
@@ -75,9 +75,7 @@ pub async fn await_listeners(
     channel: &str,
     time_max: Duration,
 ) -> Result<(), StoreError> {
-    let until = Instant::now() + time_max;
-    while count_listeners(server, channel).await? > 0 && Instant::now() < until {
-        tokio::time::sleep(POLL_PERIOD).await;
-    }
+    let poller = Poller::new(time_max, POLL_PERIOD);
+    while count_listeners(server, channel).await? > 0 && poller.again().await {}
     Ok(())
 }

@@ -15,10 +15,9 @@ use std::{
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use segue_api::assessment::{Counters, Reading, Usage};
-use segue_base::atomic_file;
+use segue_base::{atomic_file, procfs::available_bytes};
 use segue_config::StoreAddress;
 use segue_core::Release;
-use segue_hosts::process::available_bytes;
 use segue_store::{
     cause::StepError,
     control::StartRole,

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use segue_api::assessment::{Content, Usage};
+use segue_base::procfs::available_bytes;
 use segue_core::Release;
 use segue_family_redis::{
     assess::{self, Reader},
@@ -11,7 +12,6 @@ use segue_family_redis::{
     files::{DataFiles, path_of},
     info::Info,
 };
-use segue_hosts::process::available_bytes;
 use segue_ops::Error;
 use segue_store::{driver::ConnectOptions, upkeep::Settings};
 use serde::{Deserialize, Serialize};
@@ -143,7 +143,7 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
         report.content = Some(content);
         report.snapshot_bytes = Some(bytes);
     }
-    let signs = assess::signs(own, to).await.map_err(unanswered)?;
+    let signs = assess::counters(own, to).await.map_err(unanswered)?;
     report.newer_commands = signs.newer_commands;
     report.caveat = signs.caveat;
 

@@ -1,8 +1,12 @@
 //! Checks that a replica whose files need or have had a conversion will be able to sync from its master.
 
-use std::{fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use segue_base::{net, tls::Keys};
+use segue_base::{
+    net,
+    procfs::{TcpSocket, TcpState, tcp_sockets},
+    tls::Keys,
+};
 use segue_config::{StoreAddress, intercept::OUTBOUND_LISTEN_PORT_DEFAULT};
 use segue_core::Release;
 use segue_family_redis::{
@@ -108,13 +112,10 @@ fn keys(command: &ServerCommand) -> Option<Arc<Keys>> {
 async fn is_redirected(master: &StoreAddress) -> bool {
     let Ok(connection) = net::dial(&master.to_string(), ANSWER_TIME_MAX).await else { return false };
     let Ok(source) = connection.local_addr() else { return false };
-    let ports = [OUTBOUND_LISTEN_PORT_DEFAULT, source.port()].map(|port| format!(":{port:04X}"));
-    let is_other_end = |socket: &str| {
-        let local_and_remote = socket.split_whitespace().skip(1);
-        local_and_remote.zip(&ports).filter(|(address, port)| address.ends_with(*port)).count() == ports.len()
+    let is_other_end = |socket: &TcpSocket| {
+        (socket.local.port(), socket.remote.port()) == (OUTBOUND_LISTEN_PORT_DEFAULT, source.port())
     };
-    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(fs::read_to_string);
-    tables.any(|table| table.lines().any(is_other_end))
+    tcp_sockets(TcpState::Any).is_ok_and(|sockets| sockets.iter().any(is_other_end))
 }
 
 /// Returns whether a sidecar in front of the master would translate for a replica, by asking as a replica's sidecar does.

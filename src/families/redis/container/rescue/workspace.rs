@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use segue_base::poll::Poller;
 use segue_family_redis::{convert::copy_permissions, files::header};
 use segue_hosts::process::Process;
 use segue_ops::Progress;
@@ -43,14 +44,13 @@ impl<'a> Workspace<'a> {
     pub fn claim(subject: &'a Subject, interruption: &Interruption) -> Result<Self> {
         let dir = &subject.dir;
         let lock = Lock::open(dir);
-        let until = Instant::now() + LOCK_TIME_MAX;
+        let poller = Poller::new(LOCK_TIME_MAX, LOCK_PERIOD);
         while !lock.try_exclusive() {
             ensure!(
-                Instant::now() < until,
+                poller.again_blocking(),
                 "a server or another segue is using the files in {}: stop it first",
                 dir.display()
             );
-            thread::sleep(LOCK_PERIOD);
         }
         stop_trials(dir);
         subject.account.run(|| Ok(Swap::recover(dir, |_| Ok(()))?))?;

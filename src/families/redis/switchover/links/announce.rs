@@ -7,8 +7,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use segue_base::poll::Poller;
 use segue_store::{cause::StepError, driver::ConnectOptions};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     earlier,
@@ -143,10 +144,9 @@ impl<'a> Announcer<'a> {
         attempt: Attempt,
     ) -> Result<Option<Audience>, StoreError> {
         let expected = self.call_offs.last().map_or(0, |last| last.listeners);
-        let until = Instant::now() + RETURN_TIME_MAX;
+        let poller = Poller::new(RETURN_TIME_MAX, RETURN_POLL_PERIOD);
         let mut listeners = count_listeners(master, NOTICES).await?;
-        while listeners < expected && Instant::now() < until {
-            sleep(RETURN_POLL_PERIOD).await;
+        while listeners < expected && poller.again().await {
             listeners = count_listeners(master, NOTICES).await?;
         }
         if listeners == 0 {
