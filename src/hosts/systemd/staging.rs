@@ -115,7 +115,8 @@ impl Unit {
 }
 
 pub(super) fn relink(target: &Path, link: &Path) -> Result<()> {
-    let new = link.with_file_name(".link");
+    // Several units may have a link in this directory.
+    let new = link.with_file_name(format!(".{}.new", link.file_name().unwrap_or_default().display()));
     let _absent = fs::remove_file(&new);
     symlink(target, &new)
         .and_then(|()| fs::rename(&new, link))
