@@ -90,7 +90,15 @@ fn rescue(
     };
     let context = Context { progress: &progress, consent: &consent, interruption, environment: &environment };
     let report = if args.undo { rescue::undo(&options, &context) } else { rescue::run(&options, &context) };
-    let report = report.map_err(|error| Failure::failed(lines_of_text(&format!("{error:#}"))))?;
+    let report = match report.map_err(|error| format!("{error:#}")) {
+        Ok(report) => report,
+        Err(problem) => {
+            if args.json {
+                print(&format!("{:#}\n", serde_json::json!({ "outcome": "failed", "problem": problem })))?;
+            }
+            return Err(Failure::failed(lines_of_text(&problem)));
+        }
+    };
 
     let undo = report.originals.is_some().then(|| undo_command(args, &report, environment));
     if args.json {

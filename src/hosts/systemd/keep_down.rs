@@ -39,6 +39,12 @@ impl Unit {
         self.keep_down_while(sleep.spawn().context("cannot run sleep")?.id())
     }
 
+    /// Returns whether a process of Segue is keeping the unit from starting.
+    #[must_use]
+    pub fn is_kept_down(&self) -> bool {
+        self.down_marker().exists()
+    }
+
     /// Lets the unit start again.
     ///
     /// # Errors

@@ -17,6 +17,8 @@ pub enum Cause {
     /// An input file is unreadable or damaged. The message identifies the file.
     #[error("{0}")]
     Input(String),
+    #[error("cannot write OUT: {0}")]
+    Output(std::io::Error),
     #[error(transparent)]
     Other(#[from] Error),
 }
@@ -33,6 +35,7 @@ impl From<Failure> for Error {
         let error = match cause {
             Cause::Refused { remedy, .. } => Self::failed(format_args!("{cause}; {remedy}")),
             Cause::Input(message) => Self::Failed(message),
+            Cause::Output(_) => Self::failed(cause),
             Cause::Other(error) => error,
         };
         match output_state {

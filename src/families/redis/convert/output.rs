@@ -14,7 +14,10 @@ use std::{
 use segue_ops::{Error, Event, Progress};
 use tempfile::{TempDir, TempPath};
 
-use super::source::{Directory, Part};
+use super::{
+    Cause,
+    source::{Directory, Part},
+};
 
 /// The destination of a conversion. Regular files and directories are written under a temporary name next to the final path, and
 /// renamed by [`Output::commit`]. Dropping an uncommitted output deletes them.
@@ -165,13 +168,13 @@ impl Sink {
         Self { writer, file, ended_bytes: 0, part_bytes: 0 }
     }
 
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Cause> {
         self.part_bytes = self.part_bytes.saturating_add(bytes.len() as u64);
-        self.writer.write_all(bytes).map_err(Error::cannot("write", Path::new("OUT")))
+        self.writer.write_all(bytes).map_err(Cause::Output)
     }
 
     /// Truncates the output of the current input file to `part_bytes`. No further input file may follow.
-    pub(super) fn truncate(&mut self, part_bytes: u64) -> Result<(), Error> {
+    pub(super) fn truncate(&mut self, part_bytes: u64) -> Result<(), Cause> {
         if part_bytes == self.part_bytes {
             return Ok(());
         }
@@ -182,14 +185,14 @@ impl Sink {
                 "IN ends in an incomplete command, part of which was already written and can't be taken back",
             )),
         };
-        truncated.map_err(Error::cannot("write", Path::new("OUT")))
+        truncated.map_err(Cause::Output)
     }
 
     /// Finishes the output of the current input file, and returns its length in bytes.
-    pub(super) fn end_part(&mut self) -> Result<u64, Error> {
+    pub(super) fn end_part(&mut self) -> Result<u64, Cause> {
         let ended = std::mem::take(&mut self.part_bytes);
         self.ended_bytes = self.ended_bytes.saturating_add(ended);
-        self.writer.flush().map_err(Error::cannot("write", Path::new("OUT")))?;
+        self.writer.flush().map_err(Cause::Output)?;
         Ok(ended)
     }
 }

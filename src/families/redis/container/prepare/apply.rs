@@ -198,12 +198,8 @@ impl Stager<'_> {
         convert::run(&options, std::future::pending::<()>(), self.progress).await.map_err(|failure| {
             let cause = match failure.cause {
                 Cause::Input(message) => message,
-                // `segue convert` calls its output OUT.
-                other => format!(
-                    "{}: {}",
-                    input.display(),
-                    other.to_string().replace("write OUT", "write its conversion")
-                ),
+                Cause::Output(error) => format!("{}: cannot write its conversion: {error}", input.display()),
+                other => format!("{}: {other}", input.display()),
             };
             Error::Aborted { cause, state: UNCHANGED }
         })

@@ -221,10 +221,12 @@ impl Plan {
     }
 }
 
-/// Adds to an error that nothing was changed, unless it says so.
+/// Adds to an error that nothing was changed, unless it describes its state itself.
 fn unchanged(error: anyhow::Error) -> anyhow::Error {
-    let text = format!("{error:#}");
-    if text.contains(&UNCHANGED.to_lowercase()) { error } else { anyhow!("{text}\n{UNCHANGED}") }
+    match error.downcast_ref() {
+        Some(segue_ops::Error::Aborted { .. }) => error,
+        _ => anyhow!("{error:#}\n{UNCHANGED}"),
+    }
 }
 
 /// Runs a future on this thread, and so with the privileges to which [`Account::run`] has dropped.
