@@ -15,7 +15,8 @@ use super::{
     access::{self, Client},
     audit,
     backend::AdminBackend,
-    browser, hidden_keys,
+    browser,
+    hidden_keys::Keys,
     http::{self, Answer, ApiError},
     page::File,
     tap, translation,
@@ -46,12 +47,7 @@ pub(super) async fn handle(
     };
     let answer = async {
         match read {
-            Ok((page, body)) => {
-                let must_hide_keys =
-                    page.may_show_keys() && !access::may_see_keys(client, request.headers(), sidecar);
-                let answer = answer(page, &request, &body, client, sidecar).await;
-                if must_hide_keys { hidden_keys::filter(answer).await } else { answer }
-            }
+            Ok((page, body)) => answer(page, &request, &body, client, sidecar).await,
             Err(refused) => refused.into(),
         }
     };
@@ -84,19 +80,25 @@ async fn answer(
     client: &Client,
     sidecar: &dyn AdminBackend,
 ) -> Answer {
+    let keys =
+        if access::may_see_keys(client, request.headers(), sidecar) { Keys::Shown } else { Keys::Hidden };
     let answer = match (page, request.method()) {
         (Page::File(file), &Method::GET | &Method::HEAD) => Ok(file.answer()),
-        (Page::Status, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.status())),
-        (Page::Losses, &Method::GET | &Method::HEAD) => Ok(http::json(StatusCode::OK, &sidecar.losses())),
+        (Page::Status, &Method::GET | &Method::HEAD) => {
+            Ok(http::json(StatusCode::OK, &keys.apply(sidecar.status())))
+        }
+        (Page::Losses, &Method::GET | &Method::HEAD) => {
+            Ok(http::json(StatusCode::OK, &keys.apply(sidecar.losses())))
+        }
         (Page::Translation, &Method::GET | &Method::HEAD) => {
-            Ok(http::json(StatusCode::OK, &sidecar.translation()))
+            Ok(http::json(StatusCode::OK, &keys.apply(sidecar.translation())))
         }
         (Page::Tap, &Method::GET) => tap::open(request, client, sidecar),
         (Page::Translation, &Method::PUT) => translation::change(body, client, sidecar).await,
         (Page::TranslationOfAll, &Method::PUT) => upgrade::change_translation(body, client, sidecar).await,
         (Page::Audit, &Method::GET | &Method::HEAD) => audit::audit(sidecar),
-        (Page::Upgrade, &Method::GET | &Method::HEAD) => upgrade::status(sidecar).await,
-        (Page::Report, &Method::GET | &Method::HEAD) => upgrade::report(sidecar).await,
+        (Page::Upgrade, &Method::GET | &Method::HEAD) => upgrade::status(sidecar, keys).await,
+        (Page::Report, &Method::GET | &Method::HEAD) => upgrade::report(sidecar, keys).await,
         (Page::UpgradeAction(action), &Method::POST) => {
             upgrade::run_action(action, body, client, sidecar).await
         }
@@ -114,7 +116,7 @@ async fn answer(
         (Page::Metrics, &Method::GET | &Method::HEAD) => metrics(sidecar),
         (page, method) => return refuse_method(method, page),
     };
-    answer.unwrap_or_else(Answer::from)
+    answer.unwrap_or_else(|error| keys.apply(error).into())
 }
 
 /// Returns whether a request only reads the status or an asset of the status page. Unknown paths under `/page/` count as assets,
@@ -193,12 +195,6 @@ impl Page {
             },
             _ => None,
         }
-    }
-
-    /// Returns whether this route's response may contain key names that need redacting. `/v1/tap` is excluded because a client
-    /// that may not see key names is denied access to it altogether.
-    const fn may_show_keys(self) -> bool {
-        !matches!(self, Self::File(_) | Self::Challenge | Self::Live | Self::Metrics | Self::Tap)
     }
 
     /// Returns whether this route expects a request body for `method`.

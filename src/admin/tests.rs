@@ -33,6 +33,8 @@ pub(crate) struct FakeBackend {
     wrong_config: bool,
     token: Option<&'static str>,
     hides_keys: bool,
+    /// Replaces [`KEY`].
+    key: Option<String>,
     control: Option<Arc<FakeControl>>,
 }
 
@@ -44,6 +46,14 @@ impl FakeBackend {
     /// Returns a fake sidecar that requires `token` and hides key names, as generated configs do.
     pub fn protected_by(token: &'static str) -> Self {
         Self { token: Some(token), hides_keys: true, ..Self::default() }
+    }
+
+    pub fn with_key(self, key: &str, control: Arc<FakeControl>) -> Self {
+        Self { key: Some(key.to_owned()), control: Some(control), ..self }
+    }
+
+    fn key(&self) -> &str {
+        self.key.as_deref().unwrap_or(KEY)
     }
 }
 
@@ -68,7 +78,7 @@ impl AdminBackend for FakeBackend {
                 listen: "127.0.0.1:7401".to_owned(),
                 peer: None,
                 reason: "loss".to_owned(),
-                detail: format!("redis-6.0 cannot represent key {KEY:?}"),
+                detail: format!("redis-6.0 cannot represent key {:?}", self.key()),
                 count: 1,
             }],
             certificates: Vec::new(),
@@ -85,7 +95,7 @@ impl AdminBackend for FakeBackend {
             grade,
             peer: None,
             what,
-            key: Some(KEY.to_owned()),
+            key: Some(self.key().to_owned()),
             db: 0,
         }];
         let own = LossesStatus { total: 2, counts, recent, shadow: None };

@@ -1,10 +1,6 @@
 //! Handlers for the mesh-wide routes `/v1/upgrade` and `PUT /v1/translation/all`.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use hyper::StatusCode;
 use segue_agent::{
@@ -21,17 +17,15 @@ use segue_api::{
     facts::{Facts, FullStatus},
     remarks::Remarked,
     routes::{Outlook, Route, RouteKind},
-    upgrade::{NodeProblem, PlanStatus, UpgradeStatus},
+    upgrade::{PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
-use segue_core::{LossPolicy, Mode, PeerName, Release, Verdict};
-use segue_relay::ChangeError;
 use segue_upgrade::{
     journal,
     plan::Command,
-    request::{RequestError, UpgradeRequest, ValidatedRequest},
+    request::{RequestError, UpgradeRequest},
     rollback::consent::Terms,
-    state::{Entry, EntryResponse, State},
+    state::{Entry, EntryResponse},
     status,
     steps::Step,
     transaction::Transaction,
@@ -43,6 +37,7 @@ use super::{
     access::{Client, author},
     audit::BY_FORCE,
     backend::{AdminBackend, UpgradeUnavailable},
+    hidden_keys::Keys,
     http::{Answer, ApiError, json, parse},
     translation::{complete_first_change, read_change},
 };
@@ -133,13 +128,14 @@ impl UpgradeAction {
 }
 
 /// Handles `GET /v1/upgrade`.
-pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
+pub(super) async fn status(sidecar: &dyn AdminBackend, keys: Keys) -> Result<Answer, ApiError> {
     let control = control(sidecar)?;
     // The agreed state is shown even without the reports.
     control.fetch_reports().await;
-    let state = control.state();
+    let state = keys.apply(control.state());
     let mut status = status::status(&control.node(), &state, &control.consensus_status(), control.now());
     control.add_reported(&mut status.nodes);
+    status.nodes = keys.apply(status.nodes);
     let managers = control.managers();
     let rehearsal = sidecar.rehearsal();
     let main = UpgradeStatus { managers, rehearsal, ..status };
@@ -155,10 +151,10 @@ pub(super) async fn status(sidecar: &dyn AdminBackend) -> Result<Answer, ApiErro
 }
 
 /// Handles `GET /v1/upgrade/report`.
-pub(super) async fn report(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
+pub(super) async fn report(sidecar: &dyn AdminBackend, keys: Keys) -> Result<Answer, ApiError> {
     let control = control(sidecar)?;
     control.fetch_reports().await;
-    let state = control.state();
+    let state = keys.apply(control.state());
     let report = segue_upgrade::status::report::report(&state, &control.tallies());
     let missing = || ApiError(StatusCode::NOT_FOUND, "no upgrade has been started yet".to_owned());
     let report = report.ok_or_else(missing)?;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     AuditStatus,
-    upgrade::{NodeRole, PlanStatus, UpgradeStatus},
+    upgrade::{NodeProblem, NodeRole, PlanStatus, UpgradeNode, UpgradeStatus},
 };
 use segue_consensus::{ConsensusStatus, MemberStatus, ProposeError, StateMachine};
 use segue_core::PeerName;
@@ -38,6 +38,8 @@ pub(crate) struct FakeControl {
     has_left_out: AtomicBool,
     /// How many more times the replicas will be reported as out of sync.
     late_reports: AtomicU64,
+    /// What every node reports.
+    pub problems: Mutex<Vec<NodeProblem>>,
 }
 
 impl FakeControl {
@@ -56,6 +58,10 @@ impl FakeControl {
             control.apply(Entry::Register(registered));
         }
         Arc::new(control)
+    }
+
+    pub fn set_format(&self, level: u32) {
+        self.state.lock().format = level;
     }
 
     /// Completes all pending steps, and any steps that are scheduled as a result.
@@ -142,6 +148,10 @@ impl UpgradeControl for FakeControl {
             topology.members.values_mut().for_each(|member| member.in_sync = member.role == Role::Master);
         }
         Ok(topology)
+    }
+
+    fn add_reported(&self, nodes: &mut [UpgradeNode]) {
+        nodes.iter_mut().for_each(|node| node.problems.extend(self.problems.lock().clone()));
     }
 
     fn lacking(&self) -> Vec<PeerName> {

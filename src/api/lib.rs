@@ -16,6 +16,8 @@ pub mod assessment;
 pub mod cause_code;
 pub mod code;
 pub mod facts;
+pub mod legacy;
+pub mod message;
 #[doc(hidden)]
 pub mod remarks;
 pub mod report;

@@ -2,7 +2,11 @@
 
 use std::{fmt, path::PathBuf};
 
-use segue_api::{cause_code::CauseCode, code::Code};
+use segue_api::{
+    cause_code::CauseCode,
+    code::Code,
+    message::{Message, Part},
+};
 use segue_base::process::Fault;
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
@@ -237,14 +241,7 @@ impl Cause {
             Self::Lag { behind, max } => {
                 format!("the server is {behind} bytes behind its master (lag_bytes_max = {max})")
             }
-            Self::KeysDiffer { keys, is_upgraded } => {
-                let when = if *is_upgraded { "after" } else { "before" };
-                let listed = first(keys).join(", ");
-                format!(
-                    "{} keys differ from the master's {when} the upgrade of the node: {listed}",
-                    keys.len()
-                )
-            }
+            Self::KeysDiffer { keys, is_upgraded } => keys_differ(keys, *is_upgraded).to_string(),
             Self::RightsLost(lost) => {
                 let more = match lost.len().saturating_sub(LISTED_MAX) {
                     0 => String::new(),
@@ -308,11 +305,42 @@ fn first(items: &[String]) -> &[String] {
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let has_colon =
-            matches!(self, Self::UnknownSetting { .. } | Self::SecondMaster { .. } | Self::Losses { .. });
-        f.write_str(&self.message())?;
-        self.remedy().map_or(Ok(()), |remedy| write!(f, "{} {remedy}", if has_colon { ';' } else { ':' }))
+        typed_message(self).fmt(f)
     }
+}
+
+/// Returns the text of a cause and its remedy, in parts that show where keys may be.
+#[must_use]
+pub fn typed_message(cause: &Cause) -> Message {
+    let mut parts = match cause {
+        Cause::KeysDiffer { keys, is_upgraded } => keys_differ(keys, *is_upgraded).0,
+        // These quote the names of Sentinel groups and the values of settings.
+        Cause::Family(Code::GateManager | Code::ManagerAddress | Code::RoleUnfit, _) => {
+            vec![Part::Text(cause.message())]
+        }
+        Cause::Hook { .. }
+        | Cause::WouldNotStart { .. }
+        | Cause::ClientsMisled { .. }
+        | Cause::LinkRefused { .. }
+        | Cause::StoreSilent(_)
+        | Cause::Family(..)
+        | Cause::Coded(..)
+        | Cause::Other(_) => vec![Part::Foreign(cause.message())],
+        _ => vec![Part::Text(cause.message())],
+    };
+    let has_colon =
+        matches!(cause, Cause::UnknownSetting { .. } | Cause::SecondMaster { .. } | Cause::Losses { .. });
+    let separator = if has_colon { ';' } else { ':' };
+    parts.extend(cause.remedy().map(|remedy| Part::Text(format!("{separator} {remedy}"))));
+    Message(parts)
+}
+
+fn keys_differ(keys: &[String], is_upgraded: bool) -> Message {
+    let when = if is_upgraded { "after" } else { "before" };
+    Message(vec![
+        Part::Text(format!("{} keys differ from the master's {when} the upgrade of the node: ", keys.len())),
+        Part::Keys(first(keys).join(", ")),
+    ])
 }
 
 /// Why an attempt at an upgrade step did not complete.

@@ -120,6 +120,9 @@ pub const HAND_OVERS: u32 = 12;
 /// records that it has missed some time.
 pub const LIGHT_PROBES: u32 = 12;
 
+/// First level at which a message can have typed parts.
+pub const MESSAGES: u32 = 12;
+
 const SUFFIX: &str = "+format.";
 
 /// Returns the version string that this sidecar registers: the package version, suffixed with its highest supported format level.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use segue_api::code::Code;
+use segue_api::{code::Code, message::Message};
 use segue_config::Upgrade;
 use segue_core::Release;
 use segue_store::{
@@ -34,6 +34,8 @@ pub struct StepRun<'a> {
     pub is_examined: bool,
     /// Hook output that has not been reported yet.
     pub output: Vec<String>,
+    /// The typed parts of that output and of the outcome.
+    pub messages: Vec<Message>,
     /// True once the step's hook has succeeded.
     pub hook_done: bool,
     /// When this process first tried the stop step.
@@ -63,6 +65,7 @@ impl<'a> StepRun<'a> {
             follows_last_step,
             is_examined: false,
             output: Vec::new(),
+            messages: Vec::new(),
             hook_done: false,
             stop_tried_at: None,
             stop_prepared: false,

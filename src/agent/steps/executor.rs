@@ -6,8 +6,8 @@ use std::{
 };
 
 use futures_util::future::select;
-use segue_api::{cause_code::CauseCode, code::Code};
-use segue_store::cause::{Cause, StepError};
+use segue_api::{cause_code::CauseCode, code::Code, message::Message};
+use segue_store::cause::{Cause, StepError, typed_message};
 use segue_upgrade::{
     format,
     state::{Entry, State, added::AddedEntry},
@@ -113,6 +113,7 @@ impl Steps {
             // All sidecars keep the output of a hook, which may repeat a password.
             let config = self.node.config();
             let output: Vec<_> = run.output.drain(..).map(|line| config.hide_secrets(&line)).collect();
+            let messages = std::mem::take(&mut run.messages);
             match outcome {
                 Outcome::NotYet(why) => {
                     let is_reported = |(before, at): &(String, Instant)| {
@@ -121,6 +122,7 @@ impl Steps {
                     if !output.is_empty() || !reported.as_ref().is_some_and(is_reported) {
                         tracing::info!(action = %action.id, step, why, "upgrade step waits");
                         reported = Some((why.clone(), self.node.clock.now()));
+                        self.report_parts(&messages).await;
                         self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
                     self.node.clock.sleep(recheck).await;
@@ -142,9 +144,19 @@ impl Steps {
                         self.node.poll_now.notify_one();
                     }
                     *self.last_step.lock() = (outcome == Outcome::Done).then_some(action.step);
+                    self.report_parts(&messages).await;
                     self.report_outcome(&action, outcome, code, output).await;
                     return;
                 }
+            }
+        }
+    }
+
+    /// Proposes the typed parts of the messages that an outcome is about to report, where they make a difference.
+    async fn report_parts(&self, messages: &[Message]) {
+        if self.mesh.state().format >= format::MESSAGES {
+            for message in messages.iter().filter(|message| message.needs_parts()) {
+                let _logged = self.mesh.add(AddedEntry::Message(message.clone())).await;
             }
         }
     }
@@ -197,7 +209,9 @@ impl Steps {
         let Err(error) = tried.await else { return (Outcome::Done, None) };
         let has_failed = matches!(error, StepError::Failed(_));
         let cause = error.into_cause();
-        let why = self.node.config().hide_secrets(&cause.to_string());
+        let message = typed_message(&cause).map(|text| self.node.config().hide_secrets(text));
+        let why = message.to_string();
+        run.messages.push(message);
         let reserve = self.time_to_return(run.action);
         let is_late = self.mesh.time_left(run.action).is_some_and(|left| left < reserve);
         // After a failure, the old release starts with data from before the new one. What clients have written since would be lost.

@@ -4,6 +4,7 @@
 use segue_api::{
     assessment::{self, Answer, Assessment, Method, Reading, Topic, Usage},
     cause_code::CauseCode,
+    message::Message,
 };
 use segue_config::StoreAddress;
 use segue_core::{LossPolicy, PeerName};
@@ -60,6 +61,7 @@ impl StepContext<'_> {
         let mut findings = Vec::new();
         for concern in Assessment::of_server(transaction.to.to_string(), &signs, &reading).concerns() {
             run.output.extend(concern.lost.iter().map(ToString::to_string));
+            run.messages.extend(concern.lost.iter().map(Message::from));
             let is_memory = concern.topic == Topic::Memory;
             let needs_consent = is_memory
                 && self.keeps_role()

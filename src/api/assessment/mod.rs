@@ -13,6 +13,8 @@ use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
+use crate::message::{Message, Part};
+
 pub use evidence::{Content, Counters, LostItem, LostKind, MemoryEstimate, Method, Reading, Usage};
 pub use memory::MARGIN_PERCENT;
 
@@ -203,13 +205,19 @@ impl Topic {
     }
 }
 
-impl fmt::Display for LostKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut names: Vec<_> = self.examples.iter().map(ToString::to_string).collect();
-        if self.count > names.len() as u64 {
+impl From<&LostKind> for Message {
+    fn from(LostKind { kind, count, examples, .. }: &LostKind) -> Self {
+        let mut names: Vec<_> = examples.iter().map(ToString::to_string).collect();
+        if *count > names.len() as u64 {
             names.push("…".to_owned());
         }
-        write!(f, "{} × {}: {}", self.count, self.kind, names.join(", "))
+        Self(vec![Part::Text(format!("{count} × {kind}: ")), Part::Keys(names.join(", "))])
+    }
+}
+
+impl fmt::Display for LostKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Message::from(self).fmt(f)
     }
 }
 

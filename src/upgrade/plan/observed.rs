@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::{cause_code::CauseCode, code::Code, facts::Facts, upgrade::JournalLine};
+use segue_api::{cause_code::CauseCode, code::Code, facts::Facts, message::Message, upgrade::JournalLine};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -51,9 +51,11 @@ pub(crate) struct Observed {
     pub retries_returns: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hand_over: Option<HandOver>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "turn")]
+    #[serde(rename = "turn", skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
+    /// The typed parts of recent messages, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub messages: Vec<Message>,
     /// Messages about individual nodes that are waiting to be added to the journal. They are moved there after each log entry is
     /// applied.
     #[serde(skip)]

@@ -8,6 +8,7 @@
 use segue_api::{
     cause_code::CauseCode,
     facts::Evidence,
+    message::Message,
     routes::{Probed, Route, RouteKind},
 };
 use segue_core::PeerName;
@@ -62,6 +63,8 @@ pub enum AddedEntry {
     Untouch { stop: ActionId },
     /// Reports on an operator's `segue hand-over`. Requires format level 12.
     HandOver { from: PeerName, stage: Stage },
+    /// Adds the typed parts of a message that a step is about to report. Requires format level 12.
+    Message(Message),
 }
 
 impl AddedEntry {
@@ -111,6 +114,7 @@ impl AddedEntry {
             Self::RepeatGate { stop } => state.repeat_gate(stop, at),
             Self::Touch { stop } => state.change(at, |running| running.touch(stop, at)),
             Self::Untouch { stop } => state.change(at, |running| running.untouch(stop)),
+            Self::Message(message) => state.change(at, |running| running.note_message(message)),
             Self::HandOver { from, stage } => {
                 state.change(at, |running| running.note_hand_over(from, stage, at))
             }

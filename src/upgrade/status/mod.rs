@@ -2,6 +2,7 @@
 
 pub mod forecast;
 pub mod phase_kind;
+pub mod redaction;
 pub mod report;
 
 use std::{
