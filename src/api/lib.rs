@@ -3,7 +3,7 @@
 //!
 //! Field and variant names are a stable interface that scripts rely on.
 //!
-//! Internal crate. It may depend on `segue-core` and serde. It must not do I/O, because the planner uses it.
+//! Internal crate. It may depend on `assessment`, `segue-core` and serde. It must not do I/O, because the planner uses it.
 
 #![cfg_attr(
     not(test),
@@ -11,8 +11,6 @@
 )]
 
 pub mod agreement;
-#[doc(hidden)]
-pub mod assessment;
 pub mod cause_code;
 pub mod code;
 pub mod facts;
@@ -27,6 +25,8 @@ pub mod strategy;
 pub mod tap;
 pub mod upgrade;
 
+#[doc(hidden)]
+pub use segue_assessment as assessment;
 use serde::{Deserialize, Serialize};
 
 /// Response of `GET /v1/status`.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use segue_assessment::{LostKind, examples};
 use serde::{Deserialize, Serialize};
 
 use crate::legacy;
@@ -46,6 +47,12 @@ impl Message {
             *text = change(text);
         }
         self
+    }
+}
+
+impl From<&LostKind> for Message {
+    fn from(lost: &LostKind) -> Self {
+        Self(vec![Part::Text(format!("{} × {}: ", lost.count, lost.kind)), Part::Keys(examples(lost))])
     }
 }
 

@@ -42,7 +42,7 @@ const ROUTES: &[(&str, &str, Types, Types)] = &[
 
 const SOURCES: [&str; 7] = [
     "src/api",
-    "src/api/assessment",
+    "src/assessment",
     "src/admin/upgrade.rs",
     "src/diagnosis/causes.rs",
     "src/diagnosis/mod.rs",

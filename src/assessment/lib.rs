@@ -5,6 +5,13 @@
 //! | this file | the answer and its findings |
 //! | `evidence` | what is observed |
 //! | `memory` | judges an estimate against a server's limits |
+//!
+//! Internal crate. It may depend only on serde. It must not do I/O, because the planner uses it.
+
+#![cfg_attr(
+    not(test),
+    deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
+)]
 
 mod evidence;
 mod memory;
@@ -12,8 +19,6 @@ mod memory;
 use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
-
-use crate::message::{Message, Part};
 
 pub use evidence::{Content, Counters, LostItem, LostKind, MemoryEstimate, Method, Reading, Usage};
 pub use memory::MARGIN_PERCENT;
@@ -205,20 +210,20 @@ impl Topic {
     }
 }
 
-impl From<&LostKind> for Message {
-    fn from(LostKind { kind, count, examples, .. }: &LostKind) -> Self {
-        let mut names: Vec<_> = examples.iter().map(ToString::to_string).collect();
-        if *count > names.len() as u64 {
-            names.push("…".to_owned());
-        }
-        Self(vec![Part::Text(format!("{count} × {kind}: ")), Part::Keys(names.join(", "))])
+impl fmt::Display for LostKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} × {}: {}", self.count, self.kind, examples(self))
     }
 }
 
-impl fmt::Display for LostKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Message::from(self).fmt(f)
+/// Lists the keys that are known to have a kind of content.
+#[must_use]
+pub fn examples(LostKind { count, examples, .. }: &LostKind) -> String {
+    let mut names: Vec<_> = examples.iter().map(ToString::to_string).collect();
+    if *count > names.len() as u64 {
+        names.push("…".to_owned());
     }
+    names.join(", ")
 }
 
 impl fmt::Display for LostItem {
