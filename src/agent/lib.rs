@@ -1,7 +1,7 @@
 //! The upgrade agent. It executes this node's part of the agreed upgrade, and monitors the cluster while this node is the leader.
 //!
-//! Each module uses only those above it in this table, except that two released traits, `Relay` and `UpgradeControl`, involve the
-//! [`Agent`] itself.
+//! Each module uses only those above it in this table. The exceptions are fixed by the released API: the [`Agent`] itself is an
+//! argument of `Relay::apply_agreed`, and implements `UpgradeControl`.
 //!
 //! | module | job |
 //! |---|---|

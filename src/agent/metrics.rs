@@ -127,7 +127,10 @@ impl Metrics {
             self.store_state.with_label_values(&[state.label(), &shard]).set((state == current).into());
         }
         // The role of a server that does not answer is unknown.
-        for manager in managers.iter().filter(|_| store.error.is_none()) {
+        if store.error.is_some() {
+            return;
+        }
+        for manager in managers {
             let disagrees = manager.names_own_store != store.is_master;
             self.manager_disagrees.with_label_values(&[&manager.group]).set(disagrees.into());
         }

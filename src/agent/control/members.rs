@@ -41,7 +41,8 @@ async fn check_gone(node: &Node, mesh: &Mesh, lost: &PeerName) -> Result<(), Str
             "the sidecar of {lost} still answers: if the node is to leave the cluster, stop its server and its sidecar first"
         ));
     }
-    if let Some(driver) = node.driver.as_deref().filter(|_| node.store_of(lost).is_some())
+    if let Some(driver) = node.driver.as_deref()
+        && node.store_of(lost).is_some()
         && node.query_status(driver, lost).await.is_some()
     {
         return Err(format!(

@@ -46,7 +46,10 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
         let is_master = |name: &&PeerName| fresh.get(name).is_some_and(|store| store.is_master);
         let claims: Vec<_> = nodes.iter().filter(is_master).collect();
         let agreed = masters.get(&shard).copied().flatten();
-        let sole = claims.first().copied().filter(|_| claims.len() == 1 && (is_settled || agreed.is_none()));
+        let sole = match *claims {
+            [only] if is_settled || agreed.is_none() => Some(only),
+            _ => None,
+        };
         let Some(master) = sole.or(agreed) else { continue };
         // The agreed master may have joined another shard.
         if topology.shard_of(master) == shard {
@@ -68,7 +71,7 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
 /// A message that identifies the first unassigned node and includes `remedy`.
 pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
     let outside = topology.members.iter().find(|(_, member)| member.shard.is_none());
-    let Some((node, _)) = outside.filter(|_| topology.has_shards()) else { return Ok(()) };
+    let (Some((node, _)), true) = (outside, topology.has_shards()) else { return Ok(()) };
     Err(format!("{node} belongs to no shard of the cluster: start its server, and {remedy}"))
 }
 

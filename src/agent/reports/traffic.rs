@@ -95,7 +95,7 @@ pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
         Some(Replication {
             at_ms: traffic.at_ms,
             offset: store.offset,
-            lag_bytes: store.behind_bytes.filter(|_| store.link_up),
+            lag_bytes: if store.link_up { store.behind_bytes } else { None },
             source: report.follows.as_deref().map(str::to_owned),
             link: (!store.is_master).then_some(link),
         })

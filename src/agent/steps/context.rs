@@ -124,7 +124,7 @@ impl StepContext<'_> {
         match self.node.release_of(own) {
             Some(found) if is_release(&found, &expected) && !is_other_patch => Ok(()),
             found => {
-                let found = exact.filter(|_| is_other_patch).or(found);
+                let found = if is_other_patch { exact } else { found };
                 let found = found.map_or_else(|| format!("{} {}", own.store, own.version), |r| r.to_string());
                 Err(StepError::Failed(Cause::NotInstalledRelease { found, expected }))
             }

@@ -40,7 +40,7 @@ impl StepContext<'_> {
 
     /// Makes this node's server a replica of its shard's master, and waits for that to take effect.
     pub(super) async fn join_shard(&self, driver: &dyn Store, master: &PeerName) -> Result<(), StepError> {
-        let Some(store) = self.node.store_of(master).filter(|_| *master != self.node.name) else {
+        let (Some(store), true) = (self.node.store_of(master), *master != self.node.name) else {
             return Ok(());
         };
         Ok(cluster(driver)?.replicate(&store).await?)

@@ -85,7 +85,9 @@ impl StepContext<'_> {
         }
         // Another manager may have failed while the server was loading. It gets some time to return first.
         let is_recent = self.hook_ended_at().is_some_and(|at| self.node.clock.since(at) < MANAGER_TIME_MAX);
-        if let Some(why) = self.driver.managers().needed().filter(|_| is_recent && self.is_early(run.action))
+        if is_recent
+            && self.is_early(run.action)
+            && let Some(why) = self.driver.managers().needed()
         {
             return Err(StepError::waits(Code::GateManager, why));
         }
