@@ -94,7 +94,8 @@ impl World {
         let server = &self.servers[HOME];
         let can_help = self.is_awake(HOME)
             && server.frozen_until <= self.now
-            && self.connects(HOME, self.ledger.master(0));
+            && self.connects(HOME, self.ledger.master(0))
+            && self.faults.delayed_until <= self.now;
         if is_carried || server.is_master() || !self.application.is_owed || !can_help {
             self.application.served_at = self.now;
         } else if self.now > self.application.served_at + STRANDED_TIME_MAX {

@@ -65,6 +65,7 @@ pub enum Seen {
     Postponed,
     EndedByGuard,
     DeposedBootedFirst,
+    RoleSaved,
     EventDelivered,
     BalancerMoved,
     Probed,

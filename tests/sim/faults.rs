@@ -6,6 +6,7 @@ use fastrand::Rng;
 use segue_upgrade::transaction::Phase;
 
 use crate::{
+    checks::Seen,
     outside::Change,
     server::{Command, Role},
     setup::Setup,
@@ -206,6 +207,7 @@ impl Faults {
 impl World {
     /// Records an operation, and returns any delay that a fault adds to it.
     pub fn operate(&mut self, operation: Operation, actor: usize, target: usize) -> Ms {
+        self.seen.extend((operation == Operation::SaveRole).then_some(Seen::RoleSaved));
         let faults = &mut self.faults;
         faults.operations =
             faults.operations.map(|count| count + 1).or((operation == Operation::Pause).then_some(0));

@@ -14,7 +14,7 @@ use std::{
 
 use parking_lot::Mutex;
 use segue_agent::{Agent, Metrics, environment::Environment, reports::loss_counter::LossCounters};
-use segue_config::Config;
+use segue_config::{Additions, Config};
 use tempfile::TempDir;
 
 use crate::{
@@ -205,13 +205,14 @@ impl Runner {
             fs::remove_dir_all(&handle.config.state.dir).unwrap();
             fs::create_dir(&handle.config.state.dir).unwrap();
         }
+        let additions = Additions { save_roles: handle.lock().setup.save_roles, ..Additions::default() };
         let environment = Environment {
             clock: handle.clone(),
             consensus: handle.clone(),
             driver: handle.config.node.store.is_some().then(|| handle.clone() as _),
             relay: handle.clone(),
             host: handle.clone(),
-            additions: Arc::default(),
+            additions: Arc::new(Arc::new(additions).into()),
         };
         let losses = Arc::new(LossCounters::open(&handle.config.state.dir));
         let agent = segue_agent::assemble(&environment, losses, self.metrics.clone());

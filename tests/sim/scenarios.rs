@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use segue_config::SaveRoles;
 use segue_upgrade::{
     format,
     steps::Generation,
@@ -336,4 +337,13 @@ fn a_rollback_loses_newer_content_only_with_consent() {
 fn a_client_is_led_to_the_master_after_an_interrupted_switchover() {
     let setup = faults! { At(Release) => DropOutgoing Target, 3; };
     run(&Setup { has_application: true, waives_probe: true, ..setup }, Seen::StrayClientDisconnected);
+}
+
+#[test]
+fn the_config_can_leave_the_servers_files_to_the_operator() {
+    for config_writer in [ConfigWriter::Sidecar, ConfigWriter::Server] {
+        let setup = Setup { config_writer, ..faults! {} };
+        run(&setup, Seen::RoleSaved);
+        assert_never(&run(&Setup { save_roles: SaveRoles::Off, ..setup }, Seen::Done), Seen::RoleSaved);
+    }
 }

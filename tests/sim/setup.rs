@@ -3,7 +3,7 @@
 use std::{fmt::Write, path::Path, time::Duration};
 
 use fastrand::Rng;
-use segue_config::Config;
+use segue_config::{Config, SaveRoles};
 use segue_core::Protocol;
 use segue_redis::Redis;
 use segue_upgrade::{
@@ -49,6 +49,7 @@ pub struct Setup {
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
     pub config_writer: ConfigWriter,
+    pub save_roles: SaveRoles,
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
     pub replicas_min: usize,
     pub rolls_back: bool,
@@ -82,6 +83,7 @@ impl Setup {
             is_durable: true,
             saves_often: true,
             can_hold: true,
+            save_roles: SaveRoles::Auto,
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
             rolls_back: false,
@@ -124,6 +126,7 @@ impl Setup {
             is_durable: rng.u8(..3) > 0,
             saves_often: seed % 4 != 1,
             can_hold: rng.u8(..4) > 0,
+            save_roles: SaveRoles::Auto,
             config_writer: match seed % 7 {
                 0 => ConfigWriter::Nobody,
                 1 => ConfigWriter::Server,

@@ -240,3 +240,20 @@ fn a_host_takes_the_place_of_missing_hooks_and_is_checked() {
         assert!(error.contains(problem), "{error}");
     }
 }
+
+#[test]
+fn roles_are_saved_by_default_and_always_on_a_host_that_segue_restarts() {
+    let save_roles = |tables: &str| {
+        let redis = KnownProtocol { name: "redis", releases: &[], bus_port_offset: Some(10_000) };
+        let settings = Settings::parse(Path::new("segue.toml"), &with(tables), &[redis]);
+        settings.map(|settings| settings.additions.save_roles).map_err(|error| error.to_string())
+    };
+    let with_hooks = |value: &str| TABLES.replace("first = [\"n2\"]", &format!("save_roles = \"{value}\""));
+
+    assert_eq!(save_roles(TABLES), Ok(SaveRoles::Auto));
+    assert_eq!(save_roles(&with_hooks("rewrite")), Ok(SaveRoles::Rewrite));
+    assert_eq!(save_roles(&with_hooks("off")), Ok(SaveRoles::Off));
+    assert!(save_roles(&with_hooks("no")).unwrap_err().contains("expected \"auto\", \"rewrite\" or \"off\""));
+    let on_host = save_roles("[upgrade]\nsave_roles = \"off\"\n[upgrade.host]\nkind = \"packages\"\n");
+    assert!(on_host.unwrap_err().contains("needs [upgrade.hooks] instead"));
+}
