@@ -160,7 +160,7 @@ const TABLES: &[Table] = &[
         ("socket", Like("`admin.sock` in `state.dir`"), "A Unix socket with the same API, for the sidecar's user, root and `group`."),
         ("group", Unset, "A group of the sidecar's user whose members may use the socket. Requires `socket`."),
         ("token_file", Unset, "Changes and values then need the socket, this token or a certificate. Generated configs set it."),
-        ("hide_keys", Is("false"), "Requires the same proof for `segue tap` and for the names of keys. Other clients get each message only up to its first key. Generated configs set it."),
+        ("hide_keys", Is("false"), "Requires the same proof for `segue tap` and for the names of keys. Other clients don't get the keys in a message. Text from a hook, a server or an older sidecar is cut at its first quotation mark. Generated configs set it."),
         ("certificate_file key_file ca_file", Unset, "The port also accepts TLS. Changes and values then need the socket, the token or a certificate from this CA."),
         ("hosts", Unset, "Additional host names by which clients reach the API, if they contain a dot."),
     ] },
