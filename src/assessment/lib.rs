@@ -92,12 +92,12 @@ impl Assessment {
 
     /// Assesses one server whose data has just been read.
     #[must_use]
-    pub fn of_server(release: String, signs: &Counters, Reading { content, need }: &Reading) -> Self {
+    pub fn of_server(release: String, counters: &Counters, Reading { content, need }: &Reading) -> Self {
         let mut findings = vec![
             Finding::of_content(&release, content.as_ref().map_err(String::as_str)),
-            Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str)),
+            Finding::of_memory(&release, &counters.usage, need.as_ref().map_err(String::as_str)),
         ];
-        findings.extend(Finding::of_commands(&release, &signs.newer_commands));
+        findings.extend(Finding::of_commands(&release, &counters.newer_commands));
         Self::new(release, findings)
     }
 
@@ -171,8 +171,8 @@ impl Finding {
     }
 
     #[must_use]
-    pub fn of_caveat(signs: &Counters) -> Option<Self> {
-        Some(Self::new(Topic::Commands, Answer::Yes, signs.caveat.clone()?))
+    pub fn of_caveat(counters: &Counters) -> Option<Self> {
+        Some(Self::new(Topic::Commands, Answer::Yes, counters.caveat.clone()?))
     }
 
     /// Returns the text and its remedy as one message.

@@ -163,7 +163,10 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
 pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let &Subject { upgrade, to, .. } = subject;
     let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
-    let (Some(upkeep), true) = (server.driver.setup().upkeep(), is_only_copy) else { return Ok(Vec::new()) };
+    if !is_only_copy {
+        return Ok(Vec::new());
+    }
+    let Some(upkeep) = server.driver.setup().upkeep() else { return Ok(Vec::new()) };
     let adapter = subject.host.adapter(&upgrade.hooks.set_aside);
     let restart = Restart { to, adapter, accepts_losses: false, is_waived: false };
     let mut findings = Vec::from_iter(only_copy::judge(subject.host, upgrade, upkeep, &restart).await);

@@ -143,7 +143,10 @@ async fn observed_source(node: &Node, replica: &PeerName) -> Option<PeerName> {
 /// Estimates how long each node's server will be down for its restart. Large clusters get no estimates, because every sidecar
 /// has to store them.
 async fn absences_ms(node: &Node, topology: &Topology) -> BTreeMap<PeerName, u64> {
-    let (Some(upkeep), false) = (node.upkeep(), topology.is_large()) else { return BTreeMap::new() };
+    if topology.is_large() {
+        return BTreeMap::new();
+    }
+    let Some(upkeep) = node.upkeep() else { return BTreeMap::new() };
     let estimate = async |(name, store): ClusterNode| {
         let time = node.clock.timeout(TIMERS.probe, upkeep.restart_time(&store)).await??;
         Some((name, time.as_millis().try_into().ok()?))

@@ -45,7 +45,8 @@ pub(crate) async fn run(node: &Node, mesh: &Mesh) {
     loop {
         await_round(node, mesh).await;
         let state = mesh.state();
-        let (Some(running), true) = (state.running(), mesh.leads()) else {
+        let monitored = if mesh.leads() { state.running() } else { None };
+        let Some(running) = monitored else {
             (observer, running_since, moved) = Default::default();
             continue;
         };

@@ -70,8 +70,11 @@ pub fn adopt_roles(topology: &mut Topology, reports: &[ReceivedReport], before: 
 /// # Errors
 /// A message that identifies the first unassigned node and includes `remedy`.
 pub fn check_placed(topology: &Topology, remedy: &str) -> Result<(), String> {
+    if !topology.has_shards() {
+        return Ok(());
+    }
     let outside = topology.members.iter().find(|(_, member)| member.shard.is_none());
-    let (Some((node, _)), true) = (outside, topology.has_shards()) else { return Ok(()) };
+    let Some((node, _)) = outside else { return Ok(()) };
     Err(format!("{node} belongs to no shard of the cluster: start its server, and {remedy}"))
 }
 

@@ -95,7 +95,10 @@ impl RoleListener for MasterMoved {
 
     /// Runs the `master_moved` hook if this node's server has been promoted since the hook last succeeded.
     async fn promoted(&self, known_as: Option<StoreAddress>) {
-        let (Some(driver), true) = (&self.node.driver, self.is_interested()) else { return };
+        if !self.is_interested() {
+            return;
+        }
+        let Some(driver) = &self.node.driver else { return };
         let Ok(own) = driver.status().await else { return };
         let record = &self.record;
         let lock = record.saving.clone().lock_owned().await;

@@ -54,9 +54,10 @@ impl Routes {
     /// Observes the host again whenever its services, its addresses or the config have changed.
     pub async fn watch_host(&self) {
         let Self { node, mesh, .. } = self;
-        let (Some(clients), true) = (node.clients(), node.config().peers.len() < SMALL_NODES_MAX) else {
+        if node.config().peers.len() >= SMALL_NODES_MAX {
             return;
-        };
+        }
+        let Some(clients) = node.clients() else { return };
         let mut known = None;
         loop {
             let config = node.config();

@@ -45,8 +45,9 @@ impl StepContext<'_> {
     pub(super) async fn assess_upgrade(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let transaction = &self.transaction;
         let Some(assessor) = self.steps.evidence.assessor(&self.transaction) else { return Ok(()) };
-        let mut signs = assessor.counters(Generation::New).await.ok_or_else(unread_usage)?;
-        signs.usage.is_full |= self.usage_of_master(transaction).await.is_some_and(|master| master.is_full);
+        let mut counters = assessor.counters(Generation::New).await.ok_or_else(unread_usage)?;
+        counters.usage.is_full |=
+            self.usage_of_master(transaction).await.is_some_and(|master| master.is_full);
         let reserve = self.mesh.time_left(run.action).unwrap_or_default() / 4;
         let reading =
             self.mesh.before_deadline(run.action, reserve, assessor.read_data(Generation::New)).await;
@@ -54,19 +55,19 @@ impl StepContext<'_> {
             reading.unwrap_or_else(|| Reading::failed("that takes longer than step_time_max".to_owned()));
         let rehearsed = rehearsal::need(&self.node.config().state.dir, &transaction.from, &transaction.to);
         reading.need =
-            reading.need.or_else(|why| rehearsed.and_then(|need| need.updated(&signs.usage)).ok_or(why));
+            reading.need.or_else(|why| rehearsed.and_then(|need| need.updated(&counters.usage)).ok_or(why));
 
         let degrades =
             self.node.relay.translation().is_some_and(|own| own.loss == LossPolicy::Degrade.label());
         let mut findings = Vec::new();
-        for concern in Assessment::of_server(transaction.to.to_string(), &signs, &reading).concerns() {
+        for concern in Assessment::of_server(transaction.to.to_string(), &counters, &reading).concerns() {
             run.output.extend(concern.lost.iter().map(ToString::to_string));
             run.messages.extend(concern.lost.iter().map(Message::from));
             let is_memory = concern.topic == Topic::Memory;
             let needs_consent = is_memory
                 && self.keeps_role()
-                && signs.usage.evicts
-                && may_evict_unseen(concern, reading.need.is_ok(), &signs.usage);
+                && counters.usage.evicts
+                && may_evict_unseen(concern, reading.need.is_ok(), &counters.usage);
             findings.push(if concern.answer == Answer::No || needs_consent {
                 let code = if is_memory { CauseCode::MEMORY } else { CauseCode::CONTENT };
                 Finding { remedy: concern.remedy.clone(), ..Finding::harm(code, &concern.text) }
@@ -96,19 +97,19 @@ impl StepContext<'_> {
         if !self.needs_room_in_place() {
             return Ok(());
         }
-        let signs = assessor.counters(Generation::Old).await.ok_or_else(unread_usage)?;
-        let recorded = assessor.recorded().and_then(|evidence| evidence.need?.updated(&signs.usage));
+        let counters = assessor.counters(Generation::Old).await.ok_or_else(unread_usage)?;
+        let recorded = assessor.recorded().and_then(|evidence| evidence.need?.updated(&counters.usage));
         let mut need = recorded.ok_or_else(|| "that has not been measured; segue rehearse does".to_owned());
         let oldest_ms = self.node.clock.time_of_day().0.saturating_sub(SAMPLE_AGE_MS_MAX);
         let is_recent =
             recorded.is_some_and(|need| need.method == Method::Sampled && need.at_ms >= oldest_ms);
-        if !is_recent && self.upgrade.host.is_some() && !signs.usage.is_far_below_limits() {
+        if !is_recent && self.upgrade.host.is_some() && !counters.usage.is_far_below_limits() {
             need = assessor.read_data(Generation::Old).await.need.or_else(|why| recorded.ok_or(why));
         }
         let release = self.transaction.from.to_string();
         let finding =
-            assessment::Finding::of_memory(&release, &signs.usage, need.as_ref().map_err(String::as_str));
-        if finding.answer != Answer::No && !may_evict_unseen(&finding, need.is_ok(), &signs.usage) {
+            assessment::Finding::of_memory(&release, &counters.usage, need.as_ref().map_err(String::as_str));
+        if finding.answer != Answer::No && !may_evict_unseen(&finding, need.is_ok(), &counters.usage) {
             return Ok(());
         }
         let code = CauseCode::ROLLBACK_MEMORY;

@@ -40,9 +40,10 @@ impl StepContext<'_> {
 
     /// Makes this node's server a replica of its shard's master, and waits for that to take effect.
     pub(super) async fn join_shard(&self, driver: &dyn Store, master: &PeerName) -> Result<(), StepError> {
-        let (Some(store), true) = (self.node.store_of(master), *master != self.node.name) else {
+        if *master == self.node.name {
             return Ok(());
-        };
+        }
+        let Some(store) = self.node.store_of(master) else { return Ok(()) };
         Ok(cluster(driver)?.replicate(&store).await?)
     }
 }

@@ -32,7 +32,8 @@ impl Transaction {
         for (shard, nodes) in shards {
             let mut answering = Vec::new();
             for &node in &nodes {
-                let (Some(own), true) = (evidence.get(node), self.topology.answers(node)) else {
+                let current = if self.topology.answers(node) { evidence.get(node) } else { None };
+                let Some(own) = current else {
                     findings.push(
                         Finding::new(
                             Topic::Prerequisites,

@@ -143,9 +143,9 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
         report.content = Some(content);
         report.snapshot_bytes = Some(bytes);
     }
-    let signs = assess::counters(own, to).await.map_err(unanswered)?;
-    report.newer_commands = signs.newer_commands;
-    report.caveat = signs.caveat;
+    let counters = assess::counters(own, to).await.map_err(unanswered)?;
+    report.newer_commands = counters.newer_commands;
+    report.caveat = counters.caveat;
 
     let Some(dir) = prepared_dir else { return Ok(report) };
     let misplaced = |fact: String| Error::failed(format_args!("{fact}: set the annotation segue/data-dir"));
