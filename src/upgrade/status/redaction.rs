@@ -100,3 +100,30 @@ fn hide_examples(kinds: &mut [LostKind]) {
         HIDDEN.clone_into(&mut example.key);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use segue_api::message::Part;
+
+    use super::*;
+    use crate::rollback::consent::tests::{assessed, evidence};
+
+    fn message(bytes: usize) -> Message {
+        Message(vec![Part::Text("x".repeat(bytes))])
+    }
+
+    fn kept(lengths: impl IntoIterator<Item = usize>) -> Vec<Message> {
+        let mut upgrade = assessed(&evidence(60, None));
+        for bytes in lengths {
+            assert_eq!(upgrade.note_message(message(bytes)), EntryResponse::Done);
+        }
+        upgrade.observed.unwrap().messages
+    }
+
+    #[test]
+    fn typed_messages_are_limited_in_number_and_length() {
+        assert_eq!(kept([MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX + 1]), [message(MESSAGE_BYTES_MAX)]);
+        assert_eq!(kept(0..MESSAGES_MAX).last(), Some(&message(0)));
+        assert_eq!(kept(0..=MESSAGES_MAX).last(), Some(&message(1)));
+    }
+}

@@ -2,6 +2,7 @@
 
 use segue::{consensus::etcd, relay::stream_state, stores};
 
+const UNTYPED_MESSAGE: u8 = 251;
 const FROM_PROC: u8 = 252;
 const SUPERVISORD_CONFIG: u8 = 253;
 const FROM_ETCD: u8 = 254;
@@ -12,6 +13,7 @@ pub fn read(data: &[u8]) {
     let Some((&from, answer)) = data.split_first() else { return };
     let text = || String::from_utf8_lossy(answer);
     match from {
+        UNTYPED_MESSAGE => drop(segue_api::legacy::without_keys(&text())),
         FROM_PROC => segue_base::procfs::fuzz_text(&text()),
         SUPERVISORD_CONFIG => segue_hosts::supervisor::fuzz_config(answer),
         FROM_ETCD => etcd::fuzz_answer(answer),
