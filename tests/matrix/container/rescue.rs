@@ -207,6 +207,8 @@ fn options_and_modules_are_disabled_unless_they_restrict_access() -> Result<()> 
     with_config("redis-6.2", "enable-debug-command no\n")?.expect(1, &["may restrict access"])?;
     with_config("redis-6.2", "user reader on nopass %R~* +get\n")?.expect(1, &["%R~* of user reader"])?;
     with_config("redis-7.0", "maxmemory plenty\n")?.expect(1, &["argument must be a memory value"])?;
+    with_config("redis-7.0", "# ours\rrequirepass secret\r")?
+        .expect(1, &["redis.conf", "carriage returns"])?;
 
     let disabled = "set-max-listpack-entries 9\nloadmodule /missing/search.so\nsearch-timeout 5\n";
     with_config("redis-7.0", &format!("requirepass secret\n{disabled}"))?
@@ -227,6 +229,11 @@ fn nothing_changes_while_a_server_runs_or_if_content_would_be_lost() -> Result<(
     let before = volume.files();
     rescue(&volume, "redis-7.0", &["--yes"])?
         .expect(1, &["\"session\"", "--loss degrade", "nothing was changed"])?;
+    let refusal: Value = serde_json::from_slice(&segue(&volume, "redis-7.0", &["--json"])?.output()?.stdout)?;
+    ensure!(
+        refusal["outcome"] == "failed" && refusal["problem"].to_string().contains("session"),
+        "{refusal}"
+    );
     ensure!(volume.files() == before && before.len() == 1);
     rescue(&volume, "redis-7.0", &["--loss", "degrade"])?
         .expect(0, &["warning: omitted", "301 keys"])

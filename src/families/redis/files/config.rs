@@ -130,6 +130,16 @@ impl ConfigFiles {
         name.filter(|name| !name.is_empty()).unwrap_or_else(|| command.into())
     }
 
+    /// Returns a file whose lines end only in carriage returns, which a server reads as a single line.
+    #[must_use]
+    pub fn file_without_line_feeds(&self) -> Option<&Path> {
+        let lacks_them = |file: &&File| {
+            let text = file.original.trim_ascii();
+            text.contains(&b'\r') && !text.contains(&b'\n')
+        };
+        self.files.iter().find(lacks_them).map(|file| &*file.path)
+    }
+
     fn read_as(main: &Path, cwd: &Path, is_acl: bool) -> Result<Self> {
         let mut files =
             Self { files: Vec::new(), order: Vec::new(), is_acl, dir: cwd.to_owned(), edits: Vec::new() };

@@ -91,6 +91,8 @@ pub fn run(options: &Options, context: &Context<'_>) -> Result<Report> {
         }
     }
 
+    subject.check_not_upgrading()?;
+    subject.check_line_ends().map_err(unchanged)?;
     let workspace = Workspace::claim(&subject, context.interruption)?;
     let plan = Plan::make(&subject, left, &workspace, (options, context.progress), &mut report)
         .map_err(unchanged)?;
@@ -109,6 +111,8 @@ pub fn run(options: &Options, context: &Context<'_>) -> Result<Report> {
     if !(context.consent)(&report) {
         return Ok(report);
     }
+    // The question may have been open for a long time.
+    subject.check_not_upgrading()?;
     context.interruption.defer(|| plan.carry_out(&subject, workspace, context, report))
 }
 
@@ -124,6 +128,7 @@ pub fn undo(options: &Options, context: &Context<'_>) -> Result<Report> {
     if !(context.consent)(&report) {
         return Ok(report);
     }
+    subject.check_not_upgrading()?;
     context.interruption.defer(|| {
         service.stop()?;
         subject.check_unused()?;

@@ -223,6 +223,27 @@ impl Subject {
         Ok(Self { unit: self.unit.clone(), ..subject })
     }
 
+    pub fn check_not_upgrading(&self) -> Result<()> {
+        if self.unit.as_ref().is_some_and(Unit::is_kept_down) {
+            bail!(
+                "an upgrade is restarting {} right now, so nothing was changed: see segue upgrade status",
+                self.name()
+            );
+        }
+        Ok(())
+    }
+
+    /// Refuses a config that the server would take for a single line. If that is a comment, it would start without its password.
+    pub fn check_line_ends(&self) -> Result<()> {
+        if let Some(file) = self.files.config.file_without_line_feeds() {
+            bail!(
+                "the lines of {} end in carriage returns, so the server would read them as one: replace those with line feeds",
+                file.display()
+            );
+        }
+        Ok(())
+    }
+
     pub fn name(&self) -> String {
         self.unit.as_ref().map_or_else(|| self.build.name(), |unit| unit.0.clone())
     }

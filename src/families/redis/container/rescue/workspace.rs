@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use segue_base::poll::Poller;
 use segue_family_redis::{convert::copy_permissions, files::header};
 use segue_hosts::process::Process;
@@ -41,12 +41,6 @@ pub(super) enum Room {
 impl<'a> Workspace<'a> {
     /// Locks the data directory, and cleans up after an earlier run that was killed.
     pub fn claim(subject: &'a Subject, interruption: &Interruption) -> Result<Self> {
-        if let Some(unit) = subject.unit.as_ref().filter(|unit| unit.is_kept_down()) {
-            bail!(
-                "an upgrade is restarting {} right now, so nothing was changed: see segue upgrade status",
-                unit.0
-            );
-        }
         let dir = &subject.dir;
         let lock = Lock::open(dir);
         let poller = Poller::new(LOCK_TIME_MAX, LOCK_PERIOD);
