@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use segue_lab::{
     child::wait_for,
+    command,
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
@@ -80,6 +81,26 @@ fn memory_for_a_large_command_is_given_back() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_set_beyond_the_limit_is_streamed_with_any_options() -> Result<()> {
+    for replica in ["redis-6.0", "redis-7.0"] {
+        let cluster = Plan { limits: "held_bytes_max = 65536", ..Plan::new("redis-8.0", replica) }.link()?;
+        let mut master = cluster.master.client()?;
+        command!("RPUSH", "large", "of another type").exec(&mut master)?;
+        cluster.await_equal_offsets()?;
+        let syncs = cluster.syncs()?;
+        for (byte, options) in (b'a'..).zip(["EX 3600", "XX KEEPTTL", "XX", "GET PX 9000000"]) {
+            command!("SET", "large", vec![byte; 4 << 20], Vec::from_iter(options.split(' ')))
+                .exec(&mut master)?;
+            cluster.await_equal_offsets()?;
+            cluster.assert_equal().with_context(|| format!("{options} to {replica}"))?;
+        }
+        cluster.assert_nothing_rejected()?;
+        ensure!(cluster.syncs()? == syncs, "the link to {replica} was closed");
+    }
+    Ok(())
+}
+
 /// Returns how many bytes the sidecar buffers for all links, by its own count.
 fn held_bytes(sidecar: &Sidecar) -> Result<f64> {
     sidecar.metric("segue_held_bytes")?.context("there is no segue_held_bytes")
@@ -137,10 +158,10 @@ fn memory_for_a_large_command_of_ten_replicas_is_limited_and_given_back() -> Res
         client
             .send_packed_command(&redis::cmd("DEBUG").arg("SLEEP").arg(STALL_SECONDS).get_packed_command())?;
     }
-    // The master passes this on with PXAT, which 6.0 does not know.
+    // 6.0 gets this as HSET.
     let mut client = master.client()?;
     let held = most_held_bytes(&sidecar, || {
-        redis::cmd("SET").arg("large").arg(vec![b'v'; VALUE_BYTES]).arg("EX").arg(3600).exec(&mut client)?;
+        command!("HSETEX", "large", "FIELDS", 1, "field", vec![b'v'; VALUE_BYTES]).exec(&mut client)?;
         cluster::await_acknowledged_by(REPLICAS, &master)
     })?;
     ensure!(
@@ -148,7 +169,7 @@ fn memory_for_a_large_command_of_ten_replicas_is_limited_and_given_back() -> Res
         "segue_held_bytes rose to {held}, expected {VALUE_BYTES} to {HELD_BYTES_MAX}"
     );
     for replica in &replicas {
-        let bytes: usize = redis::cmd("STRLEN").arg("large").query(&mut replica.client()?)?;
+        let bytes: usize = command!("HSTRLEN", "large", "field").query(&mut replica.client()?)?;
         ensure!(bytes == VALUE_BYTES, "a replica has {bytes} bytes of the value");
     }
     let mut after = 0;

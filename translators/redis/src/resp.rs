@@ -310,6 +310,11 @@ pub struct Collect {
 }
 
 impl Collect {
+    /// Collects the last `arguments` of a command whose beginning has been consumed.
+    pub fn of_rest(arguments: u64) -> Self {
+        Self { argc: Some(arguments), ..Self::default() }
+    }
+
     /// Removes the command from the front of `input` once it is complete. Returns an error as soon as the
     /// command is known to be longer than `max` bytes; `limit` is the name of that limit.
     pub fn take(
@@ -381,6 +386,10 @@ impl CommandReader {
         matches!(self.unit, Unit::Unknown)
     }
 
+    pub const fn is_collecting(&self) -> bool {
+        matches!(self.unit, Unit::Collecting(_))
+    }
+
     /// Starts streaming a command with `argc` arguments, whose name has already been read.
     pub fn pass(&mut self, argc: u64) {
         self.unit = Unit::Passing(Pass::new(argc.saturating_sub(1)));
@@ -450,8 +459,9 @@ fn write_number(out: &mut BytesMut, kind: u8, number: usize) {
     out.put_slice(b"\r\n");
 }
 
+/// Returns an argument's length and the end of the line that gives it, or `None` while that line is incomplete.
 #[inline]
-fn bulk_length(input: &[u8]) -> Result<Option<(usize, usize)>, FaultKind> {
+pub fn bulk_length(input: &[u8]) -> Result<Option<(usize, usize)>, FaultKind> {
     match number(input, b'$')? {
         None => Ok(None),
         Some((len, end)) => match usize::try_from(len) {

@@ -1,5 +1,7 @@
 //! Rewrites the command stream from a master to an older replica.
 
+mod large_set;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use segue_core::{
     Effect, Effects, FaultKind, Grade, Limits, Loss, LossPolicy, Note, Side, StreamKey, StreamPosition,
@@ -18,6 +20,7 @@ use crate::{
     },
     tapped,
 };
+use large_set::LargeSet;
 
 const REPLICA: Side = Side::Dialer;
 const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
@@ -36,6 +39,7 @@ pub struct CommandStream {
     /// The replica's offset after the last command. It excludes trailing blank lines, which count only once another command runs.
     applied: u64,
     reader: CommandReader,
+    large_set: Option<LargeSet>,
     in_transaction: bool,
     /// The database currently selected on this link.
     db: Option<u64>,
@@ -53,8 +57,8 @@ pub struct CommandStream {
     /// Whether this stream continues an earlier link after a partial resync. The master may then send `EVALSHA` for scripts whose
     /// compatibility with the replica only the earlier link has checked.
     is_resumed: bool,
-    /// Whether the next command is an `EVALSHA` of a script that this link hasn't checked for compatibility with the replica.
-    needs_script: bool,
+    /// See [`Fed::NeedsFullSync`].
+    needs_full_sync: bool,
     /// The output of one call, held back until the state that it depends on has been saved.
     output: Effects,
 }
@@ -118,8 +122,8 @@ pub enum Fed {
     NeedsOwnReplid,
     /// The next command can't be translated until these command names have been resolved by querying the servers.
     NeedsNames(Vec<Bytes>),
-    /// The next command is an `EVALSHA` of a script that only an earlier link has checked for compatibility with the replica. A
-    /// full sync makes the master resend the script body.
+    /// The next command is an `EVALSHA` of a script that only an earlier link has checked for compatibility with the replica, and a
+    /// full sync makes the master resend its body. Or it is a large `SET` that can't be completed.
     NeedsFullSync,
 }
 
@@ -142,6 +146,7 @@ impl CommandStream {
             applied: map.replica(),
             map,
             reader: CommandReader::default(),
+            large_set: None,
             in_transaction: false,
             db: None,
             diverging: false,
@@ -150,7 +155,7 @@ impl CommandStream {
             lacks_keys: false,
             journal_bytes: 0,
             is_resumed: false,
-            needs_script: false,
+            needs_full_sync: false,
             output: Effects::new(),
         };
         if stream.identity.own_replid.is_some() && !stream.identity.is_reader {
@@ -228,7 +233,7 @@ impl CommandStream {
         out.append(&mut output);
         self.output = output;
         let fed = fed?;
-        if self.needs_script {
+        if self.needs_full_sync {
             return Ok(Fed::NeedsFullSync);
         }
         Ok(if self.diverging { Fed::NeedsOwnReplid } else { fed })
@@ -259,6 +264,12 @@ impl CommandStream {
         // The first `passed` bytes pass unchanged, and go out in one piece.
         let mut passed = 0;
         loop {
+            if let Some(set) = self.large_set.take() {
+                self.large_set = self.continue_large_set(set, input, out)?;
+                if self.large_set.is_some() || self.needs_full_sync {
+                    break;
+                }
+            }
             if self.reader.is_idle() {
                 let rest = input.get(passed..).unwrap_or_default();
                 match resp::head(rest)? {
@@ -303,12 +314,19 @@ impl CommandStream {
                     }
                 }
             }
+            if self.reader.is_collecting()
+                && let Some(set) = self.begin_large_set(input, out)
+            {
+                self.large_set = Some(set);
+                self.reader = CommandReader::default();
+                continue;
+            }
             match self.reader.read(input, &mut passed, self.limits.held_bytes_max)? {
                 None => break,
                 Some(CommandEnd::Passed) => self.applied = self.map.replica() + passed as u64,
                 Some(CommandEnd::Collected(raw, command)) => {
                     self.command(raw, command, out)?;
-                    if self.diverging || self.needs_script {
+                    if self.diverging || self.needs_full_sync {
                         break;
                     }
                 }
@@ -373,7 +391,7 @@ impl CommandStream {
             && let [name, script, ..] = command.as_slice()
             && self.rules.is_unjudged(self.names.original(name), script)
         {
-            self.needs_script = true;
+            self.needs_full_sync = true;
             return Ok(());
         }
         let name = command.first().cloned().unwrap_or_default();
@@ -451,16 +469,21 @@ impl CommandStream {
     /// Sends the translated command `older` in place of `taken` input bytes. Blank lines pad it to the original length, less any
     /// lead that the replica's offset has over the master's.
     fn emit(&mut self, taken: usize, older: &[u8], out: &mut Effects) {
+        self.emit_rest(taken, 0, older, out);
+    }
+
+    /// Like [`Self::emit`], for a translation whose first commands, of `sent` bytes, have gone out already.
+    fn emit_rest(&mut self, taken: usize, sent: usize, older: &[u8], out: &mut Effects) {
         let shift = self.map.shift();
         let room = usize::try_from(shift).unwrap_or(0);
-        let padding = taken.saturating_sub(older.len()).saturating_sub(room);
+        let padding = taken.saturating_sub(sent + older.len()).saturating_sub(room);
         // If no command follows the blank lines, a PING makes the replica count them at once.
         let ping = if older.is_empty() && !self.in_transaction && padding >= PING.len() { PING } else { b"" };
         let buffer = out.buffer(REPLICA);
         buffer.put_bytes(b'\n', padding - ping.len());
         buffer.put_slice(ping);
         buffer.put_slice(older);
-        self.map.translated(taken as u64, (padding + older.len()) as u64);
+        self.map.translated(taken as u64, (sent + padding + older.len()) as u64);
         if !(older.is_empty() && ping.is_empty()) {
             self.applied = self.map.replica();
         }

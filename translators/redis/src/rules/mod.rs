@@ -64,12 +64,14 @@ pub const SCRIPTS: [&str; 2] = ["EVAL", "EVALSHA"];
 
 /// Returns whether the replica understands every command and form that the master may send.
 pub fn understands_all(pair: &Pair) -> bool {
+    commands::all().all(|spec| understands(spec, pair))
+}
+
+fn understands(spec: &Spec, pair: &Pair) -> bool {
     let is_understood = |since: Since| since.has(pair.to) || !since.has(pair.from);
-    commands::all().all(|spec| {
-        is_understood(spec.since)
-            && spec.rules.iter().all(|rule| !rule.is_for(pair) || !rule.since.has(pair.from))
-            && spec.options.iter().flat_map(|options| options.words).all(|word| is_understood(word.since))
-    })
+    is_understood(spec.since)
+        && spec.rules.iter().all(|rule| !rule.is_for(pair) || !rule.since.has(pair.from))
+        && spec.options.iter().flat_map(|options| options.words).all(|word| is_understood(word.since))
 }
 
 /// Returns the distinct rule names, in table order.
@@ -325,6 +327,16 @@ impl Rules {
         self.entry(name).is_some_and(|entry| entry.understood)
     }
 
+    /// Returns whether the replica understands every listed form of a command that the master may send.
+    pub(crate) fn understands_every(&self, name: &[u8]) -> bool {
+        commands::find(name).is_some_and(|spec| understands(spec, &self.pair))
+    }
+
+    /// Returns whether the tables alone decide a rewrite: they cover the master, no rule is switched off, and no key is missing.
+    pub(crate) fn follows_only_tables(&self) -> bool {
+        !self.pair.sends_unlisted && self.switched_off.is_empty() && self.missing_keys.is_empty()
+    }
+
     pub fn rewrite(&mut self, command: Command, limits: &Limits) -> Rewritten {
         if self.policy == LossPolicy::Refuse {
             return self.rewrite_alone(command, limits);
@@ -346,7 +358,7 @@ impl Rules {
     }
 
     /// Rewrites a command without taking previously dropped keys into account.
-    fn rewrite_alone(&mut self, command: Command, limits: &Limits) -> Rewritten {
+    pub(crate) fn rewrite_alone(&mut self, command: Command, limits: &Limits) -> Rewritten {
         let grammar = command.first().and_then(|name| self.entry(name)?.grammar);
         if let Some(deviation) = grammar.and_then(|grammar| grammar.check(&command).err()) {
             return Rewritten::of_unknown_form(&command, deviation);

@@ -6,6 +6,7 @@ mod capabilities;
 mod cuts;
 mod dual_channel;
 mod grammar;
+mod large_set;
 mod link;
 mod migrate;
 mod model;

@@ -24,6 +24,7 @@ use crate::{
     },
 };
 
+pub const KEEPTTL: Since = common(6, 0);
 const MSETEX: Since = redis(8, 4).valkey(9, 1);
 
 #[rustfmt::skip]
@@ -61,7 +62,7 @@ pub const COMMANDS: &[Spec] = &[
                 .replaced_by("SET without the condition, which was true on the master", drop_condition),
             rule("set-pxat", "SET key value PXAT ms", common(6, 2)).arguments(5).when(has_pxat)
                 .replaced_by("SET key value; PEXPIREAT key ms", set_pxat),
-            rule("set-keepttl", "SET key value KEEPTTL", common(6, 0)).arguments(4).when(has_keepttl)
+            rule("set-keepttl", "SET key value KEEPTTL", KEEPTTL).arguments(4).when(has_keepttl)
                 .replaced_by("a script: SET, then PEXPIREAT with the key's previous expiry", set_keepttl),
         ]),
     spec("MSETEX", MSETEX, at_least(4))
@@ -90,7 +91,7 @@ pub const COMMANDS: &[Spec] = &[
 #[rustfmt::skip]
 const SET_OPTIONS: Options = between(Start::At(3), End::Last, &[
     option("NX", FIRST), option("XX", FIRST), option("EX", FIRST).takes(1), option("PX", FIRST).takes(1),
-    option("KEEPTTL", common(6, 0)), option("GET", common(6, 2)),
+    option("KEEPTTL", KEEPTTL), option("GET", common(6, 2)),
     option("EXAT", common(6, 2)).takes(1), option("PXAT", common(6, 2)).takes(1),
     option("IFEQ", redis(8, 4).valkey(8, 1)).takes(1),
     option("IFNE", redis(8, 4)).takes(1), option("IFDEQ", redis(8, 4)).takes(1), option("IFDNE", redis(8, 4)).takes(1),
@@ -148,6 +149,17 @@ fn has_keepttl(set: &Command, _: &Pair) -> bool {
 fn set_keepttl(set: &Command, to: &mut Rewriting<'_>) {
     let [_, key, value, ..] = set.as_slice() else { return };
     to.emit(eval(scripts::SET_KEEPTTL, std::slice::from_ref(key), [value.clone()]));
+}
+
+/// Returns the command that has to follow `SET key value KEEPTTL` for the effect of `set`, whose conditions held on the master.
+pub fn expiry_after_keepttl(set: &Command) -> Option<Command> {
+    let key = set.get(1)?;
+    for (option, name) in [("PXAT", "PEXPIREAT"), ("EXAT", "EXPIREAT"), ("PX", "PEXPIRE"), ("EX", "EXPIRE")] {
+        if let Some(place) = SET_OPTIONS.find_last(set, &[option]) {
+            return Some(command([name.into(), key.into(), set.get(place.value_at())?.into()]));
+        }
+    }
+    (!SET_OPTIONS.has(set, "KEEPTTL")).then(|| command(["PERSIST".into(), key.into()]))
 }
 
 fn has_pairs(msetex: &Command, _: &Pair) -> bool {
