@@ -35,16 +35,22 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Starts a cluster that serves MutatingAdmissionPolicy.
     pub fn start() -> Result<Self> {
-        Self::start_with(&[("POLICIES", "on")])
+        Self::start_with(&[("POLICIES", "on")], None)
     }
 
     /// Starts a cluster whose API server has the default feature gates and APIs.
     pub fn start_without_policies() -> Result<Self> {
-        Self::start_with(&[])
+        Self::start_with(&[], None)
     }
 
-    fn start_with(settings: &[(&str, &str)]) -> Result<Self> {
-        let (tools, dir) = (tools::prepare()?, tempfile::Builder::new().prefix("segue-node-").tempdir()?);
+    /// Like [`Self::start_without_policies`], with this statically linked binary in Segue's image.
+    pub fn start_with_binary(segue: &Path) -> Result<Self> {
+        Self::start_with(&[], Some(segue))
+    }
+
+    fn start_with(settings: &[(&str, &str)], segue: Option<&Path>) -> Result<Self> {
+        let (tools, dir) =
+            (tools::prepare(segue)?, tempfile::Builder::new().prefix("segue-node-").tempdir()?);
         write_configs(dir.path())?;
         let kubeconfig = dir.path().join("kubeconfig").display().to_string();
         let variables = [("KUBECONFIG", &*kubeconfig), ("NODE", NODE), ("SERVICES", SERVICES)];

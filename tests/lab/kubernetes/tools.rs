@@ -84,13 +84,15 @@ pub(super) fn fetch_helm() -> Result<Programs> {
     })
 }
 
-/// Returns a directory with the node's binaries in `usr` and the container images in `images`. Segue's image is always rebuilt.
-pub(super) fn prepare() -> Result<PathBuf> {
+/// Returns a directory with the node's binaries in `usr` and the container images in `images`. Segue's image is always rebuilt,
+/// by default with the tests' binary.
+pub(super) fn prepare(segue: Option<&Path>) -> Result<PathBuf> {
     let (tools, dir) = (fetch()?, directory());
     let lock = File::create(dir.join(".lock"))?;
     lock.lock()?;
+    let segue = segue.map_or_else(build::static_test_sidecar, |segue| Ok(segue.to_owned()))?;
     // Another node may be importing the previous one.
-    image::segue(&build::static_test_sidecar()?, IMAGE, &dir.join("next.tar"))?;
+    image::segue(&segue, IMAGE, &dir.join("next.tar"))?;
     fs::rename(dir.join("next.tar"), tools.root().join("images/segue.tar"))?;
     Ok(tools.root().to_owned())
 }
