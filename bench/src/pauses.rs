@@ -10,9 +10,10 @@ use segue_lab::{
     acked_writes::Writers,
     build,
     child::wait_for,
+    client,
     client_libraries::{Access, Library, LibraryWriter},
     cluster::{self, CLIENT_PORT, Cluster, MasterMoved, Plan, Routing, SENTINEL_PORT, SYNC_TIME_MAX},
-    sentinel, shard_writes,
+    command, sentinel, shard_writes,
 };
 
 /// How long the clients write before and after an event, so that all of them have found the master.
@@ -37,6 +38,8 @@ enum Setup {
     SentinelOld,
     /// Sentinel, and the master crashes during the upgrade.
     SentinelCrash,
+    /// Sentinel, compared with Valkey's `SENTINEL FAILOVER … COORDINATED` instead of a crash.
+    Coordinated,
     Cluster,
     /// Clients of a link to the master.
     Link,
@@ -51,6 +54,7 @@ impl Setup {
             Self::Sentinel => plan,
             Self::SentinelOld => Plan { from: "redis-6.0", ..plan },
             Self::SentinelCrash => Plan { upgrade: "hold_before_master = true", ..plan },
+            Self::Coordinated => Plan { from: "valkey-9.0", to: "valkey-9.1", ..plan },
             Self::Cluster => Plan::with_shards(plan.from, plan.to),
             Self::Link => Plan { routing: Routing::Inbound, ..plan },
             // With a hook, Segue would leave it to that hook to redirect the clients.
@@ -61,17 +65,21 @@ impl Setup {
     }
 
     const fn has_sentinels(self) -> bool {
-        matches!(self, Self::Sentinel | Self::SentinelOld | Self::SentinelCrash)
+        matches!(self, Self::Sentinel | Self::SentinelOld | Self::SentinelCrash | Self::Coordinated)
     }
 
-    const fn fails_over(self) -> bool {
-        !matches!(self, Self::Link | Self::FixedAddress)
+    fn control(self) -> fn(&Cluster) -> Result<()> {
+        match self {
+            Self::Sentinel | Self::SentinelOld | Self::SentinelCrash | Self::Cluster => crash_and_fail_over,
+            Self::Coordinated => coordinated_failover,
+            Self::Link | Self::FixedAddress => crash_and_restart,
+        }
     }
 
     /// Returns the limit for a client that reconnects immediately.
     const fn ratio_max(self) -> f64 {
         match self {
-            Self::Sentinel | Self::Cluster => 0.05,
+            Self::Sentinel | Self::Coordinated | Self::Cluster => 0.05,
             Self::SentinelOld => 0.1,
             Self::SentinelCrash => 1.3,
             Self::Link => 1.0,
@@ -104,7 +112,9 @@ impl Client {
                 .enter(|| Ok(Self::Sharded(shard_writes::Writers::start_at_full_rate(servers.clone()))))?,
             Setup::Link => write_to(on_port(CLIENT_PORT))?,
             Setup::FixedAddress => write_to(vec![servers[0]])?,
-            Setup::Sentinel | Setup::SentinelOld | Setup::SentinelCrash => write_to(servers.clone())?,
+            Setup::Sentinel | Setup::SentinelOld | Setup::SentinelCrash | Setup::Coordinated => {
+                write_to(servers.clone())?
+            }
         }];
         let access = match setup {
             Setup::Sentinel => Access::Sentinels(sentinel::GROUP, on_port(SENTINEL_PORT)),
@@ -139,8 +149,7 @@ fn main() -> Result<ExitCode> {
     for &setup in setups {
         let event = if setup == Setup::SentinelCrash { crash_in_upgrade } else { upgrade_and_roll_back };
         let pauses = measure(setup, event)?;
-        let controls =
-            measure(setup, if setup.fails_over() { crash_and_fail_over } else { crash_and_restart })?;
+        let controls = measure(setup, setup.control())?;
         for (pause, control) in pauses.iter().zip(controls) {
             let ratio = pause.time.div_duration_f64(control.time);
             let limit = if pause.library.is_some() { LIBRARY_RATIO_MAX } else { setup.ratio_max() };
@@ -175,7 +184,13 @@ fn upgrade_and_roll_back(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to])?;
     lab.await_phase("upgraded")?;
     lab.command(&["rollback"])?;
-    lab.await_phase("rolled-back").map(drop)
+    lab.await_phase("rolled-back")?;
+    for node in &lab.nodes {
+        for line in node.sidecar.log_text().lines().filter(|line| line.contains("phases of the switchover")) {
+            eprintln!("{line}");
+        }
+    }
+    Ok(())
 }
 
 fn crash_in_upgrade(lab: &Cluster) -> Result<()> {
@@ -188,6 +203,15 @@ fn crash_and_fail_over(lab: &Cluster) -> Result<()> {
     lab.stores[0].kill();
     let is_replaced = || Ok((lab.masters().count() == lab.plan.masters()).then_some(()));
     wait_for(SYNC_TIME_MAX, is_replaced)?.context("no server replaces the master")
+}
+
+fn coordinated_failover(lab: &Cluster) -> Result<()> {
+    let old_master = lab.master()?.address();
+    let site = lab.sites().next().context("the cluster has no host")?;
+    let failover = command!("SENTINEL", "FAILOVER", sentinel::GROUP, "COORDINATED");
+    site.host.enter(|| Ok(failover.exec(&mut client::connect(SENTINEL_PORT)?)?))?;
+    let has_moved = || Ok(lab.master().is_ok_and(|master| master.address() != old_master).then_some(()));
+    wait_for(SYNC_TIME_MAX, has_moved)?.context("the Sentinels don't move the role")
 }
 
 fn crash_and_restart(lab: &Cluster) -> Result<()> {

@@ -167,6 +167,22 @@ pub trait Agreement: Send + Sync {
 
 type Control<'a> = &'a (dyn SwitchoverControl + 'a);
 
+/// The duration of each phase since writes were paused.
+#[derive(Default)]
+struct Phases(Vec<(&'static str, Duration)>);
+
+impl Phases {
+    fn end(&mut self, phase: &'static str, pair: &dyn Pair) {
+        let earlier = self.0.iter().map(|(_, time)| *time).sum();
+        self.0.extend(pair.paused_for().map(|total| (phase, total.saturating_sub(earlier))));
+    }
+
+    fn log(&self) {
+        let times: Vec<_> = self.0.iter().map(|(phase, time)| format!("{phase} {time:.1?}")).collect();
+        tracing::info!(times = times.join(", "), "phases of the switchover");
+    }
+}
+
 /// Runs a switchover, or resumes one that was interrupted.
 ///
 /// # Errors
@@ -218,9 +234,12 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         end(agreement, true).await;
         return Err(error);
     }
+    let mut phases = Phases::default();
+    phases.end("catch-up", pair);
     if let Err(why) = pair.demote().await {
         return Err(undo(pair, control, &why, true).await);
     }
+    phases.end("demotion", pair);
     let Some(agreement) = agreement else {
         // Without a record, the old master's own state has to show that the successor may have been promoted.
         permit(control).await?;
@@ -231,6 +250,7 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         Ok(is_held) => is_held,
         Err(why) => return Err(undo(pair, control, &why, false).await),
     };
+    phases.end("promotion", pair);
     if !(control.may_act().await && agreement.can_commit()) {
         let why = StepError::not_yet("the other sidecars did not confirm it in time");
         return Err(undo(pair, control, &why, false).await);
@@ -239,15 +259,20 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     if !agreement.commit().await {
         return Err(left_to_sidecars());
     }
+    phases.end("commit", pair);
     permit(control).await?;
     if is_held { pair.successor().release().await } else { pair.successor().promote().await }
         .map_err(|error| StepError::not_yet(error.to_string()))?;
+    phases.end("release", pair);
     report_pause(pair, control).await?;
     // Even if the old master has died, clients must learn of the new one.
     let followed = pair.follow().await;
+    phases.end("repointing", pair);
     tell(pair, control).await?;
+    phases.end("clients", pair);
     followed?;
     pair.resume().await;
+    phases.log();
     agreement.end(true).await;
     Ok(())
 }
