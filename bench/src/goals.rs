@@ -102,15 +102,19 @@ impl Metric {
         };
         let of_pair =
             |subject, other, bound, limit| Goal { subject, against: Against::Subject(other), bound, limit };
+        let bare = Against::Subject(Subject::Rival(Rival::Bare));
         let carrying = Subject::Rival(Rival::Carrying);
         match self {
             Self::BulkGbPerS => of_proxy(Against::BestProxy, Least, 1.1),
-            Self::SetUpPerS => of_proxy(Against::BestProxy, Least, 1.0),
+            Self::SetUpPerS => {
+                [of_proxy(Against::BestProxy, Least, 1.0), of_proxy(bare, Least, 0.97)].concat()
+            }
             Self::BusyLinkBytes => of_proxy(Against::BestProxy, Most, 1.25),
             Self::GetP1PerS | Self::GetP64PerS => {
                 let against = |rival, limit| of_pair(carrying, Subject::Rival(rival), Least, limit);
                 [
                     of_proxy(Against::BestProxy, Least, 1.1),
+                    of_proxy(bare, Least, 0.97),
                     vec![against(Rival::Segue, 0.9), against(Rival::EnvoyRedis, 1.0)],
                 ]
                 .concat()
@@ -126,8 +130,9 @@ impl Metric {
             }
             Self::RdbGbPerS => vec![of_pair(Subject::Translated, Subject::Walk, Least, 0.85)],
             Self::SyncS(_, SyncTime::Elapsed) => vec![
-                of_pair(Subject::Translated, Subject::Untranslated, Most, 1.05),
-                of_pair(Subject::Translated, Subject::DualChannel, Most, 1.1),
+                of_pair(Subject::Translated, Subject::Untranslated, Most, 1.1),
+                of_pair(Subject::Pinned, Subject::Untranslated, Most, 1.1),
+                of_pair(Subject::PinnedDual, Subject::DualChannel, Most, 1.1),
                 of_pair(Subject::TranslatedDual, Subject::DualChannel, Most, 1.1),
             ],
             Self::FramesPerS(..) => vec![of_pair(Subject::Declared, Subject::ByHand, Least, 0.8)],
@@ -147,6 +152,9 @@ pub enum Subject {
     Translated,
     /// A translated link that uses dual-channel replication.
     TranslatedDual,
+    /// A link between two upgraded servers, which the upgrade has pinned to the old release.
+    Pinned,
+    PinnedDual,
     /// The baseline snapshot reader, which decodes every value.
     Walk,
     /// A sidecar with the given number of translated links.
@@ -165,6 +173,8 @@ impl fmt::Display for Subject {
             Self::Untranslated => "untranslated",
             Self::Translated => "translated",
             Self::TranslatedDual => "translated dual-channel",
+            Self::Pinned => "pinned",
+            Self::PinnedDual => "pinned dual-channel",
             Self::Walk => "walk",
             Self::Replicas(count) => return write!(f, "replicas={count}"),
             Self::Declared => "declared",

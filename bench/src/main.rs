@@ -60,6 +60,12 @@ struct Arguments {
     /// Run only these measurements
     #[arg(long, value_enum)]
     only: Vec<Measure>,
+    /// The old release in the measurements rdb and sync
+    #[arg(long, default_value = translated::OLDER)]
+    from: String,
+    /// The new release in those measurements: Redis 8.0 or later
+    #[arg(long, default_value = translated::NEWER)]
+    to: String,
     /// Run one short round, to check that everything works
     #[arg(long)]
     quick: bool,
@@ -263,7 +269,9 @@ impl<'a> Bench<'a> {
         let start = |rival| Proxy::start(rival, targets, size.links_max(), &segue);
         let proxies = Rival::ALL.into_iter().map(start).collect::<Result<_>>()?;
         let syncs = arguments.wants(Measure::Rdb) || arguments.wants(Measure::Sync);
-        let translated = syncs.then(|| translated::Translated::start(&segue, size.data_keys)).transpose()?;
+        let translated = syncs
+            .then(|| translated::Translated::start(&segue, size.data_keys, &arguments.from, &arguments.to))
+            .transpose()?;
         let stream = arguments.wants(Measure::Stream).then(|| stream::Stream::start(&segue)).transpose()?;
         let tools = Programs::of_store(&kind);
         Ok(Self { arguments, size, segue, tools, targets, _store: store, proxies, translated, stream })
@@ -342,13 +350,9 @@ impl<'a> Bench<'a> {
         }
         if self.arguments.wants(Measure::Sync) {
             for compression in [Compression::On, Compression::Off] {
-                let all = [
-                    Subject::Translated,
-                    Subject::Untranslated,
-                    Subject::DualChannel,
-                    Subject::TranslatedDual,
-                ];
-                for subject in (0..Measure::Sync.turns()).flat_map(|turn| rotated(all, round + 2 * turn)) {
+                for subject in
+                    (0..Measure::Sync.turns()).flat_map(|turn| rotated(translated.syncs(), round + 2 * turn))
+                {
                     results.add(round, subject, translated.sync(subject, compression)?);
                 }
             }

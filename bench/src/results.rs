@@ -30,7 +30,9 @@ impl Score {
             }
             (None, _) => self.metric.to_string(),
             // Its metrics have another goal with the same rival.
-            (Some(against), Subject::TranslatedDual) => format!("{}, both {against}", self.metric),
+            (Some(_), subject @ (Subject::TranslatedDual | Subject::Pinned | Subject::PinnedDual)) => {
+                format!("{}, {subject}", self.metric)
+            }
             (Some(against), _) => format!("{} ÷ {against}", self.metric),
         }
     }

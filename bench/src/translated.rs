@@ -4,6 +4,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -11,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use segue_lab::{
     child::wait_for,
     client::Info,
-    data, port,
+    command, data, port,
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
@@ -24,8 +25,10 @@ use crate::{
 };
 
 pub const SYNC_TIME_MAX: Duration = Duration::from_secs(120);
+const RESOLUTION: Duration = Duration::from_millis(10);
 pub const NEWER: &str = "redis-8.0";
 pub const OLDER: &str = "redis-6.0";
+const DUAL_CHANNEL: &str = "repl-rdb-channel";
 
 /// Starts a server with diskless replication, so that disk speed doesn't dominate the measurement.
 pub fn start_store(release: &str) -> Result<Server> {
@@ -68,30 +71,66 @@ listen = "127.0.0.1:{metrics}"
     Ok((Sidecar::start(segue, &config)?, link_port))
 }
 
+/// Restarts a sidecar with the file in which an upgrade from `release` records its pin.
+fn pin(sidecar: &Sidecar, release: &str) -> Result<()> {
+    sidecar.stop()?;
+    let pin = serde_json::json!({ "release": release, "who": "benchmark" });
+    fs::write(sidecar.folder().join("segue-state/spoken.json"), pin.to_string())?;
+    sidecar.restart()
+}
+
 /// A populated master and its sidecar, with one replica of the same release and one of an older release.
 pub struct Translated {
     segue: PathBuf,
     keys: u32,
+    old_release: String,
+    older_has_dual_channel: bool,
     master: Server,
     newer: Server,
     older: Server,
     /// The master's sidecar, and the port that replicas connect to.
     sidecar: (Sidecar, u16),
-    /// A second sidecar and port, whose links are pinned to the older release as they are during an upgrade. It is needed because
-    /// the older server doesn't support dual-channel replication.
+    /// A second sidecar and port, whose links are pinned to the older release as they are during an upgrade.
     pinned: (Sidecar, u16),
 }
 
 impl Translated {
     /// Starts the servers and the sidecar. `keys` is the number of keys for `data::fill_typical`.
-    pub fn start(segue: &Path, keys: u32) -> Result<Self> {
-        let (master, newer, older) = (start_store(NEWER)?, start_store(NEWER)?, start_store(OLDER)?);
+    pub fn start(segue: &Path, keys: u32, from: &str, to: &str) -> Result<Self> {
+        let (master, newer, older) = (start_store(to)?, start_store(to)?, start_store(from)?);
         data::fill_typical(&mut master.client()?, keys)?;
         redis::cmd("SAVE").exec(&mut master.client()?)?;
-        let sidecar = start_sidecar(segue, &master, [&newer, &older], "")?;
-        let pin = format!("mode = \"{OLDER}\"\nsecond_connection = \"translate\"");
-        let pinned = start_sidecar(segue, &master, [&newer], &pin)?;
-        Ok(Self { segue: segue.to_owned(), keys, master, newer, older, sidecar, pinned })
+        let translation = "second_connection = \"translate\"";
+        let sidecar = start_sidecar(segue, &master, [&newer], translation)?;
+        let pinned = start_sidecar(segue, &master, [&newer, &older], translation)?;
+        pin(&pinned.0, from)?;
+        let setting: Vec<String> = command!("CONFIG", "GET", DUAL_CHANNEL).query(&mut older.client()?)?;
+        Ok(Self {
+            segue: segue.to_owned(),
+            keys,
+            old_release: from.to_owned(),
+            older_has_dual_channel: !setting.is_empty(),
+            master,
+            newer,
+            older,
+            sidecar,
+            pinned,
+        })
+    }
+
+    /// Returns the full syncs that this upgrade can have, and their controls.
+    pub fn syncs(&self) -> Vec<Subject> {
+        let mut all = vec![
+            Subject::Translated,
+            Subject::Untranslated,
+            Subject::Pinned,
+            Subject::DualChannel,
+            Subject::PinnedDual,
+        ];
+        if self.older_has_dual_channel {
+            all.push(Subject::TranslatedDual);
+        }
+        all
     }
 
     /// Measures how fast one CPU processes the master's compressed snapshot, using either the baseline reader or `segue convert`.
@@ -106,7 +145,7 @@ impl Translated {
         } else {
             let mut command = Command::new(&self.segue);
             let output = command
-                .args(["convert", "--to", OLDER])
+                .args(["convert", "--to", &self.old_release])
                 .arg(&file)
                 .arg("-")
                 .stdout(Stdio::null())
@@ -123,12 +162,16 @@ impl Translated {
     /// Measures the duration of a full sync, and the CPU time that each process spends on it. Afterwards, the replica is reset to
     /// an empty master.
     pub fn sync(&self, subject: Subject, compression: Compression) -> Result<Vec<Sample>> {
-        let replica = if subject == Subject::Translated { &self.older } else { &self.newer };
-        let (sidecar, link_port) =
-            if subject == Subject::TranslatedDual { &self.pinned } else { &self.sidecar };
+        let is_control = matches!(subject, Subject::Untranslated | Subject::DualChannel);
+        let is_older = matches!(subject, Subject::Translated | Subject::TranslatedDual);
+        let replica = if is_older { &self.older } else { &self.newer };
+        let (sidecar, link_port) = if is_control { &self.sidecar } else { &self.pinned };
         for (option, is_on) in [
             ("rdbcompression", compression == Compression::On),
-            ("repl-rdb-channel", matches!(subject, Subject::DualChannel | Subject::TranslatedDual)),
+            (
+                DUAL_CHANNEL,
+                matches!(subject, Subject::DualChannel | Subject::PinnedDual | Subject::TranslatedDual),
+            ),
         ] {
             let value = if is_on { "yes" } else { "no" };
             redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut self.master.client()?)?;
@@ -142,8 +185,7 @@ impl Translated {
         let status = sidecar.status()?;
         let is_rewritten =
             status["links"].as_array().into_iter().flatten().any(|link| link["verdict"] == "rewrite");
-        let is_wanted = matches!(subject, Subject::Translated | Subject::TranslatedDual);
-        ensure!(is_rewritten == is_wanted, "the link is not {subject}: {status:#}");
+        ensure!(is_rewritten != is_control, "the link is not {subject}: {status:#}");
         let mut client = replica.client()?;
         let keys: u32 = redis::cmd("DBSIZE").query(&mut client)?;
         ensure!(keys == self.keys, "the replica has {keys} of {} keys", self.keys);
@@ -176,15 +218,20 @@ impl Translated {
         let (mut master, mut client) = (self.master.client()?, replica.client()?);
         let mut forks =
             || Info::ask(&mut master, "stats").map(|info| info.get("total_forks").map(str::to_owned));
-        let late = || format!("no full sync within {SYNC_TIME_MAX:?}");
         let before = forks()?;
         replica.replicate_from(link_port)?;
-        let start =
-            wait_for(SYNC_TIME_MAX, || Ok((forks()? != before).then(Instant::now)))?.with_context(late)?;
-        let elapsed = wait_for(SYNC_TIME_MAX, || {
-            let info = Info::ask(&mut client, "replication")?;
-            Ok((info.get("master_link_status") == Some("up")).then(|| start.elapsed()))
-        })?;
-        Ok(elapsed.with_context(late)?.as_secs_f64())
+        let start = moment_of(|| Ok(forks()? != before))?;
+        let end = moment_of(|| Ok(Info::ask(&mut client, "replication")?.is_link_up()))?;
+        Ok((end - start).as_secs_f64())
     }
+}
+
+/// Returns when a condition came true. `wait_for` backs off, and would be up to a tenth late.
+fn moment_of(mut holds: impl FnMut() -> Result<bool>) -> Result<Instant> {
+    let began = Instant::now();
+    while !holds()? {
+        ensure!(began.elapsed() < SYNC_TIME_MAX, "no full sync within {SYNC_TIME_MAX:?}");
+        thread::sleep(RESOLUTION);
+    }
+    Ok(Instant::now())
 }
