@@ -286,7 +286,7 @@ fn malformed_bytes_are_never_passed_on() {
 #[test]
 fn a_command_that_must_be_rewritten_is_held_up_to_the_limit() {
     let mut link = Link::streaming(LossPolicy::Refuse);
-    link.master(format!("*5\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n", 5000));
+    link.master(format!("*5\r\n$7\r\nRESTORE\r\n$1\r\nk\r\n${}\r\n", 5000));
     assert_eq!(link.fault.as_ref().unwrap().kind.label(), "too-large");
     // A command that passes is not held.
     let mut link = Link::streaming(LossPolicy::Refuse);
