@@ -80,12 +80,18 @@ fn hand_over_waiver(label: &str) -> Result<CauseCode, String> {
 }
 
 /// Returns the value of `SEGUE_SAVE_ROLES`, which overrides the config key `save_roles`.
-pub(super) fn save_roles(environment: Environment<'_>) -> Option<SaveRoles> {
-    Some(match environment("SEGUE_SAVE_ROLES")? {
-        _ if is_off("SEGUE_SAVE_ROLES", environment) => SaveRoles::Off,
-        value if value.eq_ignore_ascii_case("rewrite") => SaveRoles::Rewrite,
-        _ => SaveRoles::Auto,
-    })
+fn save_roles(environment: Environment<'_>, progress: &Progress) -> Option<SaveRoles> {
+    match &*environment("SEGUE_SAVE_ROLES")?.to_ascii_lowercase() {
+        _ if is_off("SEGUE_SAVE_ROLES", environment) => Some(SaveRoles::Off),
+        "rewrite" => Some(SaveRoles::Rewrite),
+        "auto" | "on" | "true" => Some(SaveRoles::Auto),
+        other => {
+            progress(Event::Warning(format!(
+                "SEGUE_SAVE_ROLES is {other:?}; expected auto, rewrite or off, so it is ignored"
+            )));
+            None
+        }
+    }
 }
 
 /// Runs `segue hand-over`: moves the master role to a replica, then execs the trailing command, if any.
@@ -135,7 +141,7 @@ pub(crate) async fn move_role(
             occasion: if is_pre_stop { Occasion::PreStop } else { Occasion::HandOver },
             waived: if accepts_losses(environment) { hand_over::WAIVERS.into() } else { args.waive.clone() },
             ignored_settings: config.upgrade.map(|upgrade| upgrade.ignore_settings).unwrap_or_default(),
-            save_roles: save_roles(environment).unwrap_or(additions.save_roles),
+            save_roles: save_roles(environment, &progress).unwrap_or(additions.save_roles),
             saved_by_caller: saved_by_caller.split(',').filter_map(|server| server.parse().ok()).collect(),
         };
         let await_signal = async {
@@ -202,5 +208,24 @@ fn outcome_json(outcome: &Outcome) -> serde_json::Value {
             json!({ "moved": true, "master": to.to_string(), "pause_ms": pause.as_millis() })
         }
         Outcome::Skipped(reason) => json!({ "moved": false, "reason": reason }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn a_mistyped_variable_warns_and_does_not_override_the_config() {
+        let (sender, warnings) = mpsc::channel();
+        let progress: Progress = Arc::new(move |event| sender.send(event).unwrap());
+        for (value, expected) in
+            [("OFF", Some(SaveRoles::Off)), ("auto", Some(SaveRoles::Auto)), ("of", None)]
+        {
+            assert_eq!(save_roles(&|_| Some(value.to_owned()), &progress), expected);
+            assert_eq!(warnings.try_recv().is_ok(), expected.is_none());
+        }
     }
 }

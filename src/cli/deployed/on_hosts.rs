@@ -1,7 +1,6 @@
 //! Runs `check --live`, `rehearse` and `hand-over` on the hosts of a deployed cluster.
 
-use segue_config::SaveRoles;
-use segue_container::Environment;
+use segue_container::{Environment, is_off};
 use segue_ops::{
     Error,
     deploy::{Fleet, HandOverOrder, Output},
@@ -11,7 +10,7 @@ use super::target::Target;
 use crate::cli::{
     CheckArgs, Exit, Failure,
     container::server::ServerArgs,
-    hand_over::{HandOver, save_roles},
+    hand_over::HandOver,
     init::questions::Prompts,
     node::rehearse,
     operator::Operator,
@@ -58,7 +57,7 @@ pub(crate) fn hand_over(
         to,
         arguments: words,
         variables: variables.into_iter().filter_map(|name| Some((name, environment(name)?))).collect(),
-        saves_roles: save_roles(environment) != Some(SaveRoles::Off),
+        saves_roles: !is_off("SEGUE_SAVE_ROLES", environment),
     };
     let output = open(target, operator)?.hand_over(&order, &progress::for_operator())?;
     if output.code == 0 {

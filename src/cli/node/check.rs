@@ -80,8 +80,10 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
     if let Some(mesh) = &config.mesh {
         let others = mesh.members.iter().filter(|member| member.id != node.id);
         let others: Vec<_> = others.map(|other| format!("{} at {}", other.id, other.address)).collect();
+        let company =
+            if others.is_empty() { "alone".to_owned() } else { format!("with {}", others.join(", ")) };
         let tls = if mesh.keys.is_some() { "mutual TLS" } else { "without TLS, on loopback" };
-        writeln!(text, "mesh {}: {tls}, with {}", mesh.listen, others.join(", "))?;
+        writeln!(text, "mesh {}: {tls}, {company}", mesh.listen)?;
     }
     if let Some(etcd) = &config.etcd {
         let endpoints: Vec<_> = etcd.endpoints.iter().map(ToString::to_string).collect();

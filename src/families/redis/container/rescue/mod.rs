@@ -226,12 +226,9 @@ impl Plan {
     }
 }
 
-/// Adds to an error that nothing was changed, unless it describes its state itself.
+/// Adds to an error that nothing was changed. The refusals of a conversion include that already.
 fn unchanged(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref() {
-        Some(segue_ops::Error::Aborted { .. }) => error,
-        _ => anyhow!("{error:#}\n{UNCHANGED}"),
-    }
+    if error.is::<segue_ops::Error>() { error } else { anyhow!("{error:#}\n{UNCHANGED}") }
 }
 
 /// Runs a future on this thread, and so with the privileges to which [`Account::run`] has dropped.
