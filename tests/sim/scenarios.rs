@@ -347,3 +347,10 @@ fn the_config_can_leave_the_servers_files_to_the_operator() {
         assert_never(&run(&Setup { save_roles: SaveRoles::Off, ..setup }, Seen::Done), Seen::RoleSaved);
     }
 }
+
+#[test]
+fn a_deposed_master_that_restarts_in_its_old_role_does_not_move_the_balancer() {
+    // The first fault lets the old master's sidecar see its server parked.
+    let setup = unsaved_roles! { At(Park) => FreezeServer Target, 1; At(Release) => PowerLoss Actor, 8; };
+    run(&Setup { has_balancer: true, ..setup }, Seen::StrayMaster);
+}

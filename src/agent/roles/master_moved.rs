@@ -12,9 +12,11 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
 use segue_store::{
+    control::Store,
     driver::{RoleListener, StoreStatus},
     switchover::reachable_from,
 };
@@ -130,6 +132,13 @@ impl RoleListener for MasterMoved {
             return;
         } else if is_new {
             *record.newest.lock() = pending(failure);
+            // Nothing would lead clients back from a server that is about to be demoted, or just was.
+            if known_as.is_none() && self.is_second_master(&**driver).await {
+                return;
+            }
+            if !driver.status().await.is_ok_and(|own| own.is_master) {
+                return;
+            }
             if let Some(why) = self.run_master_moved(follows.as_deref(), known_as).await {
                 *record.newest.lock() = pending(Some((why, self.node.clock.now())));
                 return;
@@ -170,6 +179,23 @@ impl MasterMoved {
     /// Returns an explanation if this node's server has become master but the hook has not succeeded yet.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
         if self.is_interested() { self.record.obstacle(own) } else { None }
+    }
+
+    /// Returns whether the master of a running upgrade is another server, and still has that role.
+    async fn is_second_master(&self, driver: &dyn Store) -> bool {
+        let state = self.mesh.state();
+        let Some(running) = state.running().filter(|running| !running.topology.has_shards()) else {
+            return false;
+        };
+        // A sidecar that has just started may not know of the last switchover.
+        let may_be_agreed = |node| running.topology.is_master(node) || !self.mesh.is_current();
+        let mut queries = Vec::new();
+        for node in running.nodes.keys() {
+            if *node != self.node.name && may_be_agreed(node) {
+                queries.push(self.node.query_status(driver, node));
+            }
+        }
+        join_all(queries).await.into_iter().flatten().any(|other| other.is_master)
     }
 
     /// Runs the `master_moved` hook. Returns the error message if it fails.
