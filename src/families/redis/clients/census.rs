@@ -15,6 +15,8 @@ use crate::connection::{Connection, StoreError, client_field};
 const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
 /// Limit of the lines in all samples beyond the first, because each line blocks the server for about 2 µs.
 const LINES_MAX: usize = 20_000;
+/// Time after which no further sample is taken. Before 6.2, each one reads the kernel's table of sockets, which is slow on a busy host.
+const SAMPLING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a connection may be idle and still count as an application's. One that has written gets longer, because it may belong
 /// to a periodic job.
 const READER_IDLE_S_MAX: u64 = 59;
@@ -31,9 +33,9 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
     let mut lists = Vec::new();
     for sample in 1..=samples {
         let list: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
-        let is_last = sample == samples || list.lines().count() * (lists.len() + 1) > LINES_MAX;
+        let lines = list.lines().count() * (lists.len() + 1);
         lists.push(if is_local && !list.contains(" laddr=") { with_local_ends(&list).await } else { list });
-        if is_last {
+        if sample == samples || exceeds_budget(lines, began.elapsed()) {
             break;
         }
         tokio::time::sleep(SAMPLE_PERIOD).await;
@@ -41,6 +43,10 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
     let new = server.info().await?.number(ACCEPTED).saturating_sub(accepted);
     let connections_per_s = (new as f64 / began.elapsed().max(SAMPLE_PERIOD).as_secs_f64()) as u64;
     Ok(Census { connections_per_s, ..count(&lists) })
+}
+
+fn exceeds_budget(lines: usize, time: Duration) -> bool {
+    lines > LINES_MAX || time > SAMPLING_TIME_MAX
 }
 
 /// Adds the field `laddr`, which a server before 6.2 lacks, from the kernel's sockets.
@@ -166,6 +172,13 @@ mod tests {
                     .starts_with(&format!("127.0.0.1:5000 (user app, idle for {idle_s} s"))
             );
         }
+    }
+
+    #[test]
+    fn sampling_is_limited_in_lines_and_in_time() {
+        assert!(!exceeds_budget(LINES_MAX, SAMPLING_TIME_MAX));
+        assert!(exceeds_budget(LINES_MAX + 1, Duration::ZERO));
+        assert!(exceeds_budget(0, SAMPLING_TIME_MAX + SAMPLE_PERIOD));
     }
 
     #[tokio::test]
