@@ -56,6 +56,8 @@ pub enum Trigger {
     At(Operation),
     /// Fires at the nth operation, counted from the previous fault or else from the first write pause.
     Nth(u32),
+    /// A `stop` hook has been started.
+    StopHook,
     /// The last node runs the new release.
     Soak,
     /// Any sidecar has learned that the upgrade is over.
@@ -217,6 +219,12 @@ impl World {
             _ => false,
         };
         if is_due && self.transaction().is_some() { self.strike(actor, target) } else { 0 }
+    }
+
+    pub fn on_stop_hook(&mut self, node: usize) {
+        if matches!(self.faults.left.front(), Some(Fault { trigger: Trigger::StopHook, .. })) {
+            self.strike(node, node);
+        }
     }
 
     pub fn tick_faults(&mut self) {

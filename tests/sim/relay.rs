@@ -48,6 +48,9 @@ impl Relay for Handle {
         {
             let (mut world, node) = (self.lock(), self.node);
             world.operate(Operation::Hook, node, node);
+            if arguments[0] == "stop" {
+                world.on_stop_hook(node);
+            }
             let time = world.rng.u64(10..300);
             world.after(time, move |world| {
                 let is_start = arguments[0] == "start";

@@ -15,7 +15,7 @@ use crate::{
     faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
     outside::Change,
     run::{Outcome, Runner},
-    setup::Setup,
+    setup::{Setup, Shape},
     world::TICK,
 };
 
@@ -353,4 +353,18 @@ fn a_deposed_master_that_restarts_in_its_old_role_does_not_move_the_balancer() {
     // The first fault lets the old master's sidecar see its server parked.
     let setup = unsaved_roles! { At(Park) => FreezeServer Target, 1; At(Release) => PowerLoss Actor, 8; };
     run(&Setup { has_balancer: true, ..setup }, Seen::StrayMaster);
+}
+
+#[test]
+fn a_stop_does_not_wait_for_the_server_that_it_has_stopped() {
+    // The successor restarts as a replica of the old master, whose sidecar has died during the stop hook.
+    let setup = unsaved_roles! {
+        At(Release) => Nothing Actor, 0;
+        StopHook => KillSidecar Actor, 3;
+        After(400) => KillServer Master, 1;
+    };
+    let setup = Setup { shape: Shape { servers: 2, shards: 1 }, ..setup };
+    for outcome in run(&setup, Seen::Done) {
+        assert!(outcome.longest_outage <= 40_000, "{outcome:?}");
+    }
 }

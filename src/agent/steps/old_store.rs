@@ -13,7 +13,7 @@ use segue_store::{
     driver::StoreStatus,
     upkeep::{Restored, Settings},
 };
-use segue_upgrade::transaction::Transaction;
+use segue_upgrade::{steps::ActionId, transaction::Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::{StepContext, StepRun};
@@ -39,6 +39,9 @@ pub struct OldStore {
     /// Identifies the rollback that has begun to stop this server in place, after checking its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stopped_in: Option<u64>,
+    /// The step that has begun to stop this server as a replica, unless the server has answered it since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stopped_by: Option<u64>,
 }
 
 /// Returns a number that distinguishes a transaction's rollback from one that was withdrawn.
@@ -57,6 +60,11 @@ impl OldStore {
     /// Returns whether it is this transaction's rollback that has stopped the server, and not a crash.
     pub(crate) fn is_stopped_in(&self, transaction: &Transaction) -> bool {
         self.stopped_in.is_some() && self.stopped_in == rollback_id(transaction)
+    }
+
+    /// Returns whether an attempt at this step has begun to stop the replica.
+    pub(super) fn is_stopped_by(&self, stop: ActionId) -> bool {
+        self.stopped_by == Some(stop.step)
     }
 
     fn write(&self, state_dir: &Path) -> io::Result<()> {
@@ -99,12 +107,17 @@ impl StepContext<'_> {
         }
     }
 
-    /// Records for a later process of this sidecar whether a rollback is stopping the server in place.
-    pub(super) fn record_stop(&self, is_stopping: bool) {
+    /// Records for a later process of this sidecar which step is stopping the server, or that none is.
+    pub(super) fn record_stop(&self, stop: Option<ActionId>) {
         let Some(old) = self.old_store() else { return };
-        let stopped_in = if is_stopping && self.keeps_role() { rollback_id(&self.transaction) } else { None };
-        if stopped_in != old.stopped_in
-            && let Err(error) = (OldStore { stopped_in, ..old }).write(&self.node.config().state.dir)
+        let (stopped_in, stopped_by) = match stop {
+            Some(_) if self.keeps_role() => (rollback_id(&self.transaction), None),
+            Some(stop) => (None, Some(stop.step)),
+            None => (None, None),
+        };
+        if (stopped_in, stopped_by) != (old.stopped_in, old.stopped_by)
+            && let Err(error) =
+                (OldStore { stopped_in, stopped_by, ..old }).write(&self.node.config().state.dir)
         {
             tracing::warn!(%error, file = FILE, "cannot record the stop: if this sidecar restarts now, it takes that for a crash");
         }

@@ -72,7 +72,7 @@ impl StepContext<'_> {
                 self.touch(run).await?;
             }
             run.is_undoable = hook.is_built_in();
-            self.record_stop(true);
+            self.record_stop(Some(run.action.id));
             let stopped = self.run_once(hook, run).await;
             // A hook that has timed out may have begun a stop that goes on without it.
             if let Err(StepError::Failed(Cause::Hook { fault, .. })) = &stopped {
@@ -91,7 +91,7 @@ impl StepContext<'_> {
             return;
         }
         let Ok(own) = self.driver.status().await else { return };
-        self.record_stop(false);
+        self.record_stop(None);
         if !run.is_undoable || own.run_id.is_none() || own.run_id != run.stopped_run {
             return;
         }

@@ -98,6 +98,9 @@ impl StepContext<'_> {
         run: &mut StepRun<'_>,
     ) -> Result<Vec<Cause>, StepError> {
         run.silent_since = None;
+        if self.has_begun_stop(run) {
+            self.record_stop(None);
+        }
         if self.mesh.state().running().is_some_and(|running| running.is_gate_outdated(run.action)) {
             self.repeat_gate(run).await;
             return Err(StepError::waits(
@@ -136,19 +139,27 @@ impl StepContext<'_> {
 
     /// Succeeds once a server that doesn't answer may be stopped. It may only be busy, so its master is protected for a while.
     async fn await_clearance_in_silence(&self, run: &mut StepRun<'_>) -> Result<Vec<Cause>, StepError> {
-        if self.is_early(run.action) {
+        let silent_for = self.duration_of(true, &mut run.silent_since);
+        let is_lasting = preconditions::is_lasting(silent_for, self.transaction.strategy.step_time_max);
+        // A crashed server is restarted by its service manager, but one that this step has stopped only by the next steps.
+        let stays_down = is_lasting && self.has_begun_stop(run);
+        if self.is_early(run.action) && !stays_down {
             self.await_return().await?;
         }
-        let silent_for = self.duration_of(true, &mut run.silent_since);
         self.check_only_copy().await.map_err(StepError::NotYet)?;
         self.check_abandoned_files().map_err(StepError::Failed)?;
         self.touch(run).await?;
-        if preconditions::is_lasting(silent_for, self.transaction.strategy.step_time_max) {
+        if is_lasting {
             return Ok(Vec::new());
         }
         let observed_at = self.node.clock.uptime();
         let master = self.observe_master().await.map(|master| Master { followers: None, ..master });
         self.permit_stop(Stop { master, ..Stop::default() }, observed_at, run).await
+    }
+
+    /// Returns whether an earlier attempt at this step, possibly by another process of this sidecar, has begun to stop the replica.
+    fn has_begun_stop(&self, run: &StepRun<'_>) -> bool {
+        self.old_store().is_some_and(|old| old.is_stopped_by(run.action.id))
     }
 
     async fn check_preconditions(&self, run: &mut StepRun<'_>) -> Result<Vec<Cause>, StepError> {
@@ -214,7 +225,6 @@ impl StepContext<'_> {
         &self,
         stop: Stop,
         observed_at: Duration,
-
         run: &StepRun<'_>,
     ) -> Result<Vec<Cause>, StepError> {
         let permitted =
