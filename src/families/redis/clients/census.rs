@@ -15,7 +15,8 @@ use crate::connection::{Connection, StoreError, client_field};
 const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
 /// Limit of the lines in all samples beyond the first, because each line blocks the server for about 2 µs.
 const LINES_MAX: usize = 20_000;
-/// Time after which no further sample is taken. Before 6.2, each one reads the kernel's table of sockets, which is slow on a busy host.
+/// Time after which no further sample is taken. Before 6.2, each one with a new client reads the kernel's table of sockets,
+/// which is slow on a busy host.
 const SAMPLING_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a connection may be idle and still count as an application's. One that has written gets longer, because it may belong
 /// to a periodic job.
@@ -31,10 +32,11 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
     let accepted = server.info().await?.number(ACCEPTED);
     let began = Instant::now();
     let mut lists = Vec::new();
+    let mut dialled = DialledAddresses::default();
     for sample in 1..=samples {
         let list: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         let lines = list.lines().count() * (lists.len() + 1);
-        lists.push(if is_local && !list.contains(" laddr=") { with_local_ends(&list).await } else { list });
+        lists.push(if is_local && !list.contains(" laddr=") { dialled.add_to(&list).await } else { list });
         if sample == samples || exceeds_budget(lines, began.elapsed()) {
             break;
         }
@@ -49,16 +51,26 @@ fn exceeds_budget(lines: usize, time: Duration) -> bool {
     lines > LINES_MAX || time > SAMPLING_TIME_MAX
 }
 
-/// Adds the field `laddr`, which a server before 6.2 lacks, from the kernel's sockets.
-async fn with_local_ends(list: &str) -> String {
-    // A large table of sockets would hold up the mesh, which shares this thread.
-    let local_ends = tokio::task::spawn_blocking(local_ends).await.unwrap_or_default();
-    let complete =
-        |line| match client_field(line, "addr").and_then(|from| local_ends.get(&from.parse().ok()?)) {
+/// The address that each sampled client has dialled, or `None` if the kernel didn't have its socket.
+#[derive(Default)]
+struct DialledAddresses(BTreeMap<SocketAddr, Option<SocketAddr>>);
+
+impl DialledAddresses {
+    /// Adds the field `laddr`, which a server before 6.2 lacks, to a `CLIENT LIST`.
+    async fn add_to(&mut self, list: &str) -> String {
+        let client = |line: &str| client_field(line, "addr")?.parse::<SocketAddr>().ok();
+        let new: Vec<_> = list.lines().filter_map(client).filter(|from| !self.0.contains_key(from)).collect();
+        if !new.is_empty() {
+            // A large table of sockets would hold up the mesh, which shares this thread.
+            let local_ends = tokio::task::spawn_blocking(local_ends).await.unwrap_or_default();
+            self.0.extend(new.into_iter().map(|from| (from, local_ends.get(&from).copied())));
+        }
+        let complete = |line| match client(line).and_then(|from| *self.0.get(&from)?) {
             Some(to) => format!("{line} laddr={to}\n"),
             None => format!("{line}\n"),
         };
-    list.lines().map(complete).collect()
+        list.lines().map(complete).collect()
+    }
 }
 
 pub fn count(lists: &[String]) -> Census {
@@ -187,9 +199,13 @@ mod tests {
         let dialled = listener.local_addr().unwrap();
         let client = std::net::TcpStream::connect(dialled).unwrap();
         let from = client.local_addr().unwrap();
-        let _accepted = listener.accept().unwrap();
-        let list = with_local_ends(&format!("addr={from} flags=N cmd=set")).await;
+        let accepted = listener.accept().unwrap();
+        let (mut addresses, line) = (DialledAddresses::default(), format!("addr={from} flags=N cmd=set"));
+        let list = addresses.add_to(&line).await;
         assert_eq!(ends(list.trim_end()), Some(Ends::Tcp { from: from.ip(), to: Some(dialled) }));
+
+        drop(accepted);
+        assert_eq!(addresses.add_to(&line).await, list, "a known client is not looked up again");
     }
 
     proptest! {
