@@ -80,16 +80,15 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
     if let Some(mesh) = &config.mesh {
         let others = mesh.members.iter().filter(|member| member.id != node.id);
         let others: Vec<_> = others.map(|other| format!("{} at {}", other.id, other.address)).collect();
-        let company =
-            if others.is_empty() { "alone".to_owned() } else { format!("with {}", others.join(", ")) };
         let tls = if mesh.keys.is_some() { "mutual TLS" } else { "without TLS, on loopback" };
-        writeln!(text, "mesh {}: {tls}, {company}", mesh.listen)?;
+        writeln!(text, "mesh {}: {tls}, {}", mesh.listen, company(&others))?;
     }
     if let Some(etcd) = &config.etcd {
         let endpoints: Vec<_> = etcd.endpoints.iter().map(ToString::to_string).collect();
-        let others: Vec<_> = etcd.members.iter().filter(|id| **id != node.id).map(|id| &**id).collect();
+        let others: Vec<_> =
+            etcd.members.iter().filter(|id| **id != node.id).map(ToString::to_string).collect();
         let keys = format!("{}{}/", etcd.prefix, etcd.cluster);
-        writeln!(text, "etcd {}: keys {keys}, with {}", endpoints.join(", "), others.join(", "))?;
+        writeln!(text, "etcd {}: keys {keys}, {}", endpoints.join(", "), company(&others))?;
     }
     for link in &config.links {
         let bus = if link.bus { " (cluster bus)" } else { "" };
@@ -128,6 +127,10 @@ fn write_summary(config: &Config, has_no_releases: bool, text: &mut String) -> s
     )?;
     writeln!(text, "state in {}", config.state.dir.display())?;
     writeln!(text, "ok")
+}
+
+fn company(other_members: &[String]) -> String {
+    if other_members.is_empty() { "alone".to_owned() } else { format!("with {}", other_members.join(", ")) }
 }
 
 fn release(setting: &ReleaseSetting, exception: &str) -> String {
