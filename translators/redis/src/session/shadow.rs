@@ -112,7 +112,7 @@ impl Shadow {
                         stream.learn_names(unknown(), unknown(), None);
                         Ok(true)
                     }
-                    // Neither happens to a reader with an ID of its own.
+                    // A shadow has an ID of its own. It can't repeat its sync, as after a streamed `SET` with an unknown option.
                     Fed::NeedsOwnReplid | Fed::NeedsFullSync => Err(unexpected_reply("another sync")),
                 }
             }
