@@ -10,7 +10,6 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use redis::Cmd;
 use segue_api::code::Code;
 use segue_base::poll::Poller;
@@ -32,9 +31,6 @@ const EPOCH_STEP: u64 = 2;
 /// Timeout for every Sentinel to confirm the new master in its own hello. Each sends one every 2 s.
 const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
-const ADOPTION_POLL_PERIOD: Duration = Duration::from_millis(1);
-/// How long to wait for the Sentinels to process a hello if the sidecar can't query them.
-const UNSEEN_ADOPTION_TIME: Duration = Duration::from_millis(20);
 /// Timeout for a Sentinel to reconnect to this node's server after a switchover has closed all client connections. Sentinels
 /// retry once a second.
 const RECONNECT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -95,31 +91,6 @@ pub async fn tell(
         }
     }
     if hellos.is_empty() { Ok(()) } else { new_master.ask_all(&hellos).await }
-}
-
-/// Waits until all reachable Sentinels report the new master. It is first announced to them directly, unless `is_told` indicates
-/// that it has already been announced through hello messages on the master.
-pub async fn await_adoption(
-    groups: &[SentinelGroup],
-    own: &ConnectOptions,
-    (new_master, address): (&mut Connection, &StoreAddress),
-    is_told: bool,
-) {
-    for group in groups {
-        if !(is_told && group.can_be_told()) && inform(group, own, new_master, address).await.is_err() {
-            continue;
-        }
-        let adopted = async |hello: &Hello| {
-            let mut sentinel = open(hello, group, own).await?;
-            while !Instance(sentinel.ask(&query("MASTER", group)).await?).is_at(address).await {
-                tokio::time::sleep(ADOPTION_POLL_PERIOD).await;
-            }
-            Ok::<_, StoreError>(())
-        };
-        if join_all(group.hellos().map(adopted)).await.iter().all(Result::is_err) {
-            tokio::time::sleep(UNSEEN_ADOPTION_TIME).await;
-        }
-    }
 }
 
 /// Checks that a Sentinel group can be informed of a new master, either by publishing a hello message on the server or by sending
@@ -229,7 +200,7 @@ pub async fn confirm(
 ///
 /// The Sentinels' current epoch is first raised to the one that the hello will carry. Any Sentinel failover is then either
 /// visible in the checks that follow or has a higher epoch, so the hello is harmless however late it arrives.
-async fn inform(
+pub(super) async fn inform(
     group: &SentinelGroup,
     own: &ConnectOptions,
     new_master: &mut Connection,

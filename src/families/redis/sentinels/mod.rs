@@ -3,6 +3,7 @@
 //! Sentinels exchange [`Hello`] messages through the servers that they monitor. The sidecar subscribes to those too, so it needs
 //! neither the Sentinels' addresses nor their passwords.
 
+mod adoption;
 mod check;
 mod hello;
 mod inform;
@@ -24,9 +25,10 @@ use segue_config::{Credentials, StoreAddress};
 use segue_store::driver::{ConnectOptions, Manager};
 
 use super::connection::{Connection, StoreError, subscribe_uncounted};
+pub use adoption::Adoption;
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
-pub use inform::{await_adoption, check_way, confirm, tell};
+pub use inform::{check_way, confirm, tell};
 use liveness::Liveness;
 pub use priority::OldPriority;
 pub use processes::{hosts, processes};

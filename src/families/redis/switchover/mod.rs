@@ -32,7 +32,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     connection::{StoreError, not_yet, same_address},
-    sentinels,
+    sentinels::{self, Adoption},
 };
 use crate::{
     files::{
@@ -90,6 +90,7 @@ struct StorePair<'a> {
     postponement: Option<Postponement>,
     is_pause_refused: bool,
     links: Announcer<'a>,
+    adoption: Adoption,
     /// Number of clients connected directly to the old master, rather than through a sidecar.
     direct_clients: usize,
     /// When the sidecars resumed forwarding their clients' commands.
@@ -136,6 +137,7 @@ pub async fn switch_over(
         postponement: None,
         is_pause_refused: false,
         links: Announcer::new(shared.call_offs),
+        adoption: Adoption::default(),
         direct_clients: 0,
         links_resumed_at: None,
         is_wait_reported: false,
@@ -211,6 +213,7 @@ impl Pair for StorePair<'_> {
                 sentinels::check_way(group, &own.options, &mut secondary.connection, &secondary.options);
             way.await.map_err(|error| StepError::NotYet(error.into_cause()))?;
         }
+        self.adoption = Adoption::prepare(&shared.sentinels.groups(), &own.options).await;
         let info = secondary.info().await?;
         self.can_hold = self.control.agreement().is_some()
             && info.can_pause_writes_only()
@@ -346,8 +349,7 @@ impl Pair for StorePair<'_> {
             tracing::info!(%error, new_master = %known_as,
                 "the new master's sidecar can't be notified through its server, and will notice its new role by polling");
         }
-        let adopted =
-            sentinels::await_adoption(&groups, &self.own.options, (successor, known_as), told.is_ok());
+        let adopted = self.adoption.wait(&groups, &self.own.options, (successor, known_as), told.is_ok());
         let _late = tokio::time::timeout(ADOPTION_TIME_MAX, adopted).await;
         let mut disconnect = clients::disconnect_all();
         if self.postponement.is_some() {

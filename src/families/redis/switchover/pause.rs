@@ -38,6 +38,8 @@ const FULL_PAUSE_TIME_TO_ACKNOWLEDGE: Duration = Duration::from_millis(1500);
 const ACKNOWLEDGEMENT_PERIOD: Duration = Duration::from_secs(1);
 /// How long before an expected ACK writes are paused, so that the ACK covers all of them.
 const ACKNOWLEDGEMENT_LEAD: Duration = Duration::from_millis(40);
+/// Interval between queries of the successor while writes are paused. It is usually only a few commands behind.
+const CATCH_UP_POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Timeout for resolving a node's host name.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
 /// Minimum time that must remain in a write pause before the master is demoted, so that `REPLICAOF` arrives before writes resume.
@@ -304,7 +306,7 @@ impl StorePair<'_> {
             if has_everything {
                 return Ok(());
             }
-            tokio::time::sleep(POLL_PERIOD).await;
+            tokio::time::sleep(CATCH_UP_POLL_PERIOD).await;
         }
         Err(not_yet(&self.secondary.options)(
             "the replica did not catch up while its master's writes were paused; if this repeats, raise pause_time_max or \
