@@ -101,6 +101,10 @@ pub async fn ready(
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
+    if environment("SEGUE_POD").is_some() && !is_off("SEGUE_READY_CHECK", environment) {
+        await_start(&args.target, known, environment).await?;
+    }
+    // The sidecar may have updated the config during that wait.
     let (config, directory, _state) = load(&args.target, known, environment)?;
     let own = directory.own_options().await.map_err(Failure::failed)?;
     let situation = ready::Situation {
@@ -133,6 +137,18 @@ pub async fn ready(
         let _only_a_copy = fs::write(file, checked.clone().err().unwrap_or_default());
     }
     checked.map_err(Failure::failed)
+}
+
+async fn await_start(
+    target: &TargetArgs,
+    known: &[KnownProtocol<'_>],
+    environment: Environment<'_>,
+) -> Result<(), Failure> {
+    let (config, directory, _state) = load(target, known, environment)?;
+    if is_starting(&config) {
+        ready::await_start(&directory.own_options().await.map_err(Failure::failed)?).await;
+    }
+    Ok(())
 }
 
 /// Returns whether the pod is young enough that its server may still be starting up. The pod's age is taken from the admin token

@@ -1,8 +1,14 @@
 //! Tests a pod whose init container has another image than its server, as after `kubectl set image`.
 
-use std::{fs, os::unix::fs::PermissionsExt, process::Command};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, ensure};
+use segue_config::admin::TOKEN_FILE;
 use segue_lab::{
     child::{ChildProcess, wait_for},
     command, port,
@@ -187,5 +193,25 @@ fn a_refusal_without_a_waiver_of_its_own_can_be_skipped() -> Result<()> {
     let (is_done, log) = volume.prepare("redis-7.0", &["--only"])?;
     ensure!(!is_done && log.contains("SEGUE_FILES_CHECK=off"), "{log}");
     ensure!(volume.prepare_with("redis-7.0", &["--only"], &[("SEGUE_FILES_CHECK", "off")])?.0);
+    Ok(())
+}
+
+#[test]
+fn the_first_probe_waits_for_a_server_that_is_starting() -> Result<()> {
+    let (volume, mut server) = (Volume::new()?, super::start("redis-8.0")?);
+    server.stop()?;
+    let pod = Pod::new(&volume, "1", true)?;
+    let _sidecar = pod.sidecar(&server.address())?;
+    let has_started = || Ok(pod.state.path().join(TOKEN_FILE).exists().then_some(()));
+    wait_for(START_TIME_MAX, has_started)?.context("the sidecar doesn't start")?;
+
+    let mut probe = Command::new(env!("CARGO_BIN_EXE_segue"));
+    probe.args(["ready", "--config"]).arg(pod.state.path().join("segue.toml")).envs(pod.variables.clone());
+    let began = Instant::now();
+    ensure!(!probe.output()?.status.success(), "a pod without a server is ready");
+    ensure!(began.elapsed() >= Duration::from_secs(3), "the probe gave up before the next one was due");
+
+    server.restart()?;
+    ensure!(probe.output()?.status.success());
     Ok(())
 }

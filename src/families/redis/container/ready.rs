@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use segue_base::poll::Poller;
 use segue_core::Release;
 use segue_family_redis::{
     assess,
@@ -20,6 +21,9 @@ use crate::converted::Converted;
 /// Grace period after startup during which a replica may be disconnected for no apparent reason. The DNS name of a rescheduled
 /// pod may not resolve yet, and masters delay full syncs.
 pub(crate) const MASTER_WAIT: Duration = Duration::from_secs(15);
+/// Interval between two readiness probes of a pod.
+pub(crate) const PROBE_PERIOD: Duration = Duration::from_secs(3);
+const START_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Readiness {
@@ -77,6 +81,15 @@ pub async fn decide(own: &ConnectOptions, situation: Situation, progress: &Progr
             progress(Event::Warning(format!("{reason}; Segue doesn't hold up the rollout")));
             Ok(())
         }
+    }
+}
+
+/// If the server isn't listening yet, waits until it is ready or the next probe is due. A probe that failed at once would keep the
+/// pod out of its Service until then. An unknown readiness doesn't end the wait, because the sidecar may yet find the password.
+pub async fn await_start(own: &ConnectOptions) {
+    let poller = Poller::new(PROBE_PERIOD, START_POLL_PERIOD);
+    if matches!(Connection::open(own).await, Err(StoreError::Dial(_))) {
+        while poller.again().await && check(own).await != Readiness::Ready {}
     }
 }
 

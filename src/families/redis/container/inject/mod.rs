@@ -27,6 +27,7 @@ use crate::{
         pod::{LOSS_VARIABLE, RECORD_VARIABLE, REVISION_VARIABLE, TEMPLATE_VARIABLE, WRAPPED_VARIABLE},
         stand_in::ENTRYPOINT,
     },
+    ready::PROBE_PERIOD,
 };
 use input::Input;
 pub(crate) use input::items;
@@ -186,7 +187,7 @@ fn patch(image: &str) -> Vec<Add> {
         ],
         "ports": list![object! { "name": "segue-metrics", "containerPort": MetricsPort }],
         "resources": SidecarResources,
-        "readinessProbe": json!({ "exec": { "command": ready }, "periodSeconds": 3, "timeoutSeconds": 15 }),
+        "readinessProbe": json!({ "exec": { "command": ready }, "periodSeconds": PROBE_PERIOD.as_secs(), "timeoutSeconds": 15 }),
     });
     let hand_over =
         join![list![BINARY, "hand-over", "--config", CONFIG, "--log", "/proc/1/fd/1", "--"], PreStop];
