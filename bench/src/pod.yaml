@@ -13,10 +13,11 @@ spec:
   template:
     metadata: {labels: {app: redis}}
     spec:
+      initContainers: []
       containers:
         - name: redis
           image: redis:8.0
-          command: [redis-server, --dir, /data, --protected-mode, "no"]
+          command: [sh, -c, "sleep SCRIPT_SECONDS; exec redis-server --dir /data --protected-mode no"]
           ports: [{containerPort: 6379}]
           volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:

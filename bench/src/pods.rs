@@ -22,6 +22,11 @@ use segue_lab::{
 use segue_release::build;
 
 const MANIFEST: &str = include_str!("pod.yaml");
+/// As many containers as Segue adds, which do nothing. They show what the kubelet alone takes to start them in turn.
+const IDLE_CONTAINERS: &str = r#"initContainers:
+        - {name: first, image: "redis:8.0", command: [sh, -c, ":"]}
+        - {name: second, image: "redis:8.0", command: [sh, -c, ":"]}
+        - {name: sidecar, image: "redis:8.0", restartPolicy: Always, command: [sh, -c, "trap exit TERM; sleep 86400 & wait"]}"#;
 const PORT: u16 = 6379;
 const START_TIME_MAX: Duration = Duration::from_secs(180);
 /// A Service may drop packets while its pod is being replaced.
@@ -34,6 +39,9 @@ const REST_TIME: Duration = Duration::from_secs(2);
 struct Arguments {
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
+    /// How long the container's script takes before it starts the server.
+    #[arg(long, default_value_t = 0)]
+    script_seconds: u8,
     /// The statically linked segue binary to measure, instead of the one built from this tree.
     #[arg(long)]
     segue: Option<PathBuf>,
@@ -82,39 +90,46 @@ impl<'a> Workload<'a> {
     }
 }
 
-fn with_segue(segue: &Path) -> Result<String> {
-    let manifest = tempfile::NamedTempFile::new()?;
-    fs::write(&manifest, MANIFEST)?;
+fn with_segue(segue: &Path, manifest: &str) -> Result<String> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, manifest)?;
     let output =
-        Command::new(segue).args(["inject", "--image", IMAGE, "-"]).stdin(manifest.reopen()?).output()?;
+        Command::new(segue).args(["inject", "--image", IMAGE, "-"]).stdin(file.reopen()?).output()?;
     ensure!(output.status.success(), "segue inject failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
 fn main() -> Result<()> {
-    let Arguments { rounds, segue } = Arguments::parse();
+    let Arguments { rounds, script_seconds, segue } = Arguments::parse();
     let segue = segue.map_or_else(build::static_sidecar, Ok)?;
     let cluster = Kubernetes::start_with_binary(&segue)?;
-    let plain = Workload::install(&cluster, "plain", MANIFEST)?;
-    let injected = Workload::install(&cluster, "injected", &with_segue(&segue)?)?;
+    let manifest = MANIFEST.replace("SCRIPT_SECONDS", &script_seconds.to_string());
+    let workloads = [
+        Workload::install(&cluster, "plain", &manifest)?,
+        Workload::install(&cluster, "idle", &manifest.replace("initContainers: []", IDLE_CONTAINERS))?,
+        Workload::install(&cluster, "injected", &with_segue(&segue, &manifest)?)?,
+    ];
 
-    println!("seconds from deleting a pod to the next write\n\nround  without  with Segue");
-    let mut means = [0.0; 2];
+    println!("seconds from deleting a pod to the next write\n\nround   plain  idle containers   Segue");
+    let mut means = [0.0; 3];
     for round in 1..=rounds {
-        let measure = |workload: &Workload<'_>| {
+        let mut times = [0.0; 3];
+        for (at, workload) in workloads.iter().enumerate() {
             thread::sleep(REST_TIME + RELIST_PERIOD * round / rounds);
-            workload.replace_pod()
-        };
-        let (without, with) = (measure(&plain)?, measure(&injected)?);
-        println!("{round:<5} {without:>8.2} {with:>11.2}");
-        means[0] += without / f64::from(rounds);
-        means[1] += with / f64::from(rounds);
+            times[at] = workload.replace_pod()?;
+            means[at] += times[at] / f64::from(rounds);
+        }
+        print_row(&round.to_string(), times);
     }
-    let [without, with] = means;
-    println!(
-        "mean  {without:>8.2} {with:>11.2}\n\nratio {:.2}, {:.2} s more",
-        with / without,
-        with - without
-    );
+    print_row("mean", means);
+    let [plain, idle, injected] = means;
+    println!();
+    for (name, control) in [("the plain pod", plain), ("idle containers", idle)] {
+        println!("against {name}: ratio {:.2}, {:.2} s more", injected / control, injected - control);
+    }
     Ok(())
+}
+
+fn print_row(title: &str, [plain, idle, injected]: [f64; 3]) {
+    println!("{title:<5} {plain:>7.2} {idle:>16.2} {injected:>7.2}");
 }
