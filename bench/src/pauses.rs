@@ -13,7 +13,7 @@ use segue_lab::{
     client,
     client_libraries::{Access, Library, LibraryWriter},
     cluster::{self, CLIENT_PORT, Cluster, MasterMoved, Plan, Routing, SENTINEL_PORT, SYNC_TIME_MAX},
-    command, sentinel, shard_writes,
+    command, sentinel, shard_writes, sidecar,
 };
 
 /// How long the clients write before and after an event, so that all of them have found the master.
@@ -29,6 +29,9 @@ const LIBRARY_RATIO_MAX: f64 = 1.0;
 struct Arguments {
     /// The setups to measure [default: all].
     setups: Vec<Setup>,
+    /// Measure the segue binary beside this one as it is, instead of building it.
+    #[arg(long)]
+    no_build: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -54,7 +57,10 @@ impl Setup {
             Self::Sentinel => plan,
             Self::SentinelOld => Plan { from: "redis-6.0", ..plan },
             Self::SentinelCrash => Plan { upgrade: "hold_before_master = true", ..plan },
-            Self::Coordinated => Plan { from: "valkey-9.0", to: "valkey-9.1", ..plan },
+            // Clients wait for a hook, which the peer doesn't run.
+            Self::Coordinated => {
+                Plan { from: "valkey-9.0", to: "valkey-9.1", master_moved: MasterMoved::None, ..plan }
+            }
             Self::Cluster => Plan::with_shards(plan.from, plan.to),
             Self::Link => Plan { routing: Routing::Inbound, ..plan },
             // With a hook, Segue would leave it to that hook to redirect the clients.
@@ -139,11 +145,14 @@ impl Client {
 }
 
 fn main() -> Result<ExitCode> {
-    let Arguments { setups } = Arguments::parse();
+    let Arguments { setups, no_build } = Arguments::parse();
     let setups = if setups.is_empty() { Setup::value_variants() } else { &setups };
     // The lab runs the binary that has this benchmark's profile.
-    let segue = if cfg!(debug_assertions) { build::test_sidecar()? } else { build::sidecar()? };
-    println!("longest pause of writes, with {}\n", segue.display());
+    if !no_build {
+        let build = if cfg!(debug_assertions) { build::demo_sidecar } else { build::sidecar };
+        build()?;
+    }
+    println!("longest pause of writes, with {}\n", sidecar::binary());
     println!("setup          client      upgrade     control  ratio  limit");
     let mut exit = ExitCode::SUCCESS;
     for &setup in setups {

@@ -8,7 +8,7 @@ use segue_lab::cargo::cargo;
 /// Runs the demo, and looks at its last line.
 fn assert_nothing_lost(options: &[&str]) -> Result<()> {
     let mut demo = cargo();
-    demo.args(["run", "--quiet", "--example", "demo", "--", "--soak-seconds", "0"]);
+    demo.args(["run", "--quiet", "--profile", "test", "--example", "demo", "--", "--soak-seconds", "0"]);
     demo.args(["--sidecar", env!("CARGO_BIN_EXE_segue")]).args(options);
     let output = demo.stdin(Stdio::null()).output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -98,7 +98,7 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
         Some(binary) => binary.clone(),
         None => {
             show("building the sidecar");
-            build::test_sidecar()?
+            build::demo_sidecar()?
         }
     };
     if arguments.cluster {
