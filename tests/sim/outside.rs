@@ -170,7 +170,10 @@ impl World {
                 }
             }
         }
-        if is_dropped || !is_asked && self.now < noticed_at {
+        // A registration that was still on its way adds the node again, and the upgrade then asks for the same remedy.
+        let has_rejoined = self.mesh.state.nodes.contains_key(&self.names[node]);
+        let is_due = if is_dropped { is_asked && has_rejoined } else { is_asked || self.now >= noticed_at };
+        if !is_due {
             return;
         }
         let forget = AddedEntry::Forget { who: "operator".to_owned(), node: self.names[node].clone() };
