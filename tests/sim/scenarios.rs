@@ -368,3 +368,11 @@ fn a_stop_does_not_wait_for_the_server_that_it_has_stopped() {
         assert!(outcome.longest_outage <= 40_000, "{outcome:?}");
     }
 }
+
+#[test]
+fn a_deposed_master_that_is_elected_again_stays_paused_until_it_is_promoted() {
+    // Its sidecar has left it a writable replica, and the successor restarts as its replica.
+    let setup =
+        unsaved_roles! { At(Announce) => FreezeSidecar Actor, 20; After(100) => KillServer Master, 0; };
+    run(&Setup { shape: Shape { servers: 2, shards: 1 }, is_durable: false, ..setup }, Seen::Done);
+}

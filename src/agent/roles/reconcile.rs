@@ -10,7 +10,11 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration
 use futures_util::future::{OptionFuture, join_all};
 use segue_api::upgrade::NodeProblem;
 use segue_core::PeerName;
-use segue_store::{control::Store, driver::Demoted, switchover::Session};
+use segue_store::{
+    control::Store,
+    driver::Demoted,
+    switchover::{Session, parking_address},
+};
 use segue_upgrade::{
     roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
     state::authority::RoleChange,
@@ -178,7 +182,10 @@ impl RoleLoop<'_> {
         let mut sessions = opened.into_iter().filter_map(Result::transpose).collect::<Result<Sessions>>()?;
         let session = sessions.get_mut(master).ok_or_else(outdated)?;
         // A paused server doesn't answer its manager, which might begin a failover between the observation and the promotion.
-        if !session.status().await?.is_master {
+        // But an old master that is no longer parked may still be a writable replica, whose pause is all that keeps writes out.
+        let status = session.status().await?;
+        let is_parked = status.follows == Some(parking_address());
+        if !status.is_master && (is_parked || view.transaction.is_held(master)) {
             session.release().await?;
         }
         Ok(sessions)
