@@ -376,3 +376,14 @@ fn a_deposed_master_that_is_elected_again_stays_paused_until_it_is_promoted() {
         unsaved_roles! { At(Announce) => FreezeSidecar Actor, 20; After(100) => KillServer Master, 0; };
     run(&Setup { shape: Shape { servers: 2, shards: 1 }, is_durable: false, ..setup }, Seen::Done);
 }
+
+#[test]
+fn a_client_is_led_to_the_master_while_the_switchover_waits_for_the_mesh() {
+    // The client bypasses the sidecar, which freezes at the switchover's last command.
+    let setup = faults! {
+        At(Announce) => Nothing Actor, 0;
+        Nth(3) => FreezeSidecar Actor, 3;
+        After(500) => CutMesh Node(0), 17;
+    };
+    run(&Setup { has_application: true, waives_probe: true, ..setup }, Seen::StrayClientDisconnected);
+}

@@ -56,6 +56,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         159_717,
         176_793,
         195_941,
+        6_012_148,
         49_530_674,
         151_283_848,
         151_284_109,

@@ -47,6 +47,7 @@ impl FixedAddress {
         // unless it is interrupted.
         let mut may_have_strays = true;
         let mut had_bridge = false;
+        let mut was_replica = false;
         let mut round_at = node.clock.uptime();
         loop {
             node.clock.sleep(PERIOD).await;
@@ -65,9 +66,12 @@ impl FixedAddress {
             }
             had_bridge = has_bridge;
             let Ok(own) = driver.status().await else { continue };
+            // A switchover gets one round to disconnect them. After that, it may be waiting for the mesh.
+            let is_left_to_switchover = roles.is_switching_over() && !was_replica;
+            was_replica = !own.is_master;
             if own.is_master && self.is_role_back() {
                 self.end().await;
-            } else if !own.is_master && may_have_strays && !roles.is_switching_over() {
+            } else if !own.is_master && may_have_strays && !is_left_to_switchover {
                 may_have_strays = !self.disconnect_strays().await;
             }
         }
