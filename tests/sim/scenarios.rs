@@ -387,3 +387,12 @@ fn a_client_is_led_to_the_master_while_the_switchover_waits_for_the_mesh() {
     };
     run(&Setup { has_application: true, waives_probe: true, ..setup }, Seen::StrayClientDisconnected);
 }
+
+#[test]
+fn a_deposed_master_that_restarts_behind_a_partition_does_not_move_the_balancer() {
+    let setup = unsaved_roles! {
+        At(Announce) => DropIncoming Actor, 20;
+        After(2000) => KillServer Node(0), 2;
+    };
+    run(&Setup { has_balancer: true, ..setup }, Seen::StrayMaster);
+}

@@ -73,6 +73,8 @@ pub struct Server {
     pub role: Role,
     /// The role in the config file, which a restart restores.
     pub configured: Role,
+    /// True until a command changes the role that the server has started in.
+    pub has_configured_role: bool,
     /// Number of writes to the config file.
     pub config_revision: u32,
     pub is_linked: bool,
@@ -115,6 +117,7 @@ impl Server {
             fenced_at: 0,
             role,
             configured: role,
+            has_configured_role: true,
             config_revision: 0,
             is_linked: true,
             history: 0,
@@ -197,6 +200,7 @@ impl World {
     }
 
     pub fn set_role(&mut self, at: usize, role: Role) {
+        self.servers[at].has_configured_role = false;
         if self.servers[at].role == role {
             return;
         }
@@ -380,6 +384,7 @@ impl World {
             server.changed_at = self.now;
         }
         (server.files, server.role_since) = (Some(server.installed), self.now);
+        server.has_configured_role = true;
         server.is_stray = role == Role::Master && !was_serving;
         if server.is_stray {
             self.seen.insert(Seen::StrayMaster);

@@ -333,10 +333,14 @@ impl Store for Handle {
 
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
         let server = store.map_or(self.node, |store| at_port(store.port()));
-        let is_from_log =
-            |world: &mut World| world.servers[server].lacks_offset && world.servers[server].data.offset > 0;
-        let has_data_from_log = self.read(server, is_from_log).await.unwrap_or(false);
-        Origin { has_data_from_log, ..Origin::default() }
+        let origin = |world: &mut World| {
+            let server = &world.servers[server];
+            Origin {
+                has_configured_role: server.has_configured_role && world.setup.shape.shards == 1,
+                has_data_from_log: server.lacks_offset && server.data.offset > 0,
+            }
+        };
+        self.read(server, origin).await.unwrap_or_default()
     }
 
     async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {

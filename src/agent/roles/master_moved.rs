@@ -20,6 +20,7 @@ use segue_store::{
     driver::{RoleListener, StoreStatus},
     switchover::reachable_from,
 };
+use segue_upgrade::transaction::Transaction;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -133,7 +134,7 @@ impl RoleListener for MasterMoved {
         } else if is_new {
             *record.newest.lock() = pending(failure);
             // Nothing would lead clients back from a server that is about to be demoted, or just was.
-            if known_as.is_none() && self.is_second_master(&**driver).await {
+            if known_as.is_none() && self.may_be_second_master(&**driver).await {
                 return;
             }
             if !driver.status().await.is_ok_and(|own| own.is_master) {
@@ -181,21 +182,35 @@ impl MasterMoved {
         if self.is_interested() { self.record.obstacle(own) } else { None }
     }
 
-    /// Returns whether the master of a running upgrade is another server, and still has that role.
-    async fn is_second_master(&self, driver: &dyn Store) -> bool {
+    /// Returns whether another server may have the better claim to the master role.
+    async fn may_be_second_master(&self, driver: &dyn Store) -> bool {
+        let has_started_as_master = driver.origin(None).await.has_configured_role;
         let state = self.mesh.state();
-        let Some(running) = state.running().filter(|running| !running.topology.has_shards()) else {
+        let running = state.running();
+        if running.is_some_and(|running| running.topology.has_shards()) {
             return false;
-        };
+        }
+        // The agreed master may be serving behind a partition, so its silence proves nothing.
+        if has_started_as_master && running.is_some_and(|running| !self.is_settled_master(running)) {
+            return true;
+        }
         // A sidecar that has just started may not know of the last switchover.
-        let may_be_agreed = |node| running.topology.is_master(node) || !self.mesh.is_current();
+        let may_be_agreed =
+            |node| running.is_some_and(|running| running.topology.is_master(node) || !self.mesh.is_current());
         let mut queries = Vec::new();
-        for node in running.nodes.keys() {
-            if *node != self.node.name && may_be_agreed(node) {
+        for node in state.nodes.keys() {
+            let is_other_server = *node != self.node.name && self.node.store_of(node).is_some();
+            if is_other_server && (may_be_agreed(node) || has_started_as_master && running.is_none()) {
                 queries.push(self.node.query_status(driver, node));
             }
         }
         join_all(queries).await.into_iter().flatten().any(|other| other.is_master)
+    }
+
+    /// Returns whether this node is the agreed master, and can't have missed the commit of its own switchover.
+    fn is_settled_master(&self, running: &Transaction) -> bool {
+        let is_leaving = running.move_action().is_some_and(|action| action.node == self.node.name);
+        self.mesh.is_current() && running.topology.is_master(&self.node.name) && !is_leaving
     }
 
     /// Runs the `master_moved` hook. Returns the error message if it fails.
