@@ -208,6 +208,7 @@ pub struct Translation {
 /// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are rediscovered |
 /// | `fixed-address.json` | the server's addresses that are forwarded to the master while another node has that role | their clients reach a replica |
 /// | `fixed-address/` | its ports, and a copy of its TLS files if the sidecar can't read them | only `[tls]` and the intercepted ports apply |
+/// | `fixed-address-served.json` | the last upgrade in which they were forwarded | they are not forwarded again after a failover |
 /// | `client-scripts.json` | the scripts of carried clients | `NOSCRIPT` after a switchover |
 /// | `store-settings.json`, `upkeep.json` | settings to restore after a switchover or upgrade | they aren't restored |
 /// | `upgrade-given.json` | the successor in a switchover that has no commit point | |

@@ -396,3 +396,14 @@ fn a_deposed_master_that_restarts_behind_a_partition_does_not_move_the_balancer(
     };
     run(&Setup { has_balancer: true, ..setup }, Seen::StrayMaster);
 }
+
+#[test]
+fn the_fixed_address_is_served_again_if_an_election_takes_the_role_away() {
+    // The role has returned to a server that restarts as a replica, without its latest writes.
+    let setup = unsaved_roles! { Soak => Nothing Actor, 0; After(3000) => Reboot Master, 2; };
+    let strategy = UpgradeStrategy { soak: Duration::from_secs(30), ..UpgradeStrategy::default() };
+    let setup = Setup { has_application: true, is_durable: false, saves_often: false, strategy, ..setup };
+    for outcome in run(&setup, Seen::Elected) {
+        assert!(outcome.reported_interruption.is_some_and(|gap| gap <= 15_000), "{outcome:?}");
+    }
+}

@@ -69,6 +69,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         2_983_222_601,
         2_101_624_267,
         3_151_293_926,
+        3_619_946_708,
         3_996_329_683,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");

@@ -7,7 +7,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use segue_api::code::Code;
-use segue_store::cause::StepError;
+use segue_base::atomic_file;
+use segue_store::{cause::StepError, control::Store};
 use segue_upgrade::{steps::Step, transaction::Transaction};
 use tokio::sync::Mutex;
 
@@ -17,6 +18,8 @@ use crate::{PERIOD, environment::host::Rules, mesh::Mesh, node::Node, roles::Rol
 /// If two polls are further apart than this, the sidecar assumes that it was frozen and that clients may have reached
 /// the server directly. The interception guard process lets them bypass a sidecar that has been unresponsive for 1.5 s.
 const HUNG_AFTER: Duration = Duration::from_millis(1400);
+/// The file in the state directory with the ID of the last transaction in which the address was served.
+const SERVED_IN_FILE: &str = "fixed-address-served.json";
 
 pub(crate) struct FixedAddress {
     node: Arc<Node>,
@@ -52,8 +55,13 @@ impl FixedAddress {
         loop {
             node.clock.sleep(PERIOD).await;
             let previous_at = std::mem::replace(&mut round_at, node.clock.uptime());
+            if !node.relay.serves_fixed_address() {
+                may_have_strays = true;
+                self.resume_after_failover(&**driver).await;
+                continue;
+            }
             // After a freeze, the guard needs a moment to restore the rules.
-            if round_at.saturating_sub(previous_at) > HUNG_AFTER || !node.relay.serves_fixed_address() {
+            if round_at.saturating_sub(previous_at) > HUNG_AFTER {
                 may_have_strays = true;
                 continue;
             }
@@ -104,7 +112,32 @@ impl FixedAddress {
                 format!("the sidecar can't take over the clients of this node's address: {error}"),
             )
         })?;
+        self.record_served(is_served.then_some(transaction.id));
         Ok(Some(if is_served { route } else { ClientRoute::Unknown }))
+    }
+
+    /// Forwards clients again if the role has come back and then left without a switchover, as in an election after a restart.
+    async fn resume_after_failover(&self, driver: &dyn Store) {
+        let state = self.mesh.state();
+        let Some(running) = state.running() else { return };
+        if !self.is_role_away(running) || !driver.status().await.is_ok_and(|own| !own.is_master) {
+            return;
+        }
+        let _changing = self.changing.lock().await;
+        // Only the survey of a master finds out which ports can be served.
+        let mut before_failover = running.clone();
+        before_failover.topology.set_master(&self.node.name);
+        let Ok(survey) = self.routes.survey_own(&before_failover).await else { return };
+        match self.begin(survey).await {
+            Ok(true) => tracing::warn!(
+                "the master role has left without a switchover, so clients are forwarded again"
+            ),
+            Ok(false) => self.record_served(None),
+            Err(error) if self.node.log_allowed("fixed address").is_some() => {
+                tracing::warn!(%error, "the clients of this node's address can't be forwarded to the new master");
+            }
+            Err(_) => {}
+        }
     }
 
     /// Returns false if there is no address to serve. Without a survey, the ports of an earlier call apply.
@@ -148,6 +181,29 @@ impl FixedAddress {
 
     fn is_home(&self, transaction: &Transaction) -> bool {
         transaction.options().is_some_and(|options| options.return_to.contains(&self.node.name))
+    }
+
+    fn record_served(&self, transaction: Option<u64>) {
+        let dir = &self.node.config().state.dir;
+        if let Err(error) = atomic_file::write_json(dir, &dir.join(SERVED_IN_FILE), &transaction) {
+            tracing::warn!(%error, file = SERVED_IN_FILE, "after a failover, this node's address may not be served");
+        }
+    }
+
+    fn was_served_in(&self, transaction: &Transaction) -> bool {
+        let recorded =
+            atomic_file::read_json::<Option<u64>>(&self.node.config().state.dir.join(SERVED_IN_FILE));
+        matches!(recorded, Ok(Some(Some(id))) if id == transaction.id)
+    }
+
+    /// Returns whether clients rely on this node's address while another node is master. The route alone doesn't show that,
+    /// because a sidecar that has just started knows of no Sentinel yet.
+    fn is_role_away(&self, running: &Transaction) -> bool {
+        self.mesh.is_current()
+            && self.is_home(running)
+            && !running.topology.is_master(&self.node.name)
+            && self.routes.client_route(running) == ClientRoute::FixedAddress
+            && self.was_served_in(running)
     }
 
     /// Returns whether this node's server, which is master, will stay that.
