@@ -88,7 +88,7 @@ pub fn assemble(environment: &Environment, losses: Arc<LossCounters>, metrics: M
     let fixed_address = Arc::new(FixedAddress::new(&node, &mesh, &roles, &routes));
     let outside_replicas = Arc::new(OutsideReplicas::new(&node, &mesh));
     let evidence = Arc::new(Recorder::new(&node, &mesh));
-    let steps = Steps::new(&node, &mesh, &roles, &routes, &fixed_address, &evidence);
+    let steps = Steps::new(&node, &mesh, &roles, &master_moved, &routes, &fixed_address, &evidence);
     let sources = Sources {
         roles: roles.clone(),
         master_moved: master_moved.clone(),

@@ -51,7 +51,8 @@ impl Relay for Handle {
             if arguments[0] == "stop" {
                 world.on_stop_hook(node);
             }
-            let time = world.rng.u64(10..300);
+            let is_slow = world.setup.has_slow_balancer && arguments[0] == "master_moved" && node > 0;
+            let time = world.rng.u64(if is_slow { 5000..8000 } else { 10..300 });
             world.after(time, move |world| {
                 let is_start = arguments[0] == "start";
                 // A one-way master that comes up after its sidecar has given up is taken back like one that never did.

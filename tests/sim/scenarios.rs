@@ -407,3 +407,12 @@ fn the_fixed_address_is_served_again_if_an_election_takes_the_role_away() {
         assert!(outcome.reported_interruption.is_some_and(|gap| gap <= 15_000), "{outcome:?}");
     }
 }
+
+#[test]
+fn a_slow_hook_of_the_old_master_does_not_undo_that_of_its_successor() {
+    // The rollback's first switchover is undone, so the master runs its hook again just before the second.
+    let setup = faults! { Soak => Nothing Actor, 0; At(Hold) => KillSidecar Actor, 1; };
+    let strategy = UpgradeStrategy { soak: Duration::from_secs(2), ..UpgradeStrategy::default() };
+    let setup = Setup { shape: Shape { servers: 2, shards: 1 }, rolls_back: true, strategy, ..setup };
+    run(&Setup { has_balancer: true, has_slow_balancer: true, ..setup }, Seen::RolledBack);
+}

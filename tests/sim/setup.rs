@@ -61,6 +61,8 @@ pub struct Setup {
     pub waives_probe: bool,
     /// True if a `master_moved` hook points a load balancer at each new master.
     pub has_balancer: bool,
+    /// Whether the `master_moved` hook takes seconds on every node but the first.
+    pub has_slow_balancer: bool,
     /// True if hooks fail, step timeouts are short, and the operator interferes.
     pub is_troubled: bool,
     /// True if hosts are changed outside Segue.
@@ -91,6 +93,7 @@ impl Setup {
             has_application: false,
             waives_probe: false,
             has_balancer: false,
+            has_slow_balancer: false,
             is_troubled: false,
             has_outsider: false,
             upgraded: Vec::new(),
@@ -138,6 +141,7 @@ impl Setup {
             has_application: false,
             waives_probe: false,
             has_balancer: false,
+            has_slow_balancer: false,
             is_troubled,
             has_outsider: false,
             upgraded: Vec::new(),

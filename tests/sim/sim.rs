@@ -57,6 +57,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         176_793,
         195_941,
         6_012_148,
+        9_067_879,
         49_530_674,
         151_283_848,
         151_284_109,

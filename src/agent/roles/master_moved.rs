@@ -177,6 +177,12 @@ impl MasterMoved {
         }
     }
 
+    /// Waits for a running hook, and keeps another from starting. During a switchover away from this node, it could finish after the
+    /// successor's and lead clients back here.
+    pub async fn hold_back(&self) -> OwnedMutexGuard<()> {
+        self.record.saving.clone().lock_owned().await
+    }
+
     /// Returns an explanation if this node's server has become master but the hook has not succeeded yet.
     pub fn obstacle(&self, own: &StoreStatus) -> Option<String> {
         if self.is_interested() { self.record.obstacle(own) } else { None }

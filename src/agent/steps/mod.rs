@@ -45,7 +45,7 @@ use crate::{
     evidence::Recorder,
     mesh::Mesh,
     node::Node,
-    roles::Roles,
+    roles::{Roles, master_moved::MasterMoved},
     routes::{Routes, fixed_address::FixedAddress},
 };
 use absence::Absence;
@@ -56,6 +56,7 @@ pub(crate) struct Steps {
     node: Arc<Node>,
     mesh: Arc<Mesh>,
     roles: Arc<Roles>,
+    master_moved: Arc<MasterMoved>,
     routes: Arc<Routes>,
     fixed_address: Arc<FixedAddress>,
     evidence: Arc<Recorder>,
@@ -72,6 +73,7 @@ impl Steps {
         node: &Arc<Node>,
         mesh: &Arc<Mesh>,
         roles: &Arc<Roles>,
+        master_moved: &Arc<MasterMoved>,
         routes: &Arc<Routes>,
         fixed_address: &Arc<FixedAddress>,
         evidence: &Arc<Recorder>,
@@ -80,6 +82,7 @@ impl Steps {
             node: node.clone(),
             mesh: mesh.clone(),
             roles: roles.clone(),
+            master_moved: master_moved.clone(),
             routes: routes.clone(),
             fixed_address: fixed_address.clone(),
             evidence: evidence.clone(),

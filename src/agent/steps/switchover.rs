@@ -42,6 +42,7 @@ impl StepContext<'_> {
         let missing = Cause::MissingPeer { node: self.node.name.clone(), peer: target.clone() };
         let (to, dial) =
             self.node.store_of(target).zip(self.node.dial(target)).ok_or(StepError::Failed(missing))?;
+        let hook_held_back = self.steps.master_moved.hold_back().await;
         let own = match driver.status().await {
             // The role has moved, and an old master that is down has no clients left to redirect.
             Err(_) if transaction.topology.is_master(target) && !transaction.is_held(target) => return Ok(()),
@@ -60,7 +61,7 @@ impl StepContext<'_> {
             attempt: Mutex::default(),
         };
         let moved = mover.run(&Switchover { to, dial, pause_time_max: upgrade.pause_time_max }).await;
-        drop(writing);
+        drop((writing, hook_held_back));
         let Attempt { mut pauses, impact, demotion, .. } = mover.attempt.into_inner();
         if let Demotion::Unsaved(why) = demotion
             && moved.is_ok()
