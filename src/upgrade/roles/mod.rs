@@ -525,9 +525,13 @@ impl View {
     /// promoted by an unfenced switchover that the old master's sidecar is still finishing.
     fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
         let step = self.transaction.move_action().filter(|step| step.new_master.as_ref() == Some(master));
-        let is_following = |it: &Server| !it.is_master && it.follows.as_ref().is_none_or(|of| of == master);
+        // That sidecar doesn't continue while its server is parked or held, but waits for this decision.
+        let is_following =
+            |it: &Server| !it.is_master && !it.is_parked && it.follows.as_ref().is_none_or(|of| of == master);
         let is_finishing = |from: &PeerName| {
-            self.transaction.topology.answers(from) && self.server(from).is_some_and(is_following)
+            self.transaction.topology.answers(from)
+                && !self.is_held(from)
+                && self.server(from).is_some_and(is_following)
         };
         if step.is_some_and(|step| !self.is_held(master) && is_finishing(&step.node)) {
             return (Situation::Switching, None);

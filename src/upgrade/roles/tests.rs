@@ -281,3 +281,15 @@ fn only_the_master_wins_an_election_by_its_log() {
     assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(1)), Some(Promote(n(1))));
     assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(3)), Some(Promote(n(2))));
 }
+
+#[test]
+fn an_operators_choice_is_not_left_to_a_switchover_that_cannot_continue() {
+    let pending = || Sidecar::of(3, 3).switching().changed(RoleChange::Release(n(2)));
+    let adopted = (Replaced, Some((Appoint(n(2)), 10)));
+    assert_eq!(pending().outcome("2 M 2"), (Switching, None));
+    assert_eq!(pending().outcome("P M 2"), adopted);
+
+    let mut held = pending();
+    held.transaction.authority.as_mut().unwrap().held.insert(n(1), None);
+    assert_eq!(held.outcome("2 M 2"), adopted);
+}
