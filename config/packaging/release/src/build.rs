@@ -43,7 +43,8 @@ pub fn build(subcommand: &str, options: &[&str]) -> Result<PathBuf> {
     let text = String::from_utf8_lossy(&output.stdout);
     let executable = |line: &str| -> Option<PathBuf> {
         let message: Value = serde_json::from_str(line).ok()?;
-        message.get("executable")?.as_str().filter(|file| file.ends_with("segue")).map(PathBuf::from)
+        let is_sidecar = message["target"]["name"].as_str()?.ends_with("segue");
+        if is_sidecar { message["executable"].as_str().map(PathBuf::from) } else { None }
     };
     text.lines().rev().find_map(executable).context("cargo reported no executable")
 }
