@@ -194,7 +194,9 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
     let view = |(position, name): (usize, &PeerName)| {
         let before = running.and_then(|running| running.topology.members.get(name));
         let store = stores.get(name);
-        let fresh = store.filter(|(store, is_fresh)| *is_fresh && store.error.is_none());
+        let fresh = store.filter(|(store, is_fresh)| {
+            *is_fresh && store.error.is_none() && !has_returned_unregistered(state, name, store)
+        });
         let is_master = match (agreed_master, fresh) {
             (Some(agreed), _) => name == agreed,
             (None, Some((store, _))) => store.is_master,
@@ -246,6 +248,15 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
     topology
 }
 
+/// Returns whether a silent node is back with another release, which it has yet to register. If it counted as reachable, the plan
+/// would take that as a confirmation of the release that it had before.
+fn has_returned_unregistered(state: &State, node: &PeerName, store: &StoreReport) -> bool {
+    let was_silent = |running: &Transaction| !running.topology.answers(node) && !running.is_changing(node);
+    state.running().is_some_and(was_silent)
+        && store.release.is_some()
+        && state.nodes.get(node).is_some_and(|registered| registered.release != store.release)
+}
+
 /// Marks the nodes that host a manager process, such as a Sentinel. Nodes that were marked in `before` stay marked, because a
 /// manager process is unresponsive while it is being upgraded.
 pub fn mark_manager_hosts(topology: &mut Topology, reports: &[ReceivedReport], before: Option<&Topology>) {
@@ -271,7 +282,7 @@ pub fn differ(a: &Topology, b: &Topology) -> bool {
 mod tests {
     use segue_consensus::StateMachine;
     use segue_upgrade::{
-        state::{Entry, EntryResponse},
+        state::{Entry, EntryResponse, NodeRecord},
         strategy::UpgradeStrategy,
     };
 
@@ -336,6 +347,30 @@ mod tests {
         assert_eq!(n2(&changed(|_, n2| store(n2).link_up = false)), (true, false));
         assert_eq!(n2(&changed(|_, n2| store(n2).error = Some("refused".to_owned()))), (false, false));
         assert_eq!(n2(&changed(|_, n2| n2.is_fresh = false)), (false, false));
+    }
+
+    #[test]
+    fn a_node_that_returns_with_another_release_is_silent_until_it_has_registered_that() {
+        let register = |release: &str| {
+            Entry::Register(NodeRecord {
+                node: "n2".into(),
+                store: Some("n2:6379".to_owned()),
+                release: Some(release.to_owned()),
+                master: Some(false),
+                in_sync: true,
+                number: None,
+                sidecar: format::own_version(),
+            })
+        };
+        let mut state = running();
+        state.apply(register("redis-6.0.16"));
+        let topology = observe(&changed(|_, n2| n2.is_fresh = false), &state);
+        state.apply(Entry::Seen { at: Timestamp(0), topology });
+
+        let rebuilt = changed(|_, n2| store(n2).release = Some("redis-7.0.15".to_owned()));
+        assert!(!observe(&rebuilt, &state).members["n2"].reachable);
+        state.apply(register("redis-7.0.15"));
+        assert!(observe(&rebuilt, &state).members["n2"].reachable);
     }
 
     #[test]
