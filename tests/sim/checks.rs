@@ -289,7 +289,11 @@ impl World {
     /// Records that a command from Segue has made a server writable.
     pub fn opened_by_segue(&mut self, at: usize, sender: usize, sent_at: Ms) {
         let (shard, before) = (self.servers[at].shard, self.ledger.master(self.servers[at].shard));
-        if self.sentinels.as_ref().is_some_and(|sentinels| sentinels.has_promoted(before))
+        // A master that froze with its promotion unread wakes up like any other that Sentinel has replaced.
+        let has_overruled = |sentinels: &Sentinels| {
+            sentinels.has_promoted(before) || sentinels.has_replaced_since(at, sent_at)
+        };
+        if self.sentinels.as_ref().is_some_and(has_overruled)
             && before != at
             && self.servers[before].role == Role::Master
             && self.has_raced(sent_at)

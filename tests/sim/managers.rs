@@ -36,6 +36,8 @@ pub struct Sentinels {
     /// When the Sentinels last started a failover. The next field is when a failover in progress will promote a replica.
     pub began_at: Option<Ms>,
     promotes_at: Option<Ms>,
+    /// When a failover last replaced each server.
+    replaced_at: Vec<Option<Ms>>,
     /// The last hello that each sidecar received: master, epoch and time.
     hellos: Vec<Option<(usize, u64, Ms)>>,
 }
@@ -51,6 +53,7 @@ impl Sentinels {
             answered_at: 0,
             began_at: None,
             promotes_at: None,
+            replaced_at: vec![None; nodes],
             hellos,
         }
     }
@@ -70,6 +73,10 @@ impl Sentinels {
 
     pub const fn has_promoted(&self, server: usize) -> bool {
         self.is_own_choice && self.master == server
+    }
+
+    pub fn has_replaced_since(&self, server: usize, time: Ms) -> bool {
+        self.replaced_at[server] >= Some(time)
     }
 
     const fn switch(&mut self, master: usize, is_own_choice: bool, now: Ms) {
@@ -146,6 +153,7 @@ impl World {
             }
             Some(at) if at <= now => match self.fail_over(master) {
                 Some(promoted) => {
+                    sentinels.replaced_at[master] = Some(now);
                     sentinels.switch(promoted, true, now);
                     self.seen.insert(Seen::Failover);
                 }
