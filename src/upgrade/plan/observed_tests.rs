@@ -5,8 +5,9 @@ use segue_api::agreement::StateMachine;
 
 use crate::{
     format,
-    plan::Command,
+    plan::{Command, Event, options::Options},
     request::{RequestError, UpgradeRequest},
+    roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State, added::AddedEntry},
     status::report::report,
     steps::{ActionId, Generation, Outcome, Step, Timestamp},
@@ -86,12 +87,7 @@ impl Cluster {
                 self.register(&action.node, &release.to_string());
                 restarted.push(action.node.to_string());
             }
-            self.state.apply(Entry::Ended {
-                at: self.now,
-                id: action.id,
-                outcome: Outcome::Done,
-                output: vec![],
-            });
+            self.complete(action.id);
         }
     }
 
@@ -102,12 +98,7 @@ impl Cluster {
             if action.step == Step::Stop {
                 return action.id;
             }
-            self.state.apply(Entry::Ended {
-                at: self.now,
-                id: action.id,
-                outcome: Outcome::Done,
-                output: vec![],
-            });
+            self.complete(action.id);
         }
     }
 
@@ -139,6 +130,27 @@ impl Cluster {
 
     fn phase(&self) -> (&str, Option<&str>) {
         (self.transaction().phase.label(), self.transaction().paused.as_ref().map(|pause| &*pause.why))
+    }
+
+    /// Completes upgrade steps until this one is pending, and returns its action.
+    fn run_until(&mut self, node: &str, step: Step) -> ActionId {
+        loop {
+            let action = self.transaction().unfinished().next().unwrap().clone();
+            if *action.node == *node && action.step == step {
+                return action.id;
+            }
+            self.complete(action.id);
+        }
+    }
+
+    fn complete(&mut self, id: ActionId) {
+        self.state.apply(Entry::Ended { at: self.now, id, outcome: Outcome::Done, output: vec![] });
+    }
+
+    fn observe(&mut self, change: impl FnOnce(&mut Topology)) {
+        let mut topology = self.transaction().topology.clone();
+        change(&mut topology);
+        self.state.transaction.as_mut().unwrap().handle(Event::Seen(topology), self.now);
     }
 
     fn wait_for_a_gate(&mut self) {
@@ -357,7 +369,7 @@ fn a_master_role_that_has_not_returned_is_a_problem_until_it_does() {
         status.nodes.into_iter().flat_map(|node| node.problems).map(|problem| problem.reason).collect()
     };
     assert_eq!(problems(&cluster), [""; 0], "the plan didn't promise it");
-    let options = crate::plan::options::Options { return_to: ["n1".into()].into(), ..Default::default() };
+    let options = Options { return_to: ["n1".into()].into(), ..Default::default() };
     cluster.state.transaction.as_mut().unwrap().options = Some(Box::new(options));
     assert_eq!(problems(&cluster), ["role-not-returned"]);
     cluster.state.nodes.get_mut("n1").unwrap().master = Some(true);
@@ -424,4 +436,35 @@ fn a_rollback_skips_a_node_that_has_not_begun_its_stop_and_keeps_it_from_beginni
         assert_eq!(cluster.restarted_nodes(), [""; 0]);
         assert_eq!(cluster.transaction().phase.label(), "rolled-back");
     }
+}
+
+#[test]
+fn a_failover_ends_the_wait_for_a_successor() {
+    let mut cluster = Cluster::running(&[OLD; 2]);
+    let strategy = UpgradeStrategy::default();
+    cluster.start(NEW, UpgradeStrategy { step_time_max: strategy.gate_time_max * 2, ..strategy }).unwrap();
+    let gate = cluster.run_until("n1", Step::GateBefore);
+    cluster.observe(|topology| topology.members.get_mut("n2").unwrap().in_sync = false);
+    cluster.complete(gate);
+    assert_eq!(cluster.transaction().unfinished().count(), 0);
+
+    cluster.observe(|topology| topology.set_master(&"n2".into()));
+    cluster.wait_for_a_gate();
+    assert_eq!(cluster.phase(), ("rolling", None));
+}
+
+#[test]
+fn an_election_ends_the_wait_for_the_return_of_the_master_role() {
+    let mut cluster = Cluster::running(&[OLD; 2]);
+    cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+    let options = Options { return_to: ["n1".into()].into(), ..Options::default() };
+    cluster.state.transaction.as_mut().unwrap().options = Some(Box::new(options));
+    let gate = cluster.run_until("n1", Step::GateAfter);
+    cluster.observe(|topology| topology.members.get_mut("n1").unwrap().in_sync = false);
+    cluster.complete(gate);
+    assert_eq!(cluster.transaction().unfinished().count(), 0);
+
+    cluster.observe(|topology| topology.set_master(&"n1".into()));
+    cluster.state.apply(Entry::Tick { at: cluster.now.after(TIMERS.grace) });
+    assert_eq!(cluster.phase(), ("upgraded", None));
 }

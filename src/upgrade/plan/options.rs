@@ -125,7 +125,12 @@ impl Transaction {
             None if options.return_to.iter().all(|node| topology.is_master(node)) => return true,
             none => none.insert(Returning { left: left(), until: None, attempts: BTreeMap::new() }),
         };
+        let awaited = left.len();
         left.retain(|node| !topology.is_master(node));
+        // An election may have returned a role, which ends the wait for that node.
+        if retries && left.len() < awaited {
+            *until = None;
+        }
         let ready = left.iter().find_map(|node| {
             let master = topology.master_of(node).filter(|master| topology.answers(master))?;
             topology.elect(index.shard_of(node, topology), |other| other == node, |_| false)?;

@@ -122,6 +122,10 @@ impl Transaction {
         let mut new_master = None;
         if step == Step::MoveMaster {
             if !moves_role {
+                // A failover has ended any wait for a successor. Below format level 12, that wait can still time out.
+                if awaits_touch {
+                    progress.waits_since = None;
+                }
                 progress.done += 1;
                 return Some(None);
             }
