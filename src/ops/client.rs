@@ -17,6 +17,7 @@ use hyper::{
 };
 use segue_base::{
     http,
+    poll::Poller,
     tls::{Duplex, Keys, handshake},
 };
 use segue_config::{AdminClient, Secret, StoreAddress};
@@ -34,6 +35,9 @@ use crate::{
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// How long a sidecar that has just started or replaced another may take to open its mesh state.
+const JOIN_TIME_MAX: Duration = Duration::from_secs(15);
+const JOIN_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// The value of `--admin`: a TCP address or the path of a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +122,17 @@ pub async fn get(admin: &Sidecar, path: &str) -> Result<Value, Error> {
     request(admin, Method::GET, path, Vec::new()).await
 }
 
+/// Like [`get`], but waits for a sidecar that has yet to join its mesh.
+pub(crate) async fn get_when_joined(admin: &Sidecar, path: &str) -> Result<Value, Error> {
+    let poller = Poller::new(JOIN_TIME_MAX, JOIN_POLL_PERIOD);
+    loop {
+        let response = exchange(admin, Method::GET, path, Vec::new()).await?;
+        if response.status() != StatusCode::SERVICE_UNAVAILABLE || !poller.again().await {
+            return json_body(admin, path, &response);
+        }
+    }
+}
+
 /// Deserializes a sidecar's JSON response into `T`. This can fail if the sidecar runs a different Segue version.
 pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error> {
     serde_json::from_value(response).map_err(|e| {
@@ -129,7 +144,10 @@ pub fn typed<T: serde::de::DeserializeOwned>(response: Value) -> Result<T, Error
 
 /// Sends a request and returns the response's JSON body. If the sidecar reports an error, its message is returned as the error.
 pub async fn request(admin: &Sidecar, method: Method, path: &str, body: Vec<u8>) -> Result<Value, Error> {
-    let response = exchange(admin, method, path, body).await?;
+    json_body(admin, path, &exchange(admin, method, path, body).await?)
+}
+
+fn json_body(admin: &Sidecar, path: &str, response: &Response<Bytes>) -> Result<Value, Error> {
     let status = response.status();
     let json: Result<Value, _> = serde_json::from_slice(response.body());
     if status.is_success() {
@@ -313,4 +331,29 @@ async fn dial(address: &StoreAddress, keys: Option<&Keys>) -> io::Result<Connect
     let stream =
         handshake::connect(keys, address.host(), tcp, CONNECT_TIME_MAX).await.map_err(io::Error::other)?;
     Ok((host, stream.into_parts().0))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_sidecar_that_is_starting_is_asked_again() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let admin = Sidecar::at(AdminAddress::Tcp(listener.local_addr().unwrap().into()), None);
+        tokio::spawn(async move {
+            for status in ["503 Service Unavailable", "200 OK"] {
+                let mut request = BufReader::new(listener.accept().await.unwrap().0).lines();
+                while request.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+                let response = format!("HTTP/1.1 {status}\r\ncontent-length: 4\r\n\r\ntrue");
+                request.get_mut().write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        assert_eq!(get_when_joined(&admin, "/v1/upgrade").await.unwrap(), Value::Bool(true));
+    }
 }

@@ -158,7 +158,7 @@ async fn check_no_upgrade(config: &Config) -> Result<LeftOver, Error> {
         return Ok(LeftOver::Nothing);
     }
     let admin = Sidecar::of_config(config.admin.clone().into());
-    let response = client::get(&admin, "/v1/upgrade").await.map_err(|error| {
+    let response = client::get_when_joined(&admin, "/v1/upgrade").await.map_err(|error| {
         let hint =
             "only the sidecar knows whether an upgrade is over, so it has to run until the server has left";
         Error::failed(format_args!("{error}; {hint}"))

@@ -70,15 +70,19 @@ impl Situation {
         findings
     }
 
-    /// Checks the nodes after interception rules have been installed, repeating until the checks pass or the replicas have had
-    /// enough time to reconnect. On an idle cluster, new rules don't break a replication link until the replica's next
-    /// acknowledgement, so a link can go down in the middle of a check.
-    fn check_after_installing(self, fleet: &mut Fleet) -> Vec<CheckResult> {
+    /// Repeats the checks while a finding may be transient, until the replicas have had enough time to reconnect. A link can go down
+    /// in the middle of a check: new rules break it only at the replica's next acknowledgement, and a replaced sidecar closes it
+    /// only after its successor has started.
+    fn check_until_settled(
+        self,
+        fleet: &mut Fleet,
+        may_be_transient: impl Fn(&CheckResult) -> bool,
+    ) -> Vec<CheckResult> {
         let reconnected_by = Instant::now() + RECONNECT_TIME_MAX;
         loop {
             let is_final = Instant::now() >= reconnected_by;
             let findings = self.check(fleet);
-            if is_final || !findings.iter().any(|finding| self.forbids_rules(finding)) {
+            if is_final || !findings.iter().any(&may_be_transient) {
                 return findings;
             }
         }
@@ -123,7 +127,11 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
         let results = fleet.each(|id, shell| if new.contains(id) { step(shell) } else { Ok(()) });
         results.into_iter().collect::<Result<(), Error>>()
     };
-    let mut findings = situation.check(fleet);
+    let has_carried_links = new.len() < fleet.0.len();
+    let may_be_reconnecting = |finding: &CheckResult| {
+        has_carried_links && finding.result == Outcome::Failed && finding.check == STORE.json_name
+    };
+    let mut findings = situation.check_until_settled(fleet, may_be_reconnecting);
     if new.is_empty() {
         return Ok(findings);
     }
@@ -131,7 +139,7 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
         if let Err(error) = on_new(fleet, install) {
             return on_new(fleet, withdraw).and(Err(error));
         }
-        findings = situation.check_after_installing(fleet);
+        findings = situation.check_until_settled(fleet, forbids_rules);
         if !findings.iter().any(forbids_rules) {
             return Ok(findings);
         }
