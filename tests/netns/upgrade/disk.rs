@@ -41,7 +41,8 @@ fn assert_refused(lab: &Cluster, node: &Node, disk: &Disk) -> Result<()> {
         "the failure names more free space than there is: {reason}"
     );
     let rest_expected = format!("{} (disk_free_bytes_min = 1000000): make room", disk.folder.display());
-    ensure!(rest == rest_expected, "the failure does not name the full disk: {reason}");
+    ensure!(rest.starts_with(&rest_expected), "the failure does not name the full disk: {reason}");
+    ensure!(rest.ends_with("--waive disk-full"), "the failure does not name its waiver: {reason}");
     Ok(())
 }
 
