@@ -12,7 +12,10 @@ use std::{collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 
 use segue_agent::environment::host::LocalHost;
 use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
-use segue_base::poll::Poller;
+use segue_base::{
+    poll::Poller,
+    procfs::{self, TcpState},
+};
 use segue_config::{Config, LinkTarget, StoreAddress};
 use segue_core::{Protocol, Release, Verdict};
 use segue_intercept::{self as intercept, Plan, watch};
@@ -346,8 +349,14 @@ async fn check_fixed_address(config: &Config) -> Result<(), Error> {
 /// Checks that no replicas or clients still connect through this node's sidecar. Intercepted connections are only reported,
 /// because they already use the server's real address and will reach it directly when they reconnect.
 async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Error> {
+    let connected = inbound_connections(config);
     let links = open_links(config).await?;
-    let Dependents { replicas, clients, buses, intercepted } = Dependents::of(config, &links);
+    let Dependents { replicas, mut clients, buses, intercepted } = Dependents::of(config, &links);
+    // A process that has been replaced keeps serving its clients, and the status of its successor doesn't list them.
+    let listed: BTreeSet<_> =
+        links.iter().filter_map(|link| link.dialer.address.parse().ok()).map(canonical).collect();
+    let lasting = &connected & &inbound_connections(config);
+    clients.extend(lasting.difference(&listed).map(ToString::to_string));
     if !intercepted.is_empty() {
         progress(Event::Step(format!(
             "these are disconnected when the sidecar ends, and then connect directly: {}",
@@ -377,6 +386,24 @@ async fn check_dependents(config: &Config, progress: &Progress) -> Result<(), Er
         ));
     }
     if left.is_empty() { Ok(()) } else { Err(Error::failed(left.join("\n"))) }
+}
+
+/// Returns the remote addresses of the connections to this node's links to its server or the master, according to the kernel.
+fn inbound_connections(config: &Config) -> BTreeSet<SocketAddr> {
+    let is_inbound = |local: SocketAddr| {
+        config.links.iter().any(|link| {
+            let has_address = link.listen.ip().is_unspecified() || link.listen.ip() == local.ip();
+            has_address
+                && link.listen.port() == local.port()
+                && matches!(link.to, LinkTarget::Store | LinkTarget::Master)
+        })
+    };
+    let sockets = procfs::tcp_sockets(TcpState::Established).unwrap_or_default();
+    sockets.iter().filter(|socket| is_inbound(socket.local)).map(|socket| canonical(socket.remote)).collect()
+}
+
+fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// The peers that are connected through this node's sidecar, grouped by type of connection.

@@ -176,3 +176,17 @@ fn every_sidecar_explains_what_the_masters_sidecar_refuses_and_stores_that_follo
     command!("REPLICAOF", "127.0.0.1", link).exec(&mut client::connect(lab.ports()[0])?)?;
     await_explained("The servers of n1, n2 replicate from each other in a ring")
 }
+
+#[test]
+fn a_client_of_a_replaced_sidecar_keeps_its_node_from_leaving() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-8.0", "redis-8.0"))?;
+    let mut client = client::connect(lab.stores[1].link)?;
+    command!("GET", "key").exec(&mut client)?;
+    let _successor = lab.nodes[1].sidecar.replace_by_signal()?;
+
+    let (exit, text) = segue(&lab, 1, &["leave"])?;
+    ensure!(exit == 1 && text.contains("these clients still connect through"), "{exit}: {text}");
+    command!("GET", "key").exec(&mut client)?;
+    drop(client);
+    await_condition("the sidecar is no longer needed", || Ok(segue(&lab, 1, &["leave"])?.0 == 0))
+}
