@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use segue_base::net::canonical;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{run, tool};
@@ -53,10 +54,7 @@ struct Socket<'a> {
 impl<'a> Socket<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let (columns, users) = line.split_once("users:((\"")?;
-        let tcp = |word: &str| {
-            let address: SocketAddr = word.parse().ok()?;
-            Some(End::Tcp(SocketAddr::new(address.ip().to_canonical(), address.port())))
-        };
+        let tcp = |word: &str| word.parse().ok().map(canonical).map(End::Tcp);
         let unix = |word: &str| word.parse().ok().map(End::Unix);
         let (local, peer) = match *columns.split_whitespace().collect::<Vec<_>>() {
             ["tcp", .., local, peer] => (tcp(local)?, tcp(peer)?),

@@ -13,6 +13,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::Path, time::Duration};
 use segue_agent::environment::host::LocalHost;
 use segue_api::{LinkStatus, Status, upgrade::UpgradeStatus};
 use segue_base::{
+    net::canonical,
     poll::Poller,
     procfs::{self, TcpState},
 };
@@ -400,10 +401,6 @@ fn inbound_connections(config: &Config) -> BTreeSet<SocketAddr> {
     };
     let sockets = procfs::tcp_sockets(TcpState::Established).unwrap_or_default();
     sockets.iter().filter(|socket| is_inbound(socket.local)).map(|socket| canonical(socket.remote)).collect()
-}
-
-fn canonical(address: SocketAddr) -> SocketAddr {
-    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// The peers that are connected through this node's sidecar, grouped by type of connection.

@@ -63,6 +63,13 @@ pub fn is_own_ip(ip: IpAddr) -> bool {
     source_ip(SocketAddr::new(ip, DISCARD_PORT)).is_ok_and(|from| from == ip)
 }
 
+/// Converts an IPv4-mapped address, which is how a dual-stack socket reports IPv4, to its IPv4 form.
+#[doc(hidden)]
+#[must_use]
+pub const fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
 /// Connects to `host:port`.
 ///
 /// # Errors
