@@ -177,6 +177,12 @@ impl Transaction {
         }
     }
 
+    /// Returns whether a wait for a switchover ends when an election has moved the role. Below format level 12, which is the
+    /// first to set `awaits_touch`, it can still time out.
+    pub(crate) fn elections_end_waits(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| observed.awaits_touch)
+    }
+
     /// If a node's release was changed outside Segue, returns the release that the latest such change installed.
     #[doc(hidden)]
     #[must_use]

@@ -10,7 +10,7 @@ use crate::{
     roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State, added::AddedEntry},
     status::report::report,
-    steps::{ActionId, Generation, Outcome, Step, Timestamp},
+    steps::{Action, ActionId, Generation, Outcome, Step, Timestamp},
     strategy::{OnFailure, UpgradeStrategy},
     topology::{Topology, TopologyChanges},
     transaction::Transaction,
@@ -93,13 +93,7 @@ impl Cluster {
 
     /// Completes upgrade steps until a stop action is pending, and returns that action.
     fn run_until_stop(&mut self) -> ActionId {
-        loop {
-            let action = self.transaction().unfinished().next().unwrap().clone();
-            if action.step == Step::Stop {
-                return action.id;
-            }
-            self.complete(action.id);
-        }
+        self.run_until_action(|action| action.step == Step::Stop)
     }
 
     fn repeat_gate(&mut self, stop: ActionId) -> EntryResponse {
@@ -134,9 +128,13 @@ impl Cluster {
 
     /// Completes upgrade steps until this one is pending, and returns its action.
     fn run_until(&mut self, node: &str, step: Step) -> ActionId {
+        self.run_until_action(|action| *action.node == *node && action.step == step)
+    }
+
+    fn run_until_action(&mut self, is_wanted: impl Fn(&Action) -> bool) -> ActionId {
         loop {
             let action = self.transaction().unfinished().next().unwrap().clone();
-            if *action.node == *node && action.step == step {
+            if is_wanted(&action) {
                 return action.id;
             }
             self.complete(action.id);

@@ -92,6 +92,7 @@ impl Transaction {
         let must_stop = moves_role && self.must_stop(name);
         // Below format level 11, the wait for a successor can still time out during the switchover to it.
         let resets_wait = self.facts().is_some();
+        let elections_end_waits = self.elections_end_waits();
         let awaits_touch = self.observed.as_ref().is_some_and(|observed| observed.awaits_touch);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
@@ -122,8 +123,8 @@ impl Transaction {
         let mut new_master = None;
         if step == Step::MoveMaster {
             if !moves_role {
-                // A failover has ended any wait for a successor. Below format level 12, that wait can still time out.
-                if awaits_touch {
+                // A failover has ended any wait for a successor.
+                if elections_end_waits {
                     progress.waits_since = None;
                 }
                 progress.done += 1;
