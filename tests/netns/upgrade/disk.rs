@@ -40,9 +40,11 @@ fn assert_refused(lab: &Cluster, node: &Node, disk: &Disk) -> Result<()> {
         free.parse::<u64>()? <= LITTLE_BYTES,
         "the failure names more free space than there is: {reason}"
     );
-    let rest_expected = format!("{} (disk_free_bytes_min = 1000000): make room", disk.folder.display());
-    ensure!(rest.starts_with(&rest_expected), "the failure does not name the full disk: {reason}");
-    ensure!(rest.ends_with("--waive disk-full"), "the failure does not name its waiver: {reason}");
+    let rest_expected = format!(
+        "{} (disk_free_bytes_min = 1000000): make room; or accept that with segue upgrade start --waive disk-full",
+        disk.folder.display()
+    );
+    ensure!(rest == rest_expected, "the failure does not name the full disk: {reason}");
     Ok(())
 }
 
