@@ -338,22 +338,44 @@ mod tests {
     use tokio::{
         io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
         net::TcpListener,
+        time::{Instant, sleep},
     };
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_sidecar_that_is_starting_is_asked_again() {
+    /// Queries a sidecar that joins its mesh after `join_time` on the paused clock.
+    async fn query_starting_sidecar(join_time: Duration) -> Result<Value, Error> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let admin = Sidecar::at(AdminAddress::Tcp(listener.local_addr().unwrap().into()), None);
-        tokio::spawn(async move {
-            for status in ["503 Service Unavailable", "200 OK"] {
+        let joined_at = Instant::now() + join_time;
+        let serve = async {
+            loop {
                 let mut request = BufReader::new(listener.accept().await.unwrap().0).lines();
                 while request.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+                let status = if Instant::now() < joined_at { "503 Service Unavailable" } else { "200 OK" };
                 let response = format!("HTTP/1.1 {status}\r\ncontent-length: 4\r\n\r\ntrue");
                 request.get_mut().write_all(response.as_bytes()).await.unwrap();
             }
-        });
-        assert_eq!(get_when_joined(&admin, "/v1/upgrade").await.unwrap(), Value::Bool(true));
+        };
+        // Without a nearer timer, the clock would jump to a request's timeout whenever it waits for a socket.
+        let tick = async {
+            loop {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::select! {
+            response = get_when_joined(&admin, "/v1/upgrade") => response,
+            never = serve => never,
+            never = tick => never,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sidecar_that_is_starting_is_asked_again_up_to_the_limit() {
+        let margin = Duration::from_secs(1);
+        let in_time = query_starting_sidecar(JOIN_TIME_MAX.saturating_sub(margin)).await;
+        assert_eq!(in_time.unwrap(), Value::Bool(true));
+        let too_late = query_starting_sidecar(JOIN_TIME_MAX + margin).await.unwrap_err();
+        assert!(too_late.to_string().ends_with("503 Service Unavailable"), "{too_late}");
     }
 }
