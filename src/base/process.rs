@@ -133,6 +133,26 @@ pub fn remove_note(note: &Path) {
     }
 }
 
+/// Returns whether the process recorded in `note` is known to be running.
+#[doc(hidden)]
+#[must_use]
+pub fn is_noted_running(note: &Path) -> bool {
+    atomic_file::read_json(note).ok().flatten().is_some_and(Noted::runs)
+}
+
+/// Like [`end_noted`], for a process that won't be run again. Deletes the record, and warns if it has finished unobserved.
+#[doc(hidden)]
+pub async fn clear_noted(note: &Path) {
+    if !note.exists() {
+        return;
+    }
+    if !is_noted_running(note) {
+        tracing::warn!(note = %note.display(), "a hook was running when the last sidecar exited: check what it has done");
+    }
+    end_noted(note).await;
+    remove_note(note);
+}
+
 /// Terminates the process group recorded in `note`, if it is still running.
 pub async fn end_noted(note: &Path) {
     let advice = "a process from an earlier sidecar may still be running: stop it if so";
@@ -142,7 +162,7 @@ pub async fn end_noted(note: &Path) {
         if !noted.runs() {
             break;
         }
-        tracing::warn!(group = noted.group, "stopping a process from an earlier sidecar");
+        tracing::warn!(group = noted.group, note = %note.display(), "stopping an outdated process");
         group.signal(signal);
         let ended = async {
             while noted.runs() {

@@ -15,9 +15,11 @@ use std::{
 use clap::Args;
 use segue_agent::checks;
 use segue_api::cause_code::CauseCode;
+use segue_base::poll::Poller;
 use segue_config::{Additions, Config, KnownProtocol, SaveRoles, time::time};
 use segue_container::{Environment, is_off};
 use segue_family_redis::hand_over::{self, Outcome};
+use segue_hosts::hooks;
 use segue_ops::{Event, Progress, client, deploy::SAVED_BY_CALLER};
 use segue_store::{directory::DriverOptions, finding::Occasion};
 use serde_json::json;
@@ -33,6 +35,7 @@ use super::{
 
 /// How long a hand-over waits for the sidecars to record it.
 const NOTE_TIME_MAX: Duration = Duration::from_secs(3);
+const HOOK_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 pub(super) const HAND_OVER_HELP: &str = "\
 Examples:
@@ -125,6 +128,7 @@ pub(crate) async fn move_role(
         let file = config_file_of(&args.target);
         let sidecar = file.and_then(|file| Config::admin_client(file).ok()).map(client::Sidecar::of_config);
         let additions = file.map(Additions::in_file).unwrap_or_default();
+        await_master_moved(&config.state.dir, args.timeout, &progress).await;
         let driver = DriverOptions {
             directory: Arc::new(directory),
             state_dir: config.state.dir,
@@ -192,6 +196,23 @@ pub(crate) async fn move_role(
 fn config_file_of(target: &TargetArgs) -> Option<&Path> {
     let default = (target.server == ServerArgs::default()).then_some(Path::new(super::SYSTEM_CONFIG));
     target.config.as_deref().or(default)
+}
+
+/// Waits for this node's `master_moved` hook, which could finish after the successor's and lead clients back here. If it takes
+/// longer than `time_max`, the sidecar stops it once the role has moved.
+async fn await_master_moved(state_dir: &Path, time_max: Duration, progress: &Progress) {
+    let is_running = || hooks::is_running(hooks::MASTER_MOVED, state_dir);
+    if is_running() {
+        progress(Event::Step("waiting for the master_moved hook of the last promotion".to_owned()));
+    }
+    let poller = Poller::new(time_max, HOOK_POLL_PERIOD);
+    while is_running() {
+        if !poller.again().await {
+            let warning =
+                "the master_moved hook is still running; check afterwards that clients reach the new master";
+            return progress(Event::Warning(warning.to_owned()));
+        }
+    }
 }
 
 /// Informs an open upgrade of a hand-over. That must work without a sidecar too, so a failure is ignored.

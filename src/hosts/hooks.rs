@@ -1,6 +1,11 @@
 //! Checks and runs the operator's hooks.
 
-use std::{env, ffi::OsStr, os::unix::fs::PermissionsExt, path::Path};
+use std::{
+    env,
+    ffi::OsStr,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
 
 use segue_base::process;
 use segue_config::{
@@ -9,6 +14,8 @@ use segue_config::{
 };
 use segue_store::{cause::Cause, config_file, upkeep::Adapter};
 
+/// The name under which the `master_moved` hook runs.
+pub const MASTER_MOVED: &str = "master-moved";
 /// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
 pub const CONVERT: &str = "convert";
 /// The only command in that sample.
@@ -40,10 +47,25 @@ pub async fn run(
     time_max: process::Limit<'_>,
 ) -> (Vec<String>, Result<(), Cause>) {
     let (program, arguments) = hook.render(value);
-    let note = state_dir.join(format!("{name}.running"));
+    let note = note(name, state_dir);
     let (result, fault) = process::run_noted_within(&note, &program, &arguments, time_max).await;
     let failure = fault.zip(result.explained().err()).map(|(fault, why)| Cause::Hook { fault, why });
     (result.output, failure.map_or(Ok(()), Err))
+}
+
+/// Returns whether the hook with this `name` is running, whichever sidecar process has started it.
+#[must_use]
+pub fn is_running(name: &str, state_dir: &Path) -> bool {
+    process::is_noted_running(&note(name, state_dir))
+}
+
+/// Stops the hook with this `name`, whichever sidecar process has started it.
+pub async fn stop(name: &str, state_dir: &Path) {
+    process::clear_noted(&note(name, state_dir)).await;
+}
+
+fn note(name: &str, state_dir: &Path) -> PathBuf {
+    state_dir.join(format!("{name}.running"))
 }
 
 /// Checks that a hook's binary exists and is executable. The check is skipped if its path contains a release placeholder, because

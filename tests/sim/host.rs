@@ -45,6 +45,10 @@ impl Host for Handle {
         Ok(())
     }
 
+    async fn stop_master_moved(&self, _: &Config) {
+        self.lock().sidecars[self.node].hook_stops += 1;
+    }
+
     fn run_in_background(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }

@@ -53,7 +53,11 @@ impl Relay for Handle {
             }
             let is_slow = world.setup.has_slow_balancer && arguments[0] == "master_moved" && node > 0;
             let time = world.rng.u64(if is_slow { 5000..8000 } else { 10..300 });
+            let stops = world.sidecars[node].hook_stops;
             world.after(time, move |world| {
+                if arguments[0] == "master_moved" && world.sidecars[node].hook_stops != stops {
+                    return;
+                }
                 let is_start = arguments[0] == "start";
                 // A one-way master that comes up after its sidecar has given up is taken back like one that never did.
                 if done.send(world.run_hook(node, &arguments)) == Err(true) && is_start {

@@ -79,6 +79,8 @@ pub struct Sidecar {
     /// How far the monotonic clock lags because the host was suspended.
     pub suspended: Ms,
     pub clock_ahead_ms: i64,
+    /// Number of times that a `master_moved` hook on its host would have been stopped.
+    pub hook_stops: u32,
     /// The settings of its relay.
     pub is_pinned: bool,
     pub accepts_losses: bool,

@@ -59,6 +59,8 @@ pub trait Host: Send + Sync {
         arguments: &[String],
         time_max: Duration,
     ) -> Result<(), String>;
+    /// Stops the `master_moved` hook if it is running, even if an earlier sidecar process has started it.
+    async fn stop_master_moved(&self, config: &Config);
     /// Runs blocking work without waiting for it.
     fn run_in_background(&self, work: Box<dyn FnOnce() + Send>);
     fn check_hook(&self, hook: &Hook, config: &Config) -> Result<(), String>;
@@ -129,6 +131,10 @@ impl Host for LocalHost {
         time_max: Duration,
     ) -> Result<(), String> {
         process::run(program, arguments, time_max).await.explained()
+    }
+
+    async fn stop_master_moved(&self, config: &Config) {
+        hooks::stop(hooks::MASTER_MOVED, &config.state.dir).await;
     }
 
     fn run_in_background(&self, work: Box<dyn FnOnce() + Send>) {

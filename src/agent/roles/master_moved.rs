@@ -7,6 +7,7 @@
 
 use std::{
     path::Path,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,6 +16,7 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
+use segue_hosts::hooks::MASTER_MOVED;
 use segue_store::{
     control::Store,
     driver::{RoleListener, StoreStatus},
@@ -106,6 +108,7 @@ impl RoleListener for MasterMoved {
         let record = &self.record;
         let lock = record.saving.clone().lock_owned().await;
         if !own.is_master {
+            self.stop_hook().await;
             let follows = own.follows.map(|source| source.to_string());
             return record.save(&*self.node.host, lock, Promotion { follows, ..Promotion::default() });
         }
@@ -140,7 +143,16 @@ impl RoleListener for MasterMoved {
             if !driver.status().await.is_ok_and(|own| own.is_master) {
                 return;
             }
-            if let Some(why) = self.run_master_moved(follows.as_deref(), known_as).await {
+            let mut hook = pin!(self.run_master_moved(follows.as_deref(), known_as));
+            let failure = tokio::select! {
+                biased;
+                failure = &mut hook => failure,
+                () = self.await_demotion(&**driver) => {
+                    tracing::warn!("this node's server is no longer master, so its master_moved hook is stopped");
+                    return self.stop_hook().await;
+                }
+            };
+            if let Some(why) = failure {
                 *record.newest.lock() = pending(Some((why, self.node.clock.now())));
                 return;
             }
@@ -180,7 +192,24 @@ impl MasterMoved {
     /// Waits for a running hook, and keeps another from starting. During a switchover away from this node, it could finish after the
     /// successor's and lead clients back here.
     pub async fn hold_back(&self) -> OwnedMutexGuard<()> {
-        self.record.saving.clone().lock_owned().await
+        let lock = self.record.saving.clone().lock_owned().await;
+        // One that has outlived its sidecar holds no lock. It runs again if the role stays.
+        self.stop_hook().await;
+        lock
+    }
+
+    async fn stop_hook(&self) {
+        self.node.host.stop_master_moved(&self.node.config()).await;
+    }
+
+    /// Returns once this node's server is a replica, as after a failover, which doesn't wait for the hook.
+    async fn await_demotion(&self, driver: &dyn Store) {
+        loop {
+            self.node.clock.sleep(PERIOD).await;
+            if driver.status().await.is_ok_and(|own| !own.is_master) {
+                return;
+            }
+        }
     }
 
     /// Returns an explanation if this node's server has become master but the hook has not succeeded yet.
@@ -242,8 +271,7 @@ impl MasterMoved {
             _ => config.own_value(placeholder),
         };
         let value = |placeholder| value(placeholder).unwrap_or_default();
-        let (output, ended) =
-            self.node.relay.run_hook("master-moved", hook, &value, &|| hooks.time_max).await;
+        let (output, ended) = self.node.relay.run_hook(MASTER_MOVED, hook, &value, &|| hooks.time_max).await;
         let output = config.hide_secrets(&output.join("\n"));
         let failure = ended.as_ref().err().map(|cause| config.hide_secrets(&cause.to_string()));
         match &failure {

@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use segue_base::procfs::Stat;
 use segue_lab::{child::wait_for, client};
 use serde_json::json;
 
@@ -234,4 +235,62 @@ fn a_rollback_goes_on_although_the_hook_master_moved_fails() -> Result<()> {
     let journal = status["journal"].to_string();
     ensure!(journal.contains("stopping the server although clients may not find"), "{journal}");
     lab.await_in_sync().map(drop)
+}
+
+fn hand_over(lab: &Lab, from: usize, to: usize, timeout: &str) -> Result<String> {
+    let successor = format!("127.0.0.1:{}", lab.stores[to].port);
+    let (exit, output) =
+        super::leave::segue(lab, from, &["hand-over", "--timeout", timeout, "--to", &successor])?;
+    ensure!(exit == 0, "{output}");
+    Ok(output)
+}
+
+/// Promotes n2, whose `master_moved` hook runs `script`. Returns the hook's process ID.
+fn promote_with_hook(script: &str) -> Result<(Lab, i32)> {
+    let lab = Lab::start(&Plan { tables: MASTER_MOVED, ..Plan::new("redis-7.0", "redis-8.0") })?;
+    lab.override_hook(0, "master_moved", "exit 0")?;
+    lab.override_hook(1, "master_moved", &format!("echo $$ >hook-pid; {script}"))?;
+    let directory = lab.nodes[1].sidecar.folder();
+    let knows_role = || Ok(directory.join("segue-state/master-moved.json").exists().then_some(()));
+    wait_for(SYNC_TIME_MAX, knows_role)?.context("the sidecar hasn't seen its server as a replica")?;
+    hand_over(&lab, 0, 1, "15s")?;
+    let pid = || Ok(fs::read_to_string(directory.join("hook-pid")).unwrap_or_default().trim().parse().ok());
+    let pid = wait_for(SYNC_TIME_MAX, pid)?.context("the hook doesn't run")?;
+    Ok((lab, pid))
+}
+
+fn await_stopped(hook: i32) -> Result<()> {
+    let has_exited = || Ok(Stat::of(hook).is_none().then_some(()));
+    wait_for(Duration::from_secs(20), has_exited)?.context("the hook of a replica is still running")
+}
+
+#[test]
+fn a_hand_over_waits_for_the_hook_master_moved() -> Result<()> {
+    let (lab, _) = promote_with_hook("sleep 6; touch finished")?;
+    hand_over(&lab, 1, 0, "60s")?;
+    ensure!(lab.nodes[1].sidecar.folder().join("finished").exists(), "the role has moved during the hook");
+    Ok(())
+}
+
+#[test]
+fn the_hook_master_moved_is_stopped_when_its_server_loses_the_role() -> Result<()> {
+    let (lab, hook) = promote_with_hook("sleep 100")?;
+    lab.await_in_sync()?;
+    let output = hand_over(&lab, 1, 0, "3s")?;
+    ensure!(output.contains("warning: the master_moved hook is still running"), "{output}");
+    await_stopped(hook)
+}
+
+#[test]
+fn the_hook_master_moved_of_a_killed_sidecar_is_stopped_on_a_replica() -> Result<()> {
+    let (lab, hook) = promote_with_hook("sleep 100")?;
+    lab.nodes[1].sidecar.kill9()?;
+    redis::cmd("REPLICAOF").arg(&["NO", "ONE"]).exec(&mut client::connect(lab.stores[0].port)?)?;
+    redis::cmd("REPLICAOF")
+        .arg("127.0.0.1")
+        .arg(lab.stores[0].port)
+        .exec(&mut client::connect(lab.stores[1].port)?)?;
+    ensure!(Stat::of(hook).is_some(), "the hook has not outlived its sidecar");
+    lab.nodes[1].restart_sidecar()?;
+    await_stopped(hook)
 }
