@@ -1,13 +1,18 @@
 //! Finds the replicas and clients that still depend on this node's sidecar.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 use segue_api::{LinkStatus, Status};
 use segue_base::{
-    net::canonical,
+    net::{canonical, is_own_ip, listening},
     procfs::{self, TcpState},
 };
-use segue_config::{Config, LinkTarget};
+use segue_config::{Config, LinkTarget, StoreAddress};
+use segue_intercept::{fixed_address, replicas};
+use tokio::net::lookup_host;
 
 use crate::{
     Error, Event, Progress,
@@ -26,8 +31,11 @@ async fn open_links(config: &Config) -> Result<Vec<LinkStatus>, Error> {
 }
 
 /// Checks that the sidecar isn't forwarding any clients from this node's address to another node's server. It does so after a
-/// switchover, until this node is master again.
-pub(super) async fn check_fixed_address(config: &Config) -> Result<(), Error> {
+/// switchover, until this node is master again. `followed` is the master of this node's server, if that is a replica.
+pub(super) async fn check_fixed_address(
+    config: &Config,
+    followed: Option<&StoreAddress>,
+) -> Result<(), Error> {
     let (Some(intercept), Some(own)) = (&config.intercept, &config.node.store) else { return Ok(()) };
     let links = open_links(config).await?;
     let is_led_away = |link: &&LinkStatus| {
@@ -36,10 +44,16 @@ pub(super) async fn check_fixed_address(config: &Config) -> Result<(), Error> {
         is_inbound && link.listener.peer.as_ref().is_some_and(|peer| **peer != *config.node.id)
     };
     let led_away: Vec<_> = links.iter().filter(is_led_away).collect();
-    let Some(master) = led_away.first().map(|link| escape_control(&link.listener.address)) else {
+    let mut clients: BTreeSet<_> = led_away.iter().map(|link| escape_control(&link.dialer.address)).collect();
+    if followed.is_some() {
+        clients.extend(unlisted(&links, fixed_address_connections(config).await));
+    }
+    let listed_master = led_away.first().map(|link| link.listener.address.clone());
+    let Some(master) = listed_master.or_else(|| followed.map(ToString::to_string)) else { return Ok(()) };
+    if clients.is_empty() {
         return Ok(());
-    };
-    let clients = led_away.iter().map(|link| escape_control(&link.dialer.address)).collect();
+    }
+    let master = escape_control(&master);
     Err(Error::failed(format_args!(
         "these clients reach the master {master} by the address of {}: {}; point them at the master, or move the role back \
          by running this as root on the master's host: segue hand-over --config FILE --to {own}, with the config file \
@@ -55,11 +69,8 @@ pub(super) async fn check_dependents(config: &Config, progress: &Progress) -> Re
     let connected = inbound_connections(config);
     let links = open_links(config).await?;
     let Dependents { replicas, mut clients, buses, intercepted } = Dependents::of(config, &links);
-    // A process that has been replaced keeps serving its clients, and the status of its successor doesn't list them.
-    let listed: BTreeSet<_> =
-        links.iter().filter_map(|link| link.dialer.address.parse().ok()).map(canonical).collect();
     let lasting = &connected & &inbound_connections(config);
-    clients.extend(lasting.difference(&listed).map(ToString::to_string));
+    clients.extend(unlisted(&links, lasting));
     if !intercepted.is_empty() {
         progress(Event::Step(format!(
             "these are disconnected when the sidecar ends, and then connect directly: {}",
@@ -101,8 +112,46 @@ fn inbound_connections(config: &Config) -> BTreeSet<SocketAddr> {
                 && matches!(link.to, LinkTarget::Store | LinkTarget::Master)
         })
     };
+    connections_to(is_inbound)
+}
+
+/// Returns the remote addresses of the clients of the fixed address while it is served, according to the kernel.
+async fn fixed_address_connections(config: &Config) -> BTreeSet<SocketAddr> {
+    let served = fixed_address::addresses(config);
+    if served.is_empty() {
+        return BTreeSet::new();
+    }
+    let mut server_hosts = replicas::remembered(config);
+    for peer in &config.peers {
+        let resolved = lookup_host((peer.store.host(), peer.store.port())).await;
+        server_hosts.extend(resolved.into_iter().flatten().map(|address| address.ip()));
+    }
+    let reaches_own_server = |ip: IpAddr| {
+        let mut ranges = config.intercept.iter().flat_map(|table| table.include.iter().chain(&table.exclude));
+        ip.is_loopback()
+            || is_own_ip(ip)
+            || server_hosts.contains(&ip)
+            || ranges.any(|range| range.contains(ip))
+    };
+    // With tproxy, the sidecar's socket has the address that was dialed.
+    let mut clients =
+        connections_to(|local| served.iter().any(|address| listening::accepts(*address, local)));
+    clients.retain(|client| !reaches_own_server(client.ip()));
+    clients
+}
+
+/// Returns the connections that are missing from `links`. A process that has been replaced keeps serving its clients, and the status
+/// of its successor doesn't list them.
+fn unlisted(links: &[LinkStatus], mut connections: BTreeSet<SocketAddr>) -> Vec<String> {
+    for dialer in links.iter().filter_map(|link| link.dialer.address.parse().ok()) {
+        connections.remove(&canonical(dialer));
+    }
+    connections.iter().map(ToString::to_string).collect()
+}
+
+fn connections_to(is_wanted: impl Fn(SocketAddr) -> bool) -> BTreeSet<SocketAddr> {
     let sockets = procfs::tcp_sockets(TcpState::Established).unwrap_or_default();
-    sockets.iter().filter(|socket| is_inbound(socket.local)).map(|socket| canonical(socket.remote)).collect()
+    sockets.iter().filter(|socket| is_wanted(socket.local)).map(|socket| canonical(socket.remote)).collect()
 }
 
 /// The peers that are connected through this node's sidecar, grouped by type of connection.

@@ -54,12 +54,14 @@ pub async fn run(
 ) -> Result<Report, Error> {
     let left_over = check_no_upgrade(config).await?;
     let mut report = Report { left: None, has_bus: config.links.iter().any(|link| link.bus) };
+    let mut followed = None;
     if let Some(driver) = (servers.driver)(config)? {
         check_releases(config, servers, &*driver).await?;
         check_addresses(config, &*driver).await?;
         if left_over == LeftOver::Switchover {
             end_switchover(&*driver).await?;
         }
+        followed = driver.status().await.map_err(Error::failed)?.follows;
         // In a sharded cluster, the servers repoint their replicas themselves.
         if !report.has_bus {
             report.left = leave_sidecars(config, &*driver, accepts_full_sync, progress).await?;
@@ -75,7 +77,7 @@ pub async fn run(
         }
     }
     if let Some(plan) = Plan::of(config) {
-        check_fixed_address(config).await?;
+        check_fixed_address(config, followed.as_ref()).await?;
         watch::withdraw(&plan, &config.state.dir, || intercept::release(&plan)).map_err(Error::failed)?;
         let step =
             "new connections are no longer intercepted; existing connections use the sidecar until it ends";
