@@ -205,7 +205,7 @@ impl Topic {
             Self::Content => "content",
             Self::Memory => "memory",
             Self::Commands => "commands",
-            Self::Prerequisites => "means",
+            Self::Prerequisites => "prerequisites",
         }
     }
 }

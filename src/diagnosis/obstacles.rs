@@ -6,7 +6,7 @@ use segue_api::{
     cause_code::CauseCode,
     code::Code,
     facts::FullStatus,
-    upgrade::{NodeRole, PendingStatus, TransactionStatus, UpgradeNode},
+    upgrade::{NodeProblem, NodeRole, PendingStatus, TransactionStatus, UpgradeNode},
 };
 use segue_ops::{escape_control, leave};
 use segue_upgrade::{
@@ -172,11 +172,14 @@ fn silent_servers(status: &FullStatus) -> Vec<Cause> {
 }
 
 /// Counts the problems that need operator action. This excludes steps that are progressing normally, and the planned waits for
-/// approval before upgrading the master and before finalizing.
+/// approval before upgrading the master and before finalizing. An outside change counts only through the pause that it causes.
 pub fn problem_count(status: &FullStatus) -> usize {
     let mut settled = status.clone();
     if let Some(transaction) = &mut settled.transaction {
         transaction.pending.retain(|step| step.waits_for.is_some() && is_slow(step, status));
+    }
+    for node in &mut settled.nodes {
+        node.problems.retain(|problem| problem.reason != NodeProblem::CHANGED_OUTSIDE);
     }
     let planned = [Code::Decision.label(), PauseCause::Barrier.label()];
     obstacles(&settled).iter().filter(|cause| !planned.contains(&&*cause.code)).count()

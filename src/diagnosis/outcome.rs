@@ -6,7 +6,7 @@ use segue_api::{
     assessment::{Answer, Topic},
     cause_code::CauseCode,
     facts::FullStatus,
-    upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus, UpgradeNode},
+    upgrade::{JOURNAL_SHOWN_MAX, NodeRole, TransactionStatus, UpgradeNode},
 };
 use segue_core::Release;
 use segue_ops::escape_control;
@@ -53,7 +53,17 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
         rollback_command(status)
     };
     let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
-    Some((state, choice + &automatic.unwrap_or_default()))
+    Some((state, advice_on_silent_nodes(status) + &choice + &automatic.unwrap_or_default()))
+}
+
+/// Returns what has to precede the decision if a server doesn't answer. The new release may be the cause.
+fn advice_on_silent_nodes(status: &FullStatus) -> String {
+    let is_silent = |node: &&UpgradeNode| !node.reachable && node.role != NodeRole::Witness;
+    let silent: Vec<_> = status.nodes.iter().filter(is_silent).map(|node| &node.id).collect();
+    if silent.is_empty() {
+        return String::new();
+    }
+    format!("before you finalize, find out why there is no answer from {}; then ", names(silent))
 }
 
 /// Describes the master roles that the plan was to return, and hasn't.

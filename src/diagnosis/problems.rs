@@ -265,8 +265,8 @@ fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (S
         return (
             format!("Clients may not find the server of {node}, the new master: {}", escape_control(detail)),
             format!(
-                "repair what the hook needs on {node}; it is repeated every 10 s, and the upgrade stops no server before it \
-                 succeeds"
+                "repair what the hook needs on {node} if it fails or hangs; the upgrade stops no server before it succeeds, and \
+                 repeats it 10 s after a failure"
             ),
         );
     }

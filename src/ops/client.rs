@@ -317,9 +317,14 @@ async fn connect(admin: &Sidecar) -> Result<Connected, Error> {
         Ok(Err(e)) => e.to_string(),
         Err(_) => format!("no connection within {CONNECT_TIME_MAX:?}"),
     };
+    let problem = format!("cannot reach the sidecar at {admin}: {reason}; check that it is running");
+    let is_from_config = admin.socket.is_some();
+    if is_from_config {
+        return Err(Error::failed(problem));
+    }
     Err(Error::failed(format_args!(
-        "cannot reach the sidecar at {admin}: {reason}; check that it is running, and specify its [admin] address with \
-         --admin HOST:PORT or --config FILE. To set up a cluster from this machine, or to attach to one, run segue deploy --store HOST"
+        "{problem}, and specify its [admin] address with --admin HOST:PORT or --config FILE. To set up a cluster from this \
+         machine, or to attach to one, run segue deploy --store HOST"
     )))
 }
 

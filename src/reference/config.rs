@@ -198,7 +198,7 @@ const PLACEHOLDERS: &[[&str; 2]] = &[
     ["`{data}`", "`move` or `keep`, for `set_aside`"],
     ["`{node}`, `{store}`", "the node's ID and its server's address"],
     ["`{master}`", "the address to replicate from"],
-    ["`{old_master}`, `{new_master}`", "both addresses, for `master_moved`"],
+    ["`{old_master}`, `{new_master}`", "for `master_moved`: the old master's own address, and the one at which other nodes reach the new master"],
     ["`{{`, `}}`", "a literal brace"],
 ];
 

@@ -270,6 +270,13 @@ fn the_operators_choice_is_explained() {
         );
         assert!(!text.contains("next:"), "{text}");
     }
+    let mut degraded = status_of(&control);
+    degraded.nodes[1].reachable = false;
+    let text = render::status(&degraded);
+    assert!(
+        text.contains("what to do: before you finalize, find out why there is no answer from n2; then"),
+        "{text}"
+    );
     let mut status = status_of(&control);
     status.transaction.as_mut().unwrap().rollback_only = 1;
     let text = render::explain(&status);

@@ -99,7 +99,7 @@ fn watched_link(manager: &Manager, store: &StoreAddress) -> String {
     let port = store.port();
     format!(
         "{who} know the master as {master}, which is the address of a sidecar: without Segue, they would send clients there, \
-         and could not replace the master. First let every server announce its own address; segue leave tells how. Then note \
+         and could not replace the master. First let every server announce its own address (on each node, segue leave prints the commands if any are needed). Then note \
          the quorum and the options that SENTINEL MASTER {group} shows, and run each of these on every Sentinel before the \
          next one. At the end, restart clients that wait for +switch-master:\n  \
          SENTINEL REMOVE {group}\n  \
