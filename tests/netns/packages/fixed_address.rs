@@ -121,3 +121,42 @@ fn a_client_that_has_reached_the_replica_reconnects_when_the_sidecar_returns() -
     wait_for(SETTLE_TIME_MAX, is_closed)?.context("the client stays on the replica")?;
     Ok(write(&mut connect()?)?)
 }
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_node_does_not_leave_while_a_replaced_sidecar_carries_a_client() -> Result<()> {
+    let site = Site::start()?;
+    for machine in &site.machines {
+        machine.run("systemctl disable --now redis-sentinel")?;
+    }
+    let home = &site.machines[0];
+    let address = home.host.address(STORE_PORT);
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    // An upgrade whose master role has not returned leaves this state.
+    site.expect("segue hand-over --to db2", 0, &[])?;
+    home.run(&format!(
+        r#"echo '["{address}"]' >/var/lib/segue/fixed-address.json && systemctl restart segue"#
+    ))?;
+    let write = |connection: &mut redis::Connection| redis::cmd("INCR").arg("n").exec(connection);
+    let connect = || {
+        let mut connection = site.clients.enter(|| Ok(connect_to(address)?))?;
+        Ok(write(&mut connection).is_ok().then_some(connection))
+    };
+    let mut carried = wait_for(SETTLE_TIME_MAX, connect)?.context("the address isn't served")?;
+
+    let main_pid = || home.run("systemctl show --property MainPID segue");
+    let replaced = main_pid()?;
+    home.run("systemctl kill --kill-who=main --signal=SIGUSR2 segue")?;
+    let is_unlisted = || {
+        let status = home.segue("status --json")?;
+        Ok((main_pid()? != replaced && !status.contains(&format!("{}:", site.clients.ipv4()))).then_some(()))
+    };
+    wait_for(SETTLE_TIME_MAX, is_unlisted)?.context("the sidecar isn't replaced")?;
+    write(&mut carried)?;
+
+    let refusal = home.segue("leave").err().context("the node has left")?.to_string();
+    ensure!(refusal.contains("these clients reach the master"), "{refusal}");
+    ensure!(refusal.contains(&format!("{}:", site.clients.ipv4())), "{refusal}");
+    drop(carried);
+    home.segue("leave").map(drop)
+}
