@@ -45,12 +45,15 @@ impl Tally {
         if loss.grade != Grade::Data {
             return;
         }
+        let may_be_truncated = loss.content().is_none();
         let item = match loss.key_text() {
+            // The mark can't be part of a key's text, which is ASCII.
+            Some(key) if may_be_truncated => LostItem { key: key + "…", db: Some(loss.db) },
             Some(key) => LostItem { key, db: Some(loss.db) },
             None => LostItem { key: loss.what.clone(), db: None },
         };
         match self.latest.replace((loss.kind, item.clone())) {
-            Some((kind, latest)) if latest == item && loss.content().is_some() => {
+            Some((kind, latest)) if latest == item && !may_be_truncated => {
                 if kind == loss.kind {
                     return;
                 }
@@ -106,6 +109,22 @@ fn fix(kind: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_may_be_truncated_is_marked() {
+        for (length, mark) in [(Loss::KEY_BYTES_MAX - 1, ""), (Loss::KEY_BYTES_MAX, "…")] {
+            let key = "k".repeat(length);
+            let mut tally = Tally::default();
+            tally.add(&Loss {
+                kind: "a",
+                grade: Grade::Data,
+                what: String::new(),
+                key: Some(key.clone().into()),
+                db: 0,
+            });
+            assert_eq!(tally.finish().kinds[0].examples[0].key, key + mark);
+        }
+    }
 
     #[test]
     fn each_key_counts_once_and_all_are_listed() {
