@@ -7,6 +7,7 @@
 //! D are all 0 and nothing else failed.
 
 mod cluster;
+mod interruption;
 mod operator;
 mod refused;
 mod shards;
@@ -106,6 +107,7 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
     }
     show("fetching Redis 6.0 and 8.0");
     let [old, new] = fetch([FROM, TO])?;
+    interruption::catch()?;
 
     let started = Instant::now();
     show(&format!("without Segue: a replica with {} connects to a master with {}", old.name(), new.name()));
@@ -127,6 +129,7 @@ fn run(arguments: &Arguments) -> Result<Outcome> {
         let history = writers.stop()?;
         compare(&cluster, &history)
     });
+    interruption::check()?;
     match outcome {
         Ok(outcome) if outcome.is_good() => {
             show(&format!("finished in {:.0} s", started.elapsed().as_secs_f64()));

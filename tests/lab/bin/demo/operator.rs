@@ -13,7 +13,7 @@ use segue_lab::shard_writes;
 use segue_lab::sidecar::Sidecar;
 use serde_json::Value;
 
-use crate::show;
+use crate::{interruption, show};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Number of status polls per printed line when the output isn't a terminal.
@@ -65,6 +65,7 @@ impl Operator {
 
     /// Runs `segue upgrade …` and returns its output.
     pub fn run(&self, words: &[&str]) -> Result<String> {
+        interruption::check()?;
         let mut command = Command::new(&self.binary);
         let output = command.arg("upgrade").args(words).arg("--config").arg(&self.config).output()?;
         if !output.status.success() {
@@ -113,6 +114,7 @@ impl Operator {
         let mut rate = Rate { at: Instant::now(), acknowledged: writers.acknowledged() };
         for interval in 0_u32.. {
             thread::sleep(INTERVAL);
+            interruption::check()?;
             let status: Value = match self.run(&["status", "--json"]) {
                 Ok(text) => serde_json::from_str(&text)?,
                 Err(error) if answered_at.elapsed() > SILENCE_MAX => return Err(error),

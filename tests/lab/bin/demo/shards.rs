@@ -18,6 +18,7 @@ const SHARDS: u8 = 3;
 pub fn run(binary: &Path, soak: Duration) -> Result<Outcome> {
     show("fetching Redis 7.0 and 8.0");
     let [old, _] = fetch([FROM, TO])?;
+    crate::interruption::catch()?;
     let started = Instant::now();
     show(&format!("six nodes with {}: three shards, each with a replica", old.name()));
     let mut cluster = Cluster::start(Plan { nodes: 2 * SHARDS, cluster: true, ..Plan::new(FROM, TO) })?;
