@@ -74,6 +74,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         }
         _ if whim == 0 => return roll_back(leader, handle, &world),
         _ if whim == 1 => Command::Pause,
+        _ if whim == 2 && world.transaction().unwrap().may_withdraw() => return withdraw(leader, handle),
         _ if whim == 2 => Command::Abort,
         (Phase::RollingBack { .. }, Some(pause))
             if world.operator.accepts_losses && pause.cause != PauseCause::Operator =>
@@ -137,6 +138,15 @@ fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
         let mut world = handle.lock();
         let was_undisturbed = world.faults.armed_at < asked_at;
         world.check_rollback(response, must_be_refused && was_undisturbed);
+    }))
+}
+
+fn withdraw(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
+    let (leader, handle) = (leader.clone(), handle.clone());
+    Next::Run(Box::pin(async move {
+        let abort = Entry::Command { at: leader.now(), who: WHO.to_owned(), command: Command::Abort };
+        let response = leader.propose(abort).await;
+        note!(handle.lock(), "the withdrawal of the rollback is answered with {response:?}");
     }))
 }
 

@@ -29,7 +29,7 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{UpgradeControl, hand_over, members, options};
+use super::{UpgradeControl, hand_over, members, options, withdrawal};
 use crate::{Agent, checks::plan, reports::add_replication};
 
 /// How long a loss counted by one sidecar takes to reach the agreed state. Polling, reporting and the leader's processing of
@@ -182,6 +182,11 @@ impl UpgradeControl for Agent {
             // Content that a client has written a moment ago may prevent the rollback.
             Entry::Command { command: Command::Rollback { accept_losses: false }, .. } => {
                 self.node.clock.sleep(LOSSES_KNOWN_AFTER).await;
+            }
+            Entry::Command { command: Command::Abort, .. } => {
+                if let Some(why) = withdrawal::objection(&self.node, &self.mesh).await {
+                    return Ok(EntryResponse::Rejected(why));
+                }
             }
             _ => {}
         }

@@ -5,6 +5,7 @@ mod forward;
 mod hand_over;
 mod members;
 mod options;
+mod withdrawal;
 
 use std::{collections::BTreeMap, sync::Arc};
 
