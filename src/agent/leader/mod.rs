@@ -58,8 +58,10 @@ pub(crate) async fn run(node: &Node, mesh: &Mesh) {
         let now = node.clock.now();
         let moves = running.topology.master_moves;
         moved.take_if(|(known, _)| *known != moves);
-        // The other nodes report every second only once they know of the transaction.
-        let is_known = now - *running_since.get_or_insert(now) > REPORT_AGE_MAX;
+        // The other nodes report every second only once they know of the transaction, and in a large cluster only to the leader.
+        let has_led_long = now - *running_since.get_or_insert(now) > REPORT_AGE_MAX;
+        let has_run_long = mesh.now() > running.started_at.after(REPORT_AGE_MAX);
+        let is_known = has_led_long || has_run_long && !running.topology.is_large();
         // A new leader must not revive a node with a report from before that node went silent.
         let was_reachable =
             |node: &PeerName| running.topology.members.get(node).is_none_or(|member| member.reachable);
