@@ -447,6 +447,11 @@ pub trait SwitchoverControl: Send + Sync {
     #[doc(hidden)]
     async fn save_demotion(&self) {}
 
+    /// Called if the attempt fails once the successor may be a held master, to make the parked old master's config files start it
+    /// parked. As that successor's replica, it would discard the writes that it accepts after it is restored.
+    #[doc(hidden)]
+    async fn save_parking(&self) {}
+
     /// Returns whether a server has to rewrite its own config file, because no sidecar saves its role.
     #[doc(hidden)]
     fn needs_rewrite(&self, _party: Party) -> bool {

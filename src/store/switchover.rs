@@ -248,15 +248,16 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     };
     let is_held = match promote_held(pair, control).await {
         Ok(is_held) => is_held,
-        Err(why) => return Err(undo(pair, control, &why, false).await),
+        Err(why) => return Err(undo_promotion(pair, control, &why).await),
     };
     phases.end("promotion", pair);
     if !(control.may_act().await && agreement.can_commit()) {
         let why = StepError::not_yet("the other sidecars did not confirm it in time");
-        return Err(undo(pair, control, &why, false).await);
+        return Err(undo_promotion(pair, control, &why).await);
     }
     // The commit may take effect at any later time, so only a majority can decide from here on.
     if !agreement.commit().await {
+        control.save_parking().await;
         return Err(left_to_sidecars());
     }
     phases.end("commit", pair);
@@ -341,6 +342,12 @@ async fn report_pause(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), S
         control.writes_paused(time);
     }
     Ok(())
+}
+
+/// Undoes an attempt that may have left the successor as a held master.
+async fn undo_promotion(pair: &mut dyn Pair, control: Control<'_>, why: &StepError) -> StepError {
+    control.save_parking().await;
+    undo(pair, control, why, false).await
 }
 
 async fn undo(pair: &mut dyn Pair, control: Control<'_>, why: &StepError, is_released: bool) -> StepError {

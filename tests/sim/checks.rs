@@ -58,6 +58,8 @@ pub enum Seen {
     PromotedUnfenced,
     /// A server was elected although another one had all of its data and more.
     ElectedBehind,
+    /// A restored master restarted as a replica of its held successor, and lost writes.
+    SyncedFromHeld,
     /// The upgrade detected a release change made outside Segue.
     ChangedOutside,
     Dropped,

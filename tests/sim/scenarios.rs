@@ -416,3 +416,15 @@ fn a_slow_hook_of_the_old_master_does_not_undo_that_of_its_successor() {
     let setup = Setup { shape: Shape { servers: 2, shards: 1 }, rolls_back: true, strategy, ..setup };
     run(&Setup { has_balancer: true, has_slow_balancer: true, ..setup }, Seen::RolledBack);
 }
+
+#[test]
+fn a_restored_master_does_not_restart_as_a_replica_of_its_held_successor() {
+    // Without a majority, nobody demotes the successor, and the attempt takes seconds to end.
+    let setup = faults! {
+        At(Promote) => FreezeSidecar Actor, 3;
+        After(0) => CutMesh Node(1), 30;
+        After(0) => CutMesh Node(2), 30;
+        After(6500) => KillServer Node(0), 1;
+    };
+    assert_never(&run(&Setup { is_durable: true, ..setup }, Seen::Done), Seen::SyncedFromHeld);
+}

@@ -309,6 +309,7 @@ impl World {
                 if source.is_stray || is_misled {
                     self.forgive(at, data);
                 }
+                self.seen.extend((is_misled && is_replaced).then_some(Seen::SyncedFromHeld));
                 self.servers[at].lacks_offset = false;
                 if is_replaced {
                     self.check_full_sync(at, master);

@@ -361,7 +361,11 @@ impl Store for Handle {
         }
         let disk_time = self.lock().rng.u64(1..200);
         self.wait(disk_time).await;
-        let role = role.master().map_or(Role::Master, |master| Role::ReplicaOf(at_port(master.port())));
+        let role = match role.master() {
+            None => Role::Master,
+            Some(master) if *master == parking_address() => Role::Parked,
+            Some(master) => Role::ReplicaOf(at_port(master.port())),
+        };
         let replace = |world: &mut World| {
             if world.servers[self.node].config_revision != read {
                 return not_yet("the file has changed");

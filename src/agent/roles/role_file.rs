@@ -14,8 +14,12 @@ use segue_hosts::helper::{Request, Task};
 use segue_store::{
     control::{StartRole, Store},
     driver::StoreStatus,
+    switchover::parking_address,
 };
-use segue_upgrade::transaction::{Phase, Transaction};
+use segue_upgrade::{
+    roles::TIMERS,
+    transaction::{Phase, Transaction},
+};
 
 use crate::{
     mesh::Mesh,
@@ -155,6 +159,26 @@ impl RoleFile {
         self.write_role(driver, StartRole::Demoted(&dial)).await?;
         self.record(transaction, Some(successor), None);
         Ok(())
+    }
+
+    /// Makes the config files start the server parked, if it still is. The caller holds [`RoleFile::lock`].
+    pub(crate) async fn save_parking(&self, driver: &dyn Store) {
+        let parking = parking_address();
+        let own = self.node.query_status(driver, &self.node.name).await;
+        if own.is_none_or(|own| own.follows.as_ref() != Some(&parking)) {
+            return;
+        }
+        // Whichever role is agreed next has to be saved.
+        *self.last.lock() = None;
+        // Clients are waiting.
+        let write = self.write_role(driver, StartRole::Current(Some(&parking)));
+        let written = self.node.clock.timeout(TIMERS.poll, write).await;
+        if let Err(error) = written.unwrap_or_else(|| Err("it took too long".to_owned())) {
+            tracing::warn!(
+                error,
+                "the server's config can't be edited, and still makes it a replica of the successor"
+            );
+        }
     }
 
     async fn write_role(&self, driver: &dyn Store, role: StartRole<'_>) -> Result<(), String> {

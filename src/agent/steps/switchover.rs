@@ -352,6 +352,13 @@ impl SwitchoverControl for Mover<'_> {
         self.attempt.lock().demotion = demotion;
     }
 
+    async fn save_parking(&self) {
+        let has_edited_files = self.attempt.lock().demotion == Demotion::Settled;
+        if has_edited_files {
+            self.roles().file.save_parking(self.context.driver).await;
+        }
+    }
+
     fn needs_rewrite(&self, party: Party) -> bool {
         party == Party::OldMaster && self.attempt.lock().demotion == Demotion::LeftToServer
     }
