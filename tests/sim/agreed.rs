@@ -43,10 +43,24 @@ impl World {
         let phase = |state: &State| state.transaction.as_ref().map(|transaction| transaction.phase.clone());
         let new_phase = phase(&state).filter(|now| phase(&before).as_ref() != Some(now));
         self.mesh.state = Arc::new(state);
+        if let Some(before) = before.running() {
+            self.note_late_start(before);
+        }
         if let Some(phase) = new_phase {
             self.check_claim(&phase);
         }
         answer
+    }
+
+    /// Lets a one-way master that was given up before it ever answered return to the copy of its data.
+    fn note_late_start(&mut self, before: &Transaction) {
+        let master = self.ledger.master(0);
+        let name = &self.names[master];
+        let is_given_up =
+            before.may_serve(name) && self.transaction().is_some_and(|after| !after.may_serve(name));
+        if is_given_up && self.now < self.servers[master].ready_at {
+            self.servers[master].files = None;
+        }
     }
 
     fn check_entry(

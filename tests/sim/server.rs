@@ -61,6 +61,8 @@ pub struct Server {
     /// True after a crash, until the service manager restarts the server.
     pub is_crashed: bool,
     pub frozen_until: Ms,
+    /// When the process first answers, which is later than its start if it was frozen then.
+    pub ready_at: Ms,
     pub paused_until: Ms,
     /// True while the server would accept writes as a replica.
     pub is_writable_replica: bool,
@@ -109,6 +111,7 @@ impl Server {
             is_running: true,
             is_crashed: false,
             frozen_until: 0,
+            ready_at: 0,
             paused_until: 0,
             is_writable_replica: false,
             guard_at: None,
@@ -385,6 +388,7 @@ impl World {
             server.changed_at = self.now;
         }
         (server.files, server.role_since) = (Some(server.installed), self.now);
+        server.ready_at = server.frozen_until.max(self.now);
         server.has_configured_role = true;
         server.is_stray = role == Role::Master && !was_serving;
         if server.is_stray {
