@@ -178,9 +178,11 @@ impl Commands<'_> {
         let control = self.control;
         let state = control.state();
         let facts = state.running().and_then(Transaction::facts);
-        if facts.is_none_or(|facts| facts.evidence.is_empty() && facts.consent.is_none())
-            && terms.waive.is_empty()
-        {
+        // The plain command accepts only the losses that links have counted, and a single server has no link.
+        let needs_consent = facts.is_some_and(|facts| {
+            terms.accept_losses || !facts.evidence.is_empty() || facts.consent.is_some()
+        });
+        if !needs_consent && terms.waive.is_empty() {
             let command = Command::Rollback { accept_losses: terms.accept_losses };
             return self.propose(Entry::Command { at: control.now(), who, command }).await;
         }
