@@ -11,7 +11,10 @@ use std::{
 
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
-use segue_base::procfs::{Stat, TcpSocket, TcpState, available_bytes, tcp_sockets};
+use segue_base::{
+    net::listening::accepts,
+    procfs::{Stat, TcpSocket, TcpState, available_bytes, tcp_sockets},
+};
 
 use crate::{
     account::Account,
@@ -37,22 +40,39 @@ impl Process {
         entries.filter_map(|entry| Self::of(entry.file_name().to_str()?.parse().ok()?))
     }
 
-    /// Finds a process that is listening on a TCP port in this network namespace. `hint` is a PID to check first.
+    /// Finds the process that is listening on a TCP port in this network namespace. If several do, on different addresses, only
+    /// the one with the PID `hint` is returned.
     #[must_use]
     pub fn listening(port: u16, hint: Option<i32>) -> Option<Self> {
-        let mut sockets = listeners();
-        sockets.retain(|_, own| own.port() == port);
-        let mut candidates = hint.and_then(Self::of).into_iter().chain(Self::all());
-        (!sockets.is_empty()).then(|| {
-            candidates.find(|process| process.files().any(|(_, file)| sockets.contains_key(&file)))
-        })?
+        let hinted = hint.and_then(Self::of).filter(|process| !process.bound_ips(port).is_empty());
+        hinted.or_else(|| Self::listening_at(&[], port))
+    }
+
+    /// Finds the process that has all sockets which [`is_listened_at`] looks for.
+    #[must_use]
+    pub fn listening_at(ips: &[IpAddr], port: u16) -> Option<Self> {
+        let sockets = listeners_at(ips, port);
+        if sockets.is_empty() {
+            return None;
+        }
+        Self::all().find(|process| {
+            let mut missing = sockets.clone();
+            process.files().any(|(_, file)| missing.remove(&file).is_some() && missing.is_empty())
+        })
+    }
+
+    /// Returns the addresses to which the process has bound a listener on `port`, including wildcards.
+    #[must_use]
+    pub fn bound_ips(self, port: u16) -> Vec<IpAddr> {
+        let sockets = listeners_at(&[], port);
+        self.files().filter_map(|(_, file)| sockets.get(&file).map(SocketAddr::ip)).collect()
     }
 
     /// Returns the TCP addresses at which the process can be reached in this network namespace.
     #[must_use]
     pub fn addresses(self) -> Vec<SocketAddr> {
         let sockets = listeners();
-        self.files().filter_map(|(_, file)| sockets.get(&file).copied()).collect()
+        self.files().filter_map(|(_, file)| sockets.get(&file).copied()).map(connectable).collect()
     }
 
     #[must_use]
@@ -189,23 +209,41 @@ pub fn is_listened_on(port: u16) -> bool {
     listening_ports().contains(&port)
 }
 
+/// Returns whether a socket is listening on this TCP port at one of `ips`, or at any address if there are none.
+#[must_use]
+pub fn is_listened_at(ips: &[IpAddr], port: u16) -> bool {
+    !listeners_at(ips, port).is_empty()
+}
+
 /// Returns the TCP ports that have a listener. Each call makes the kernel walk its whole table of connections.
 #[must_use]
 pub fn listening_ports() -> BTreeSet<u16> {
     listeners().values().map(SocketAddr::port).collect()
 }
 
-/// Returns a connectable address for each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.
+/// Returns the address of each listening TCP socket, keyed by the `socket:[inode]` name that it has in `/proc/PID/fd`.
 fn listeners() -> BTreeMap<PathBuf, SocketAddr> {
-    let listener = |TcpSocket { local, inode, .. }| {
-        let ip = match local.ip() {
-            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
-            ip => ip,
-        };
-        (format!("socket:[{inode}]").into(), SocketAddr::new(ip, local.port()))
-    };
+    let listener = |TcpSocket { local, inode, .. }| (format!("socket:[{inode}]").into(), local);
     tcp_sockets(TcpState::Listening).unwrap_or_default().into_iter().map(listener).collect()
+}
+
+fn listeners_at(ips: &[IpAddr], port: u16) -> BTreeMap<PathBuf, SocketAddr> {
+    let overlaps = |bound: SocketAddr| {
+        let mut wanted = ips.iter().map(|ip| SocketAddr::new(*ip, port));
+        ips.is_empty() || wanted.any(|wanted| accepts(bound, wanted) || accepts(wanted, bound))
+    };
+    let mut sockets = listeners();
+    sockets.retain(|_, bound| bound.port() == port && overlaps(*bound));
+    sockets
+}
+
+fn connectable(bound: SocketAddr) -> SocketAddr {
+    let ip = match bound.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    SocketAddr::new(ip, bound.port())
 }
 
 /// Returns the local address of each established TCP connection, keyed by its remote address.

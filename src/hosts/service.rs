@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{Read, Seek},
+    net::IpAddr,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -14,7 +15,13 @@ use rustix::process::{self, Resource, Rlimit, WaitOptions};
 use segue_base::accounts::user_name;
 use serde::{Deserialize, Serialize};
 
-use crate::{account::Account, command::tail, process::Process, properties::Properties, systemd::Unit};
+use crate::{
+    account::Account,
+    command::tail,
+    process::{Process, is_listened_at},
+    properties::Properties,
+    systemd::Unit,
+};
 
 /// Everything needed to restart a server process the way it was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +30,9 @@ pub struct Service {
     pub unit: Option<Unit>,
     /// The TCP port that the server listens on, used to find its process.
     pub port: u16,
+    /// The addresses on which it has that port, since another process may have it on others. Empty in records before 0.6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ips: Vec<IpAddr>,
     /// The file that the server's standard output is redirected to.
     output: Option<PathBuf>,
     environment: BTreeMap<String, String>,
@@ -60,10 +70,22 @@ impl Service {
             account,
             unit,
             port,
+            ips: process.bound_ips(port),
             output,
             environment: process.environment(),
             files_max: process.files_max(),
         })
+    }
+
+    /// Finds the process that is listening at the server's addresses now.
+    #[must_use]
+    pub fn process(&self) -> Option<Process> {
+        Process::listening_at(&self.ips, self.port)
+    }
+
+    #[must_use]
+    pub fn is_listening(&self) -> bool {
+        is_listened_at(&self.ips, self.port)
     }
 
     /// Checks that the current process is allowed to stop and start the service.

@@ -7,11 +7,16 @@ mod outside;
 mod probe;
 mod reader;
 
-use std::{fs, net::SocketAddr, path::Path};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    child::wait_for,
+    child::{ChildProcess, wait_for},
     cluster::{BUS_OFFSET, form_shards},
     inited::{Node, Site},
     stores::Store,
@@ -299,6 +304,30 @@ fn a_failed_start_is_explained_by_the_log_of_the_server() -> Result<()> {
         &["exited while it started", "its log ends with", "loading"],
     )?;
     assert_all_run(&site, "redis-7.0")
+}
+
+#[test]
+fn a_server_with_the_same_port_on_another_address_is_left_alone() -> Result<()> {
+    let mut site = site(&["redis-7.0", "redis-8.0"], 1, "")?;
+    let port = site.nodes[0].port.to_string();
+    // It starts first, so a search of the processes finds it first.
+    let mut command = Command::new(Store::want("redis-6.2")?.server);
+    command.args(["--bind", "127.0.0.2", "--port", &port, "--save", ""]).stdout(Stdio::null());
+    let mut other = ChildProcess::spawn(&mut command)?;
+    site.start("redis-7.0", &[])?;
+    site.nodes[0].ask::<()>("SET kept 1")?;
+    site.init(&[], "")?;
+    for (command, release) in [("start --to redis-8.0", "redis-8.0"), ("rollback", "redis-7.0")] {
+        site.upgrade(command)?;
+        assert_all_run(&site, release)?;
+        ensure!(site.nodes[0].ask::<u8>("GET kept")? == 1);
+    }
+
+    let stop = ["hook", "store-process", "/", "stop", &port];
+    let refusal = Command::new(env!("CARGO_BIN_EXE_segue")).args(stop).output()?;
+    ensure!(String::from_utf8_lossy(&refusal.stderr).contains("none was stopped"), "{refusal:?}");
+    ensure!(other.exited()?.is_none(), "the other server was stopped");
+    Ok(())
 }
 
 #[test]

@@ -462,8 +462,12 @@ impl Node<'_> {
 
     fn check_down(&self) -> Result<()> {
         let port = self.options.address.port();
+        let is_running = match self.stored_record()? {
+            Some(record) => record.server()?.service.is_listening(),
+            None => is_listened_on(port),
+        };
         ensure!(
-            !is_listened_on(port),
+            !is_running,
             "the server on port {port} is running again: disable what starts it besides Segue"
         );
         Ok(())

@@ -9,6 +9,7 @@ use std::{
 use anyhow::Result;
 use segue_hosts::{
     process::Process,
+    service::Service,
     systemd::{self, Loaded, Unit},
 };
 
@@ -76,7 +77,10 @@ pub fn find(own: Option<&Server>, known: &[Unit]) -> Result<Vec<Neighbour>> {
         let program = PathBuf::from(program.to_string_lossy().trim_end_matches(" (deleted)"));
         let ports: Vec<_> = process.addresses().iter().map(|address| address.port()).collect();
         // A child that has just been forked still has the server's sockets, and a container has other files at the same paths.
-        let is_own = own.is_some_and(|own| ports.contains(&own.service.port));
+        let is_own = own.is_some_and(|own| {
+            let Service { ips, port, .. } = &own.service;
+            process.bound_ips(*port).iter().any(|ip| ips.is_empty() || ips.contains(ip))
+        });
         if ports.is_empty() || is_own || is_sentinel(process) || process.program() != file_id(&program) {
             continue;
         }

@@ -11,7 +11,7 @@ use segue_base::atomic_file;
 use segue_hosts::{
     account::{Account, Revision},
     helper::Reporter,
-    process::{Process, is_listened_on},
+    process::Process,
     service::{Launch, LaunchState},
 };
 use segue_store::upkeep::{Activity, Work};
@@ -178,7 +178,7 @@ impl Node<'_> {
         let server = record.server()?;
         let may_use_snapshot = self.may_start_from_snapshot(&record);
         let mut launch = None;
-        if !is_listened_on(server.service.port) {
+        if !server.service.is_listening() {
             if !record.is_of_cluster {
                 server.set_role(self.master()?.as_ref())?;
             }
@@ -203,7 +203,7 @@ impl Node<'_> {
                         server.log_tail(&launch.map(Launch::abandon).unwrap_or_default())
                     );
                 }
-                None if !is_listened_on(server.service.port) => {
+                None if !server.service.is_listening() => {
                     bail!("the server has exited{}", server.log_tail(""))
                 }
                 None | Some(LaunchState::Started) if is_ready => break,
@@ -215,9 +215,7 @@ impl Node<'_> {
                     && !file.ends_with(&record.data.nodes)
             };
             // Finding it reads the sockets and open files of the whole host.
-            process = process
-                .filter(|known| known.runs())
-                .or_else(|| Process::listening(server.service.port, None));
+            process = process.filter(|known| known.runs()).or_else(|| server.service.process());
             let read = process.and_then(|process| process.position(is_data));
             self.reporter.activity(read.map(|(done_bytes, total)| Activity {
                 work: Work::Loading,
@@ -286,7 +284,7 @@ impl Node<'_> {
 /// Stops a Sentinel and adapts its config to `build`. The config can't be edited earlier, because a running Sentinel keeps
 /// rewriting it. Like package installation, this step can't be cancelled.
 pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
-    let process = Process::listening(sentinel.service.port, None);
+    let process = sentinel.service.process();
     let until = Instant::now() + SENTINEL_TIME_MAX;
     sentinel.service.request_stop(process)?;
     while !sentinel.service.has_stopped(process)? {
@@ -310,7 +308,7 @@ pub async fn start_sentinel(sentinel: &Server, build: &Build, reporter: &Reporte
     let until = Instant::now() + SENTINEL_TIME_MAX;
     loop {
         match launch.state()? {
-            LaunchState::Started if is_listened_on(sentinel.service.port) => break,
+            LaunchState::Started if sentinel.service.is_listening() => break,
             state if state != LaunchState::Exited && Instant::now() < until => drop(reporter.pause().await),
             _ => bail!(
                 "the Sentinel of {} does not start{}",

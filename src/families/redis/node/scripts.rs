@@ -104,6 +104,10 @@ pub async fn run(
         }
         ["store-process", _, "stop", port] => {
             let process = Process::listening(port.parse()?, None);
+            ensure!(
+                process.is_some() || !is_listened_on(port.parse()?),
+                "port {port} belongs to several processes or to another user, so none was stopped: write a stop hook that identifies the server"
+            );
             process.map(Process::terminate).transpose()?;
             while process.is_some_and(Process::runs) {
                 reporter.pause().await?;

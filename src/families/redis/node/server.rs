@@ -171,7 +171,7 @@ impl Server {
         if self.service.unit.is_some() || self.daemonize.as_deref() == Some("yes") {
             return None;
         }
-        Process::listening(self.service.port, None)
+        self.service.process()
     }
 
     pub fn read(&self) -> Result<ServerFiles> {

@@ -36,7 +36,7 @@ struct Target<'a> {
 
 impl<'a> Target<'a> {
     fn of(server: &'a Server) -> Self {
-        let process = Process::listening(server.service.port, None);
+        let process = server.service.process();
         let observed = process.and_then(|process| Service::of(process, server.service.port).ok());
         Self { server, process, observed }
     }
@@ -177,7 +177,7 @@ impl Node<'_> {
 
     /// Undoes the preparations for a stop that the server has survived.
     fn keep_serving(&self, record: &mut Record) -> Result<()> {
-        if Process::listening(record.server()?.service.port, None).is_none() {
+        if !record.server()?.service.is_listening() {
             return Ok(());
         }
         self.installer().settle(record, 0)

@@ -8,10 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail};
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, host::HostKind};
-use segue_hosts::{
-    process::is_listened_on,
-    supervisor::{self, Entry, Supervisor},
-};
+use segue_hosts::supervisor::{self, Entry, Supervisor};
 
 use super::{Node, record::Record, server::Server};
 
@@ -97,7 +94,7 @@ pub fn run(entry: &Entry, arguments: &[&str]) -> Result<()> {
         ["start", file, master] => {
             let record = record_at(file)?;
             let server = record.server()?;
-            if !record.is_of_cluster && !is_listened_on(server.service.port) {
+            if !record.is_of_cluster && !server.service.is_listening() {
                 let master = Some(master).filter(|master| !master.is_empty()).map(str::parse::<StoreAddress>);
                 server.set_role(master.transpose().map_err(|why| anyhow!("{why}"))?.as_ref())?;
             }
