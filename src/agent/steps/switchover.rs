@@ -78,8 +78,11 @@ impl StepContext<'_> {
             run.output.push(format!("handed the master role to {target}"));
         }
         run.failover_requests += u32::from(transaction.topology.has_shards() && !pauses.is_empty());
+        let tried = match &moved {
+            Ok(_) => String::new(),
+            Err(why) => format!(", but the switchover was not confirmed: {why}"),
+        };
         for pause in pauses {
-            let tried = if moved.is_ok() { "" } else { ", but the switchover was not confirmed" };
             run.output.push(format!("writes were paused for {} ms{tried}", pause.as_millis()));
             self.mesh.record_pause(pause).await;
         }

@@ -188,7 +188,7 @@ impl HandOver<'_> {
             && !self.has_sentinels().await.unwrap_or(true)
         {
             format!(
-                "no Sentinel leads clients such as {example} to the new master: they can't write until you point them there"
+                "no Sentinel leads clients such as {example} to the new master: they can't write until you or a master_moved hook point them there"
             )
         } else {
             return;

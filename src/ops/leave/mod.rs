@@ -124,7 +124,12 @@ async fn still_needed(config: &Config, servers: &Servers, progress: &Progress) -
         let own = match driver.status().await {
             Ok(own) => own,
             Err(error) if is_running => return Err(Error::failed(error)),
-            Err(_) => return Ok(()),
+            Err(_) => {
+                let caveat = "the server and its sidecar are down, so neither was checked: before you start the server, make sure that \
+                              it has its master's release and doesn't replicate through a sidecar";
+                progress(Event::Step(caveat.to_owned()));
+                return Ok(());
+            }
         };
         let followed = own.follows.filter(|_| !own.is_master);
         if let Some(followed) = followed
