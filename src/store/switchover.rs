@@ -241,6 +241,11 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
     }
     phases.end("demotion", pair);
     let Some(agreement) = agreement else {
+        permit(control).await?;
+        // If this process has stalled, the successor may lack the writes since then.
+        if pair.old_master().status().await?.is_master {
+            return Err(StepError::not_yet("somebody has promoted the old master again"));
+        }
         // Without a record, the old master's own state has to show that the successor may have been promoted.
         permit(control).await?;
         pair.follow().await?;

@@ -15,6 +15,7 @@ use segue_store::{
     clients::Clients,
     control::Store,
     driver::{ClusterNode, StoreStatus},
+    switchover::parking_address,
     upkeep::{Activity, Upkeep},
 };
 use segue_upgrade::{roles::TIMERS, transaction::Transaction};
@@ -156,6 +157,11 @@ impl Node {
         let store = self.store_of(node);
         let status = store.as_ref().map_or_else(|| driver.status(), |store| driver.status_of(store));
         self.clock.timeout(TIMERS.probe, status).await?.ok()
+    }
+
+    /// Returns whether this node's server answers, and a switchover has parked it.
+    pub async fn is_parked(&self, driver: &dyn Store) -> bool {
+        self.query_status(driver, &self.name).await.is_some_and(|own| own.follows == Some(parking_address()))
     }
 
     pub fn is_fenced(&self, transaction: &Transaction) -> bool {

@@ -163,13 +163,12 @@ impl RoleFile {
 
     /// Makes the config files start the server parked, if it still is. The caller holds [`RoleFile::lock`].
     pub(crate) async fn save_parking(&self, driver: &dyn Store) {
-        let parking = parking_address();
-        let own = self.node.query_status(driver, &self.node.name).await;
-        if own.is_none_or(|own| own.follows.as_ref() != Some(&parking)) {
+        if !self.node.is_parked(driver).await {
             return;
         }
         // Whichever role is agreed next has to be saved.
         *self.last.lock() = None;
+        let parking = parking_address();
         // Clients are waiting.
         let write = self.write_role(driver, StartRole::Current(Some(&parking)));
         let written = self.node.clock.timeout(TIMERS.poll, write).await;

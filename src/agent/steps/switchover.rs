@@ -123,6 +123,8 @@ struct Attempt {
     /// The host's uptime when the servers' roles were last observed and then confirmed with the mesh. Commands that change a role
     /// may be sent only for a short time (the lease) after this.
     observed_at: Option<Duration>,
+    /// Whether the lease has had to be renewed since the attempt began.
+    has_stalled: bool,
     /// Durations of the write pauses that the driver measured.
     pauses: Vec<Duration>,
     /// The impact of the most recent write pause on clients.
@@ -256,6 +258,7 @@ impl Mover<'_> {
                 self.change(RoleChange::Begin { action: action.id, run, manager_epoch }).await
             }
             Proof::Claim => {
+                self.attempt.lock().has_stalled = true;
                 // A later confirmation would be of no use, and clients may be waiting.
                 let is_claimed =
                     self.node.clock.timeout(TIMERS.lease, self.mesh.claim(action)).await == Some(true);
@@ -302,6 +305,11 @@ impl Agreement for Mover<'_> {
     }
 
     async fn commit(&self) -> bool {
+        // A manager or an operator may have promoted the old master again, and the successor would lack its latest writes.
+        let has_stalled = self.attempt.lock().has_stalled;
+        if has_stalled && !self.node.is_parked(self.context.driver).await {
+            return false;
+        }
         self.change(RoleChange::Appoint(self.target.clone())).await
     }
 
