@@ -428,3 +428,15 @@ fn a_restored_master_does_not_restart_as_a_replica_of_its_held_successor() {
     };
     assert_never(&run(&Setup { is_durable: true, ..setup }, Seen::Done), Seen::SyncedFromHeld);
 }
+
+#[test]
+fn a_master_that_others_have_restored_does_not_restart_as_a_replica_of_its_held_successor() {
+    // Nobody can correct its file, and the successor has no sidecar that would demote it.
+    let setup = faults! {
+        At(Hold) => KillSidecar Target, 30;
+        At(Promote) => KillSidecar Actor, 30;
+        After(10_000) => KillServer Node(0), 1;
+    };
+    let setup = Setup { shape: Shape { servers: 5, shards: 1 }, ..setup };
+    assert_never(&run(&setup, Seen::RestoredByAnother), Seen::SyncedFromHeld);
+}

@@ -163,7 +163,9 @@ impl Session for Socket<'_> {
     }
 
     async fn follow(&mut self, master: &StoreAddress) -> Result<Option<Demoted>, DriverError> {
-        let [before, _] = self.send(Command::Follow(at_port(master.port()))).await?;
+        let is_parking = *master == parking_address();
+        let command = if is_parking { Command::Park } else { Command::Follow(at_port(master.port())) };
+        let [before, _] = self.send(command).await?;
         Ok(before.is_master.then_some(Demoted { writes: None }))
     }
 

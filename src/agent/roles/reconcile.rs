@@ -146,6 +146,8 @@ impl RoleLoop<'_> {
         require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
         self.roles.appoint(transaction, master).await?;
         require(self.node.is_within_lease(view.at))?;
+        self.park_held_successors(&view, master, &mut sessions).await;
+        require(self.node.is_within_lease(view.at))?;
         let Some(session) = sessions.get_mut(master) else { return driver.promote().await };
         // The server's own sidecar would take repeated promotions for somebody else's orders.
         if view.server(master).is_none_or(|server| !server.is_master) {
@@ -165,6 +167,24 @@ impl RoleLoop<'_> {
         }
         OptionFuture::from(pause.map(|pause| self.mesh.record_pause(pause))).await;
         announced
+    }
+
+    /// Parks the servers other than `master` that a failed switchover has left as held masters. The config file of `master` may
+    /// still make it their replica, so after a restart it would sync from them, and lose the writes since its promotion.
+    async fn park_held_successors(&self, view: &View, master: &PeerName, sessions: &mut Sessions<'_>) {
+        let is_held = |node: &PeerName| {
+            view.transaction.is_held(node) && view.server(node).is_some_and(|server| server.is_master)
+        };
+        for (node, session) in sessions.iter_mut().filter(|(node, _)| *node != master && is_held(node)) {
+            // Clients are waiting, and the server's own sidecar will demote it anyway.
+            let parked = self.node.clock.timeout(TIMERS.probe, session.follow(&parking_address())).await;
+            if !matches!(parked, Some(Ok(_))) {
+                tracing::warn!(
+                    node = &**node,
+                    "the held successor of a failed switchover can't be demoted yet"
+                );
+            }
+        }
     }
 
     /// Opens a fenced session (a connection that closes any other sidecar's session) on the new master and on every other
