@@ -38,6 +38,10 @@ impl Index {
         self.shards.get_or_init(|| topology.shards()).keys().any(Option::is_some)
     }
 
+    pub fn has_node_without_shard(&self, topology: &Topology) -> bool {
+        self.shards.get_or_init(|| topology.shards()).contains_key(&None)
+    }
+
     /// Returns the number of nodes in the first `count` batches.
     pub fn nodes_in(&self, count: usize, batches: &[Vec<PeerName>]) -> usize {
         let add = |total: &mut usize, batch: &Vec<PeerName>| {

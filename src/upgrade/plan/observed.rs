@@ -177,9 +177,8 @@ impl Transaction {
         }
     }
 
-    /// Returns whether a wait for a switchover ends when an election has moved the role. Below format level 12, which is the
-    /// first to set `awaits_touch`, it can still time out.
-    pub(crate) fn elections_end_waits(&self) -> bool {
+    /// Returns whether the plan may apply the rules that format level 12 has added. That level is the first to set `awaits_touch`.
+    pub(crate) fn has_level_12_rules(&self) -> bool {
         self.observed.as_ref().is_some_and(|observed| observed.awaits_touch)
     }
 

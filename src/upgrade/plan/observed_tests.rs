@@ -466,3 +466,15 @@ fn an_election_ends_the_wait_for_the_return_of_the_master_role() {
     cluster.state.apply(Entry::Tick { at: cluster.now.after(TIMERS.grace) });
     assert_eq!(cluster.phase(), ("upgraded", None));
 }
+
+#[test]
+fn a_node_that_has_just_joined_a_shard_is_rolled_back_alone() {
+    let mut cluster = Cluster::running(&[OLD; 4]);
+    cluster.topology = Topology::of_shards(2, 2);
+    cluster.start(NEW, UpgradeStrategy { batch: 3, ..UpgradeStrategy::default() }).unwrap();
+    cluster.restarted_nodes();
+    cluster.register("n5", NEW);
+    assert_eq!(cluster.command(ROLLBACK), EntryResponse::Done);
+    let stopped: Vec<_> = cluster.transaction().unfinished().map(|action| &*action.node).collect();
+    assert_eq!(stopped, ["n5"]);
+}

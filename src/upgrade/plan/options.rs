@@ -114,7 +114,7 @@ impl Transaction {
     /// Hands the master roles back to the nodes in [`Options::return_to`], one at a time, and returns true when finished. A
     /// node that doesn't get its role back doesn't hold up the end, because the cluster has a master. The status reports it.
     pub(crate) fn return_roles(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
-        let elections_end_waits = self.elections_end_waits();
+        let elections_end_waits = self.has_level_12_rules();
         let retries = self.observed.as_ref().is_some_and(|observed| observed.retries_returns);
         let Self { options: Some(options), topology, pending, strategy, .. } = self else { return true };
         if !pending.is_empty() {

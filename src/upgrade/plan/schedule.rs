@@ -92,7 +92,7 @@ impl Transaction {
         let must_stop = moves_role && self.must_stop(name);
         // Below format level 11, the wait for a successor can still time out during the switchover to it.
         let resets_wait = self.facts().is_some();
-        let elections_end_waits = self.elections_end_waits();
+        let elections_end_waits = self.has_level_12_rules();
         let awaits_touch = self.observed.as_ref().is_some_and(|observed| observed.awaits_touch);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;

@@ -80,7 +80,9 @@ impl Transaction {
             let (masters, others): (Vec<_>, Vec<_>) = order.partition(|name| self.topology.is_master(name));
             index.queue = if others.is_empty() { masters } else { others }.into();
         }
-        let size = if index.has_shards(&self.topology) { self.strategy.batch } else { 1 };
+        // A node that has just joined may be in any shard, until the leader has observed it.
+        let may_share_shard = self.has_level_12_rules() && index.has_node_without_shard(&self.topology);
+        let size = if index.has_shards(&self.topology) && !may_share_shard { self.strategy.batch } else { 1 };
         order::take_batch(&mut index.queue, size.max(1), &self.topology)
     }
 }
