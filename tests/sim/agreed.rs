@@ -32,9 +32,9 @@ impl World {
             }
             _ => entry,
         };
-        // No decision depends on these, and they would make every copy slower.
+        // No decision depends on the rest of these, which would make every copy slower.
         state.journal.clear();
-        state.steps.clear();
+        state.steps.retain(|step| step.label == Step::MoveMaster.label());
         if let (Some(before), Some(after)) = (before.running(), &state.transaction)
             && let Err(why) = self.check_entry([before, after], &entry, &answer)
         {

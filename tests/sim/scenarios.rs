@@ -440,3 +440,17 @@ fn a_master_that_others_have_restored_does_not_restart_as_a_replica_of_its_held_
     let setup = Setup { shape: Shape { servers: 5, shards: 1 }, ..setup };
     assert_never(&run(&setup, Seen::RestoredByAnother), Seen::SyncedFromHeld);
 }
+
+#[test]
+fn an_unrecorded_successor_wins_the_election_after_its_step_is_given_up() {
+    // The step times out while the old master is down. Only its sidecar knows that the successor has been master.
+    let mut setup = faults! {
+        At(Promote) => KillSidecar Target, 2;
+        At(Announce) => Reboot Actor, 25;
+        After(0) => KillServer Master, 1;
+    };
+    setup.strategy.order = Order::MasterFirst;
+    setup.strategy.attempts_max = 1;
+    setup.strategy.step_time_max = Duration::from_secs(10);
+    run(&Setup { format: format::FENCING - 1, has_outsider: true, ..setup }, Seen::Elected);
+}

@@ -65,7 +65,7 @@ impl RoleLoop<'_> {
         Ok(())
     }
 
-    /// Finds out how the servers have restarted, if the agreed master's server is a replica without a link, and isn't parked.
+    /// Finds out how the servers have restarted, if that can affect which of them is to be master.
     async fn restarts(&self, view: &View) -> Restarts {
         let driver = self.driver;
         let mut restarts = Restarts::default();
@@ -73,9 +73,11 @@ impl RoleLoop<'_> {
         let agreed = topology.master().and_then(|master| view.server(master));
         let is_adrift =
             agreed.is_some_and(|server| !server.is_master && !server.is_parked && !server.is_linked);
+        // Without fencing, the agreed state may lag behind a switchover, so a rival isn't necessarily wrong.
+        let is_disputed = !view.is_fenced && view.masters().any(|node| !topology.is_master(node));
         // An upgrade can end with a switchover. Later, the operator may have chosen another master.
         let age = Duration::from_millis(self.mesh.now().0.saturating_sub(topology.seen_at.0));
-        if !is_adrift || phase.is_over() && age > AGREED_MASTER_AGE_MAX {
+        if !(is_adrift || is_disputed) || phase.is_over() && age > AGREED_MASTER_AGE_MAX {
             return restarts;
         }
         let query = async |node: &PeerName| {

@@ -54,15 +54,17 @@ impl SwitchoverRecord {
         Ok(())
     }
 
-    /// Deletes the saved switchover if this node's server has since restarted as a replica. From then on, only a newer decision
-    /// can make that server master again.
+    /// Transfers the record to this node's server process if that has restarted as a replica. From then on, only a newer decision
+    /// can make it master again. Until then, an election still has to consider the successor.
     pub fn observe(&self, own: &StoreStatus) {
-        let is_void =
-            |record: &mut Record| !own.is_master && own.run_id.is_some() && own.run_id != record.run_id;
-        if self.newest.lock().take_if(is_void).is_some()
-            && let Err(error) = atomic_file::remove(&self.dir.join(FILE))
-        {
-            tracing::warn!(%error, file = FILE, "cannot delete the record of the last switchover");
+        let mut newest = self.newest.lock();
+        let Some(record) = newest.as_mut() else { return };
+        if own.is_master || own.run_id.is_none() || own.run_id == record.run_id {
+            return;
+        }
+        record.run_id.clone_from(&own.run_id);
+        if let Err(error) = atomic_file::write_json(&self.dir, &self.dir.join(FILE), record) {
+            tracing::warn!(%error, file = FILE, "cannot update the record of the last switchover");
         }
     }
 
@@ -111,7 +113,7 @@ mod tests {
         for (transaction, node) in [(&moved, "n1"), (&next, "n1"), (&running, "n2")] {
             assert_eq!(successor(transaction, node, None, true), None);
         }
-        assert_eq!(successor(&running, "n1", Some("b"), false), None, "it has restarted as a replica");
+        assert_eq!(successor(&running, "n1", Some("b"), false), n2, "it has restarted as a replica");
         assert_eq!(successor(&running, "n1", Some("b"), true), None, "it was promoted after that");
     }
 

@@ -151,7 +151,8 @@ enum Origin {
     Started,
 }
 
-/// Evidence about restarted servers, which is gathered only while the agreed master's server is a replica.
+/// Evidence about restarted servers. It is gathered while the agreed master's server is a replica, and without fencing also while
+/// another server is a master.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Restarts {
@@ -261,6 +262,10 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             // This server may be the rightful master, promoted by an unfenced switchover or by a failover in progress.
             _ if is_successor && !view.is_fenced || is_busy => None,
             (_, Some(_)) if !is_behind => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
+            // If the step of an unfenced switchover was given up, only the old master's sidecar knows, and demotes its own server.
+            _ if !view.is_fenced && memory.restarts.deposed.as_ref() != Some(&view.node) => {
+                Some((Action::Follow(agreed.clone()), TIMERS.grace))
+            }
             _ => follow(agreed),
         };
         return (Situation::TwoMasters, action);
@@ -322,6 +327,8 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     if source.is_none()
         && let Some(deposed) = &memory.restarts.deposed
         && view.is_master(deposed)
+        // An unfenced switchover may have returned the role to it.
+        && (master.is_some() || view.successor() != Some(deposed))
     {
         let demote = (*deposed == view.node).then(|| (Action::Follow(agreed.clone()), TIMERS.takeover));
         return (Situation::Misdirected, demote);
@@ -404,22 +411,24 @@ fn elect(
         return (kind(Some(missing.clone())), None);
     }
     let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
-    // An unfenced switchover points the old master at the successor before it promotes that. Only the old master's sidecar
-    // knows, and it can tell the others only while the transaction runs.
-    let source = if transaction.phase.is_over() {
-        None
-    } else {
-        view.server(agreed).and_then(|server| server.follows.as_ref())
+    let last_master = view.decided().unwrap_or(agreed);
+    let choose = |masters: &[&PeerName]| {
+        // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
+        // restarted as the master anyway.
+        let with_log = masters.last().filter(|node| memory.restarts.from_log.contains(**node));
+        let with_log = candidates.iter().find(|(node, _)| Some(node) == with_log);
+        with_log.map(|(node, _)| *node).or_else(|| newest(&candidates, masters))
     };
-    let moved_to = view.possible_successor.as_ref().filter(|successor| source == Some(successor));
-    let last_master = view.decided().or(moved_to).unwrap_or(agreed);
-    // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
-    // restarted as the master anyway.
-    let has_log = memory.restarts.from_log.contains(last_master) && loaded(last_master).is_some();
-    let elected = if has_log { Some(last_master) } else { newest(&candidates, last_master) };
+    let expected = choose(&[last_master]);
+    let elected = match unrecorded_master(view, memory, agreed) {
+        Some(successor) => choose(&[last_master, successor]),
+        None => expected,
+    };
+    // After the transaction, the other sidecars can't be informed of a successor, and leave the promotion to the node they expect.
+    let promoter = view.named().or(if transaction.phase.is_over() { expected } else { elected });
     let action = elected.and_then(|newest| {
         // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
-        if view.is_fenced || view.node == *view.named().unwrap_or(newest) {
+        if view.is_fenced || promoter == Some(&view.node) {
             view.may_promote(newest).then(|| Action::Promote(newest.clone()))
         } else {
             let is_news = view.manager.is_none() && newest != agreed && !transaction.phase.is_over();
@@ -429,23 +438,35 @@ fn elect(
     (kind(None), action.map(|action| (action, wait)))
 }
 
+/// Returns the successor of an unfenced switchover, if it may have been master without the agreed state knowing. Only the old
+/// master's sidecar has that record.
+fn unrecorded_master<'a>(view: &'a View, memory: &Memory, agreed: &PeerName) -> Option<&'a PeerName> {
+    let successor = view.possible_successor.as_ref()?;
+    // The switchover points the old master at the successor before it promotes that.
+    let is_pointed = view.server(agreed)?.follows.as_ref() == Some(successor);
+    // A restart has that effect too, even before the successor has caught up, and an append-only file has no offset to compare.
+    let may_be_ahead = memory.restarts.from_log.contains(agreed);
+    (is_pointed && !may_be_ahead && view.decided().is_none()).then_some(successor)
+}
+
 /// Returns the candidate with the newest data, judged by replication offset. A candidate normally qualifies only if it has the
-/// most common replication ID or shares the ID of `last_master`.
+/// most common replication ID or shares the ID of one of the recent `masters`, of which the last wins a tie.
 ///
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
-fn newest<'a>(candidates: &[(&'a PeerName, &Server)], last_master: &PeerName) -> Option<&'a PeerName> {
+fn newest<'a>(candidates: &[(&'a PeerName, &Server)], masters: &[&PeerName]) -> Option<&'a PeerName> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;
     }
     let usual = candidates.iter().max_by_key(|(_, server)| (counts.get(&*server.history), server.offset))?;
-    let own = candidates.iter().find(|(node, _)| *node == last_master).unwrap_or(usual);
+    let recent = || candidates.iter().filter(|(node, _)| masters.contains(node));
     let continues = |it: &Server| it.branch_offset >= Some(usual.1.offset);
-    let is_trusted = |it: &Server| continues(it) || [usual, own].iter().any(|of| of.1.history == it.history);
+    let is_trusted =
+        |it: &Server| continues(it) || recent().chain([usual]).any(|of| of.1.history == it.history);
     let trusted = candidates.iter().filter(|(_, it)| is_trusted(it));
-    trusted.max_by_key(|(node, server)| (server.offset, *node == last_master)).map(|(node, _)| *node)
+    trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
 }
 
 impl View {

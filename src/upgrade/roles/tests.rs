@@ -26,6 +26,7 @@ struct Sidecar {
     node: PeerName,
     transaction: Transaction,
     manager: Option<Manager>,
+    possible_successor: Option<PeerName>,
     memory: Memory,
     outage: Outage,
     outages: Vec<Duration>,
@@ -39,11 +40,25 @@ impl Sidecar {
         let begun = Transaction::begin(1, releases, strategy, Topology::of_nodes(nodes), Timestamp(0));
         let transaction = Transaction { authority: Some(Authority::default()), ..begun.unwrap().0 };
         let (memory, outage, outages, now) = Default::default();
-        Self { node: n(node), transaction, manager: None, memory, outage, outages, now }
+        Self {
+            node: n(node),
+            transaction,
+            manager: None,
+            possible_successor: None,
+            memory,
+            outage,
+            outages,
+            now,
+        }
     }
 
     fn managed(self, master: usize, epoch: u64) -> Self {
         Self { manager: Some(Manager { master: Some(n(master)), epoch, is_busy: false }), ..self }
+    }
+
+    fn unfenced(mut self) -> Self {
+        self.transaction.authority = None;
+        self
     }
 
     /// Begins a switchover from n1 to n2, with the manager at epoch 0.
@@ -91,8 +106,8 @@ impl Sidecar {
             servers,
             is_complete: true,
             manager: self.manager.clone(),
-            is_fenced: true,
-            possible_successor: None,
+            is_fenced: self.transaction.authority.is_some(),
+            possible_successor: self.possible_successor.clone(),
             pause_time_max: 5 * SECOND,
             at: self.now,
         };
@@ -215,6 +230,22 @@ fn the_server_with_the_newest_data_is_elected_once_all_answer() {
 }
 
 #[test]
+fn the_successor_of_an_unfenced_switchover_keeps_its_writes_in_an_election() {
+    let unfenced =
+        |node| Sidecar { possible_successor: (node == 1).then(|| n(2)), ..Sidecar::of(node, 3).unfenced() };
+    let action = |mut sidecar: Sidecar, servers| sidecar.outcome(servers).1.map(|(action, _)| action);
+    let has_served = "2h7 1x9 1h7";
+    assert_eq!(action(unfenced(1), has_served), Some(Appoint(n(2))));
+    assert_eq!(action(unfenced(1).ended(0), has_served), Some(Promote(n(2))));
+    assert_eq!(action(unfenced(2).ended(0), has_served), None, "only one sidecar promotes");
+    assert_eq!(action(unfenced(1), "2x9 1h7 1h7"), Some(Promote(n(1))), "the switchover was undone");
+
+    let mut with_logs = unfenced(1);
+    with_logs.memory.set_restarts(Restarts { from_log: [n(1), n(2)].into(), ..Restarts::default() });
+    assert_eq!(action(with_logs, "2x0 1y0 1h7"), Some(Promote(n(1))));
+}
+
+#[test]
 fn a_server_that_the_upgrade_keeps_down_is_needed_only_without_another_replica() {
     let outcome = |nodes, servers| {
         let mut sidecar = Sidecar::of(1, nodes);
@@ -273,6 +304,20 @@ fn a_deposed_master_that_has_restarted_is_demoted_instead_of_adopted() {
     assert_eq!(action_after_restarts(3, "2 M 2", Restarts::default()), Some(Appoint(n(2))));
     assert_eq!(action_after_restarts(3, "2 M 2", deposed()), None);
     assert_eq!(action_after_restarts(2, "2 M 2", deposed()), Some(Follow(n(1))));
+}
+
+#[test]
+fn without_fencing_only_a_deposed_master_is_known_to_be_wrong() {
+    let outcome = |deposed: Option<usize>, servers| {
+        let mut sidecar = Sidecar::of(2, 3).unfenced();
+        sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
+        sidecar.memory.set_restarts(Restarts { deposed: deposed.map(n), ..Restarts::default() });
+        sidecar.outcome(servers).1
+    };
+    assert_eq!(outcome(None, "- M 1"), Some((Appoint(n(2)), 10)));
+    assert_eq!(outcome(Some(2), "- M 1"), Some((Follow(n(1)), 2)));
+    assert_eq!(outcome(None, "M M 1"), Some((Follow(n(1)), 5)), "n1 may know that it has passed the role on");
+    assert_eq!(outcome(Some(2), "M M 1"), Some((Follow(n(1)), 0)));
 }
 
 #[test]
