@@ -146,11 +146,14 @@ struct Shard {
     master: usize,
     /// The writes that must survive.
     kept: Data,
+    /// What had been acknowledged when a master last crashed without persistence.
+    before_crash: Data,
 }
 
 impl Ledger {
     pub fn new(shards: usize) -> Self {
-        let shards = (0..shards).map(|master| Shard { master, kept: Data::EMPTY }).collect();
+        let shard = |master| Shard { master, kept: Data::EMPTY, before_crash: Data::EMPTY };
+        let shards = (0..shards).map(shard).collect();
         let before = vec![Data::EMPTY];
         Self { before, histories: 0, shards, switching: None, mover: 0, written_at: 0, longest_outage: 0 }
     }
@@ -178,6 +181,13 @@ impl Ledger {
             *later = self.before[later.write];
         }
         one
+    }
+
+    /// Returns whether `data` has acknowledged writes that the master lost in a crash, and has since served without.
+    fn predates_crash(&self, shard: usize, data: Data) -> bool {
+        let Shard { kept, before_crash, .. } = self.shards[shard];
+        let survived = self.common(before_crash, data);
+        self.common(survived, kept) != survived
     }
 
     /// Returns the number of acknowledged writes that are missing from `data`.
@@ -215,6 +225,10 @@ impl World {
     /// serving.
     pub fn lose_by_crash(&mut self, at: usize) {
         let master = self.ledger.master(self.servers[at].shard);
+        if master == at {
+            let shard = &mut self.ledger.shards[self.servers[at].shard];
+            shard.before_crash = shard.kept;
+        }
         // A server that is being upgraded is no copy, because its files are set aside.
         let is_copy = |other: usize| {
             other != at
@@ -306,6 +320,11 @@ impl World {
         // If one of only two servers has accepted writes as a stray master, either choice loses some.
         let data = self.servers[at].data;
         if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
+            self.forgive(at, data);
+        }
+        // The same holds if a replica has been down since its master restarted without its data.
+        let is_longer = data.offset >= self.ledger.shards[shard].kept.offset;
+        if is_longer && self.ledger.predates_crash(shard, data) {
             self.forgive(at, data);
         }
         let is_ahead = |it: &Server| it.data != data && self.ledger.common(it.data, data) == data;

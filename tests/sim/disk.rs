@@ -39,13 +39,17 @@ impl World {
         }
     }
 
+    pub fn can_save_role(&self, at: usize) -> bool {
+        match self.setup.config_writer {
+            ConfigWriter::Sidecar | ConfigWriter::Negligent => true,
+            ConfigWriter::Server => self.servers[at].runs == Generation::Old,
+            ConfigWriter::Nobody => false,
+        }
+    }
+
     /// Records that Segue has moved the master role.
     pub fn depose(&mut self, old: usize, successor: usize) {
-        let can_save = match self.setup.config_writer {
-            ConfigWriter::Sidecar | ConfigWriter::Negligent => true,
-            ConfigWriter::Server => self.servers[old].runs == Generation::Old,
-            ConfigWriter::Nobody => false,
-        };
+        let can_save = self.can_save_role(old);
         let is_switchover = self.ledger.mover == old && self.servers[old].has_parked;
         if is_switchover {
             self.note_switchover(old);

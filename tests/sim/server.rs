@@ -307,9 +307,14 @@ impl World {
                 let is_misled = self.ledger.is_master(at)
                     && replica.configured == replica.role
                     && source.paused_until == Ms::MAX;
+                // A file that nobody may correct can restart it as a replica of a lagging replica, which closes a ring.
+                let has_outdated_file = self.ledger.is_master(at)
+                    && replica.has_configured_role
+                    && !source.is_master()
+                    && !self.can_save_role(at);
                 // A full sync replaces the snapshot, even if the master has restarted too quickly for the link to show it.
                 let is_replaced = self.ledger.common(replica.data, data) != replica.data;
-                if source.is_stray || is_misled {
+                if source.is_stray || is_misled || has_outdated_file {
                     self.forgive(at, data);
                 }
                 self.seen.extend((is_misled && is_replaced).then_some(Seen::SyncedFromHeld));
