@@ -109,8 +109,20 @@ pub async fn run_noted_within(
     arguments: &[String],
     time_max: Limit<'_>,
 ) -> (CommandResult, Option<Fault>) {
+    run_noted_with_variables(note, program, arguments, &[], time_max).await
+}
+
+/// Like [`run_noted_within`], with additional environment variables.
+#[doc(hidden)]
+pub async fn run_noted_with_variables(
+    note: &Path,
+    program: &str,
+    arguments: &[String],
+    variables: &[(&str, &str)],
+    time_max: Limit<'_>,
+) -> (CommandResult, Option<Fault>) {
     end_noted(note).await;
-    let result = run_with(program, arguments, time_max, Some(note)).await;
+    let result = run_with(program, arguments, variables, time_max, Some(note)).await;
     remove_note(note);
     result
 }
@@ -195,17 +207,19 @@ impl Noted {
 
 /// Runs a command. If it exceeds `time_max` or the returned future is dropped, its whole process group is killed.
 pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> CommandResult {
-    run_with(program, arguments, &|| time_max, None).await.0
+    run_with(program, arguments, &[], &|| time_max, None).await.0
 }
 
 async fn run_with(
     program: &str,
     arguments: &[String],
+    variables: &[(&str, &str)],
     time_max: Limit<'_>,
     note: Option<&Path>,
 ) -> (CommandResult, Option<Fault>) {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.envs(variables.iter().copied());
     // The sample hooks call back into this binary.
     if let Some(own) =
         std::env::current_exe().ok().filter(|own| own.exists() && std::env::var_os("SEGUE").is_none())
@@ -546,8 +560,8 @@ mod tests {
             ("sleep 60", Duration::from_millis(10), Some(Fault::TimedOut)),
         ] {
             let arguments = ["-c".to_owned(), script.to_owned()];
-            assert_eq!(run_with("sh", &arguments, &|| time_max, None).await.1, fault, "{script}");
+            assert_eq!(run_with("sh", &arguments, &[], &|| time_max, None).await.1, fault, "{script}");
         }
-        assert_eq!(run_with("/nowhere/hook", &[], &|| LONG, None).await.1, Some(Fault::NotStarted));
+        assert_eq!(run_with("/nowhere/hook", &[], &[], &|| LONG, None).await.1, Some(Fault::NotStarted));
     }
 }

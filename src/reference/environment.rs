@@ -40,8 +40,9 @@ const OTHERS: &[Variable] = &[
 ];
 
 /// Variables through which parts of Segue inform each other.
-const INTERNAL: [&str; 13] = [
+const INTERNAL: [&str; 14] = [
     "SEGUE_FRONT_PORT",
+    "SEGUE_HOOK_STORE",
     "SEGUE_IN_TEMPLATE",
     "SEGUE_MEMORY_LIMIT",
     "SEGUE_NAMESPACE",

@@ -20,6 +20,7 @@ use segue_lab::{
     cluster::{BUS_OFFSET, form_shards},
     inited::{Node, Site},
     stores::Store,
+    workspace,
 };
 
 use crate::cluster::SYNC_TIME_MAX;
@@ -326,6 +327,24 @@ fn a_server_with_the_same_port_on_another_address_is_left_alone() -> Result<()> 
     let stop = ["hook", "store-process", "/", "stop", &port];
     let refusal = Command::new(env!("CARGO_BIN_EXE_segue")).args(stop).output()?;
     ensure!(String::from_utf8_lossy(&refusal.stderr).contains("none was stopped"), "{refusal:?}");
+    ensure!(other.exited()?.is_none(), "the other server was stopped");
+    Ok(())
+}
+
+#[test]
+fn the_sample_hooks_leave_a_server_with_the_same_port_on_another_address_alone() -> Result<()> {
+    let mut site = site(&["redis-7.0", "redis-8.0"], 1, "")?;
+    let port = site.nodes[0].port;
+    let mut command = Command::new(Store::want("redis-6.2")?.server);
+    command.args(["--bind", "127.0.0.2", "--port", &port.to_string(), "--save", ""]).stdout(Stdio::null());
+    let mut other = ChildProcess::spawn(&mut command)?;
+    site.start("redis-7.0", &[])?;
+    let script = workspace().join("config/hooks/store-process.sh");
+    // An interrupted hook runs again, when only the other server has the port.
+    let stop = format!(r#"stop=["sh","-c","$0 stop $1 && $0 stop $1",{script:?},"{{store_port}}"]"#);
+    site.init(&["--hook", &stop], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    assert_all_run(&site, "redis-8.0")?;
     ensure!(other.exited()?.is_none(), "the other server was stopped");
     Ok(())
 }

@@ -1,22 +1,24 @@
 //! The implementation of the sample hooks in `config/hooks`. The comments in those scripts describe the arguments.
 
 use std::{
-    fs,
+    env, fs,
+    net::{IpAddr, ToSocketAddrs},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use segue_base::net::is_own_ip;
 use segue_config::{StoreAddress, host::HostKind};
 use segue_core::Release;
 use segue_hosts::{
     account::Account,
     command,
     helper::Reporter,
-    hooks::CONVERT,
+    hooks::{CONVERT, STORE_VARIABLE},
     packages::Packages,
-    process::{Process, is_listened_on},
+    process::{Process, is_listened_at},
     supervisor::Entry,
     systemd::systemctl,
 };
@@ -103,9 +105,11 @@ pub async fn run(
             save(release, &connect(address(host, port)?, Some(beside.as_ref()))?, dir, None).await
         }
         ["store-process", _, "stop", port] => {
-            let process = Process::listening(port.parse()?, None);
+            let port = port.parse()?;
+            let ips = server_ips(port);
+            let process = Process::listening_at(&ips, port);
             ensure!(
-                process.is_some() || !is_listened_on(port.parse()?),
+                process.is_some() || !is_listened_at(&ips, port),
                 "port {port} belongs to several processes or to another user, so none was stopped: write a stop hook that identifies the server"
             );
             process.map(Process::terminate).transpose()?;
@@ -114,8 +118,11 @@ pub async fn run(
             }
             Ok(())
         }
-        ["store-process", _, "start", _, _, _, _, port] if is_listened_on(port.parse()?) => Ok(()),
-        ["store-process", _, "start", release, template, config, dir, _] => {
+        ["store-process", _, "start", release, template, config, dir, port] => {
+            let port = port.parse()?;
+            if is_listened_at(&server_ips(port), port) {
+                return Ok(());
+            }
             let mut server = Command::new(program(release, template)?);
             Err(server.args([config, "--daemonize", "yes"]).current_dir(dir).exec())
                 .context("cannot run the server")
@@ -138,6 +145,14 @@ pub async fn run(
             words.first().unwrap_or(&"the hook")
         ),
     }
+}
+
+/// Returns the local addresses at which the sidecar reaches its server on `port`, since another process may have that port
+/// elsewhere. They are unknown for a hook that is run by hand, and for a server behind a forwarded address.
+fn server_ips(port: u16) -> Vec<IpAddr> {
+    let resolved = env::var(STORE_VARIABLE).ok().and_then(|store| store.to_socket_addrs().ok());
+    let on_port = resolved.into_iter().flatten().filter(|address| address.port() == port);
+    on_port.map(|address| address.ip()).filter(|ip| ip.is_loopback() || is_own_ip(*ip)).collect()
 }
 
 fn level(release: &str) -> Result<StoreVersion> {
