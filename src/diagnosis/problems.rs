@@ -71,8 +71,8 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
             (
                 describe_vacancies(&vacant),
                 format!(
-                    "check the master's server and sidecar, and start whichever is down; if the server is lost and no \
-                     failover replaces it, {promote}"
+                    "check the master's server and sidecar, and start whichever is down. A server that still answers may \
+                     be accepting writes that its replicas lack. Only if it is lost and no failover replaces it, {promote}"
                 ),
             )
         }

@@ -223,7 +223,7 @@ impl Narrator {
             }
             Step::Notify => {
                 // Sidecars before 0.4 don't report the release.
-                let state = if output.is_empty() { "has restarted".to_owned() } else { output.join("; ") };
+                let state = output.first().map_or("has restarted", |line| line.as_ref());
                 let mut text = format!("{state}, back in service");
                 if let Some(restart) = self.restarts.remove(&node) {
                     let absence = restart.absence(at_ms);
@@ -231,6 +231,9 @@ impl Narrator {
                     total.ms += absence.ms;
                     total.is_upper_bound |= absence.is_upper_bound;
                     text += &format!(" after {absence}");
+                }
+                for remark in output.iter().skip(1) {
+                    text += &format!("; {remark}");
                 }
                 emit(Topic::Progress, text);
             }

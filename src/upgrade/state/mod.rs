@@ -509,7 +509,8 @@ impl State {
         if command == Command::Abort
             && self.running().is_some_and(|running| is_returning(running) && !running.may_withdraw())
         {
-            let why = "a rollback can be withdrawn only while it is paused and has changed no node; see `segue upgrade explain`";
+            let why = "a rollback can be withdrawn only while it is paused, no step is pending, and it has changed no node; see \
+                       `segue upgrade explain`";
             return EntryResponse::Rejected(why.to_owned());
         }
         let line = journal::Line::Command { who, label: command.label() };

@@ -288,7 +288,12 @@ pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter
     let until = Instant::now() + SENTINEL_TIME_MAX;
     sentinel.service.request_stop(process)?;
     while !sentinel.service.has_stopped(process)? {
-        ensure!(Instant::now() < until, "the Sentinel does not stop{}", sentinel.log_tail(""));
+        ensure!(
+            Instant::now() < until,
+            "the Sentinel on port {} does not stop{}",
+            sentinel.service.port,
+            sentinel.log_tail("")
+        );
         let _abandoned = reporter.pause().await;
     }
     let mut files = sentinel.read()?;

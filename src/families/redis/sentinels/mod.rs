@@ -230,10 +230,7 @@ fn lately() -> Option<Instant> {
 
 fn not_heard(silent: &ReceivedHello) -> String {
     let Hello { sentinel, group, .. } = &silent.hello;
-    format!(
-        "the Sentinel at {sentinel} of \"{group}\" has stopped sending hello messages: start it. If you removed it on \
-         purpose, restart this node's sidecar, or wait 10 minutes"
-    )
+    format!("the Sentinel at {sentinel} of \"{group}\" has stopped sending hello messages")
 }
 
 /// The hosts and ports that Sentinels may use to refer to this node's server.
