@@ -244,7 +244,7 @@ fn the_status_names_a_new_master_that_clients_may_not_find() {
     }];
     let text = render::status(&status);
     let expected = "\n[clients-misled] Clients may not find the server of n1, the new master: the hook master_moved failed: \
-                    no route\nwhat to do: repair what the hook needs on n1; ";
+                    no route\nwhat to do: repair what the hook needs on n1 if it fails or hangs; ";
     assert!(text.contains(expected), "{text}");
 }
 
