@@ -46,6 +46,8 @@ added! {
     OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",
     PROBE = "probe": "The probe has never been able to write through a route, so that route isn't measured."
         => "See the reason in the report. To turn the probe off, add `--waive probe`.",
+    PROMOTION_FAILED = "promotion-failed": "No server accepts writes, and the sidecars can't promote the one with the newest data. The `exec` driver has no command for that."
+        => "Promote the server in the message yourself, and no other one.",
     RECONNECTING = "reconnecting": "Replicas are reconnecting with the new release's format." => "Wait. A replica may need a full sync.",
     ROLE_NOT_RETURNED = "role-not-returned": "The plan was to return the master role to this node, but it is still a replica. Clients of its address depend on its sidecar, and those on its host can't write."
         => "Correct what the switchover waited for (see `segue upgrade report`), and run `segue hand-over --to NODE`.",

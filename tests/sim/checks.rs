@@ -78,6 +78,8 @@ pub enum Seen {
     /// A rollback was refused because of newer content.
     RollbackRefused,
     ContentLost,
+    /// The operator promoted the server that a sidecar had elected, but couldn't promote.
+    PromotedByHand,
 }
 
 impl Seen {
@@ -138,6 +140,8 @@ pub struct Ledger {
     pub mover: usize,
     pub written_at: Ms,
     pub longest_outage: Ms,
+    /// The longest time for which a stray master served before a sidecar demoted it.
+    pub longest_stray: Ms,
 }
 
 #[derive(Clone, Copy)]
@@ -155,7 +159,16 @@ impl Ledger {
         let shard = |master| Shard { master, kept: Data::EMPTY, before_crash: Data::EMPTY };
         let shards = (0..shards).map(shard).collect();
         let before = vec![Data::EMPTY];
-        Self { before, histories: 0, shards, switching: None, mover: 0, written_at: 0, longest_outage: 0 }
+        Self {
+            before,
+            histories: 0,
+            shards,
+            switching: None,
+            mover: 0,
+            written_at: 0,
+            longest_outage: 0,
+            longest_stray: 0,
+        }
     }
 
     pub const fn new_history(&mut self) -> u32 {
@@ -282,7 +295,10 @@ impl World {
                     self.accept(at);
                 }
             }
-            Command::Follow(_) if server.is_stray => self.seen.extend([Seen::StrayDemoted]),
+            Command::Follow(_) if server.is_stray => {
+                self.ledger.longest_stray = self.ledger.longest_stray.max(self.now - server.role_since);
+                self.seen.insert(Seen::StrayDemoted);
+            }
             // A replica of a server that is down keeps its data. If it loses them later, the next write shows that.
             Command::Follow(master) if !self.servers[master].is_running => {}
             Command::Follow(master) if server.is_master() && self.ledger.is_master(at) => {

@@ -9,8 +9,10 @@ use segue_agent::{
         UpgradeControl,
         commands::{CommandError, Commands},
     },
+    mesh::report::NodeReport,
 };
 use segue_api::cause_code::CauseCode;
+use segue_consensus::Consensus;
 use segue_upgrade::{
     format,
     plan::Command,
@@ -23,6 +25,7 @@ use segue_upgrade::{
 use crate::{
     checks::Seen,
     faults::TROUBLE_ENDS_AT,
+    server::{self, Server},
     setup::{NEW, OLD},
     world::{Handle, Ms, World, note},
 };
@@ -51,6 +54,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     if leader.state().transaction.is_none() {
         return if is_busy { Next::Wait } else { start(leader, handle) };
     }
+    promote_if_asked(handle);
     let at = leader.now();
     let mut world = handle.lock();
     let (transaction, setup) = (world.transaction().unwrap(), &world.setup);
@@ -94,6 +98,26 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         world.repair(at, true);
     }
     Next::Wait
+}
+
+/// Promotes the server that a sidecar has elected, if its driver can't.
+fn promote_if_asked(leader: &Handle) {
+    if !leader.lock().setup.has_exec_driver {
+        return;
+    }
+    let reports =
+        leader.reports().into_iter().map(|raw| serde_json::from_slice::<NodeReport>(&raw.body).unwrap());
+    let mut problems = reports.flat_map(|report| report.problems);
+    let Some(asked) = problems.find(|problem| problem.reason == CauseCode::PROMOTION_FAILED.label()) else {
+        return;
+    };
+    let mut world = leader.lock();
+    if !world.servers.iter().any(Server::is_master) {
+        let at = world.names.iter().position(|name| Some(&**name) == asked.peer.as_deref()).unwrap();
+        let now = world.now;
+        world.execute(at, server::Command::Promote, leader.node, now);
+        world.seen.insert(Seen::PromotedByHand);
+    }
 }
 
 fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {

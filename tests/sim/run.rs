@@ -39,6 +39,7 @@ pub struct Outcome {
     pub seen: BTreeSet<Seen>,
     pub has_struck_all: bool,
     pub longest_outage: Ms,
+    pub longest_stray: Ms,
     /// The longest pause according to the agreed state.
     pub reported_pause: Ms,
     /// The longest time without a write according to the probes.
@@ -187,6 +188,7 @@ impl Runner {
             seen: std::mem::take(&mut world.seen),
             has_struck_all: world.faults.has_struck_all(),
             longest_outage: world.ledger.longest_outage,
+            longest_stray: world.ledger.longest_stray,
             reported_pause: world
                 .transaction()
                 .and_then(|transaction| transaction.longest_pause_ms)

@@ -454,3 +454,26 @@ fn an_unrecorded_successor_wins_the_election_after_its_step_is_given_up() {
     setup.strategy.step_time_max = Duration::from_secs(10);
     run(&Setup { format: format::FENCING - 1, has_outsider: true, ..setup }, Seen::Elected);
 }
+
+#[test]
+fn a_second_master_is_demoted_at_once_by_the_exec_driver() {
+    // The old master's host restarts at the end of the switchover, so its sidecar remembers nothing.
+    let setup = unsaved_roles! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
+    for outcome in run(&Setup { has_exec_driver: true, ..setup }, Seen::StrayDemoted) {
+        assert!(outcome.longest_stray < 4000, "{outcome:?}");
+    }
+}
+
+#[test]
+fn the_operator_is_asked_to_promote_the_elected_server_if_the_driver_cannot() {
+    // The successor restarts in its former role, during the upgrade or after it.
+    for trigger in [Soak, End] {
+        let setup = unsaved_roles! { trigger => KillServer Master, 1; };
+        let strategy = UpgradeStrategy {
+            soak: Duration::from_secs(30),
+            order: Order::MasterFirst,
+            ..UpgradeStrategy::default()
+        };
+        run(&Setup { has_exec_driver: true, strategy, ..setup }, Seen::PromotedByHand);
+    }
+}

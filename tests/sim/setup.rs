@@ -48,6 +48,8 @@ pub struct Setup {
     pub saves_often: bool,
     /// False for servers that can't pause their writes.
     pub can_hold: bool,
+    /// True for a driver like `exec`, which has no sessions, can't promote a server, and knows nothing about a server's start.
+    pub has_exec_driver: bool,
     pub config_writer: ConfigWriter,
     pub save_roles: SaveRoles,
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
@@ -85,6 +87,7 @@ impl Setup {
             is_durable: true,
             saves_often: true,
             can_hold: true,
+            has_exec_driver: false,
             save_roles: SaveRoles::Auto,
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
@@ -129,6 +132,7 @@ impl Setup {
             is_durable: rng.u8(..3) > 0,
             saves_often: seed % 4 != 1,
             can_hold: rng.u8(..4) > 0,
+            has_exec_driver: false,
             save_roles: SaveRoles::Auto,
             config_writer: match seed % 7 {
                 0 => ConfigWriter::Nobody,
@@ -256,7 +260,7 @@ impl Setup {
     }
 
     pub const fn is_fenced(&self) -> bool {
-        self.format >= format::FENCING && self.shape.shards == 1
+        self.format >= format::FENCING && self.shape.shards == 1 && !self.has_exec_driver
     }
 }
 

@@ -334,6 +334,9 @@ impl Store for Handle {
     }
 
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {
+        if self.lock().setup.has_exec_driver {
+            return Origin::default();
+        }
         let server = store.map_or(self.node, |store| at_port(store.port()));
         let origin = |world: &mut World| {
             let server = &world.servers[server];
@@ -393,6 +396,9 @@ impl Store for Handle {
     }
 
     async fn promote(&self) -> Result<(), DriverError> {
+        if self.lock().setup.has_exec_driver {
+            return Err(DriverError::Failed("no such command".to_owned()));
+        }
         self.connect(self.node).await?.promote().await
     }
 
@@ -423,7 +429,7 @@ impl Store for Handle {
     }
 
     fn fencing(&self) -> Option<&dyn Fencing> {
-        Some(self)
+        (!self.lock().setup.has_exec_driver).then_some(self)
     }
 
     fn managers(&self) -> &dyn Managers {

@@ -117,6 +117,7 @@ impl Reporter {
             detail: format!("[[peer]] {} has no dial", peer.id),
         });
         let no_master = self.sources.roles.report.lock().problem.clone();
+        let failed_promotion = self.sources.roles.report.lock().failed_promotion.clone();
         let login_rejected = self.node.relay.rejects_login(&self.node.name).then(|| NodeProblem {
             reason: NodeProblem::LOGIN_REJECTED.to_owned(),
             peer: None,
@@ -130,6 +131,7 @@ impl Reporter {
         login_rejected
             .into_iter()
             .chain(no_master)
+            .chain(failed_promotion)
             .chain(rules_missing)
             .chain(misled)
             .chain(foreign_orders)

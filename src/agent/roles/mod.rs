@@ -54,6 +54,8 @@ type Statuses = BTreeMap<PeerName, Option<StoreStatus>>;
 #[derive(Default)]
 pub struct RoleReport {
     pub problem: Option<NodeProblem>,
+    /// Set while no server accepts writes because the driver can't promote the elected one.
+    pub failed_promotion: Option<NodeProblem>,
     /// Set while the servers replicate in a cycle. Reports are then published every second, which older sidecars need in order to
     /// detect the cycle.
     pub is_urgent: bool,

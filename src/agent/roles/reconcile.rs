@@ -8,16 +8,17 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
-use segue_api::upgrade::NodeProblem;
+use segue_api::{cause_code::CauseCode, upgrade::NodeProblem};
 use segue_core::PeerName;
 use segue_store::{
     control::Store,
-    driver::Demoted,
+    driver::{Demoted, DriverError},
     switchover::{Session, parking_address},
 };
 use segue_upgrade::{
+    format,
     roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
-    state::authority::RoleChange,
+    state::{added::AddedEntry, authority::RoleChange},
     transaction::Transaction,
 };
 
@@ -124,7 +125,7 @@ impl RoleLoop<'_> {
                 master = &**master,
                 writes,
                 "this node's server was a second master; it now replicates \
-                from the agreed one, and the writes that it accepted as a master are lost"
+                from the rightful one, and the writes that it accepted as a master are lost"
             );
         }
         Ok(())
@@ -148,11 +149,14 @@ impl RoleLoop<'_> {
         require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
         self.roles.appoint(transaction, master).await?;
         require(self.node.is_within_lease(view.at))?;
-        self.park_held_successors(&view, master, &mut sessions).await;
-        require(self.node.is_within_lease(view.at))?;
-        let Some(session) = sessions.get_mut(master) else { return driver.promote().await };
+        self.park_held_successors(&view, master, &mut sessions).await?;
+        let diverged = roles::diverged(&view, &self.memory, master);
+        let Some(session) = sessions.get_mut(master) else {
+            return self.promote_unfenced(master, diverged).await;
+        };
         // The server's own sidecar would take repeated promotions for somebody else's orders.
-        if view.server(master).is_none_or(|server| !server.is_master) {
+        let is_replica = !view.is_master(master);
+        if is_replica {
             session.promote().await?;
         }
         require(self.node.is_within_lease(view.at))?;
@@ -160,7 +164,7 @@ impl RoleLoop<'_> {
         // `Outage` misses the time in which the mesh had no leader, and the polls during this promotion. A master that is
         // recorded as held may have been released long ago.
         let pause = before.masters().next().is_none().then(|| self.memory.lasted(self.node.clock.uptime()));
-        tracing::warn!(master = &**master, "this sidecar has made a server the master");
+        log_promotion(master, &diverged);
         self.roles.report.lock().has_ended_ring = transaction.phase.is_over() && *master == self.node.name;
         require(self.node.is_within_lease(view.at))?;
         let announced = session.announce().await;
@@ -168,15 +172,51 @@ impl RoleLoop<'_> {
             self.roles.change_role(transaction, 1, RoleChange::Release(master.clone())).await?;
         }
         OptionFuture::from(pause.map(|pause| self.mesh.record_pause(pause))).await;
+        if is_replica {
+            self.journal_promotion(master, diverged).await;
+        }
         announced
+    }
+
+    /// Promotes a server through a driver without sessions, which can change only this node's server, if any. Electing another one
+    /// instead would lose writes, so a failure is left to the operator.
+    async fn promote_unfenced(&self, master: &PeerName, diverged: Vec<PeerName>) -> Result {
+        let promoted = if *master == self.node.name {
+            self.driver.promote().await
+        } else {
+            Err(DriverError::Failed("this driver can't promote another node's server".to_owned()))
+        };
+        if let Err(error) = &promoted {
+            self.roles.report.lock().failed_promotion = Some(NodeProblem {
+                reason: CauseCode::PROMOTION_FAILED.to_string(),
+                peer: Some(master.to_string()),
+                detail: format!(
+                    "the server of {master} was elected as master, but can't be promoted: {error}"
+                ),
+            });
+            return promoted;
+        }
+        log_promotion(master, &diverged);
+        self.journal_promotion(master, diverged).await;
+        Ok(())
+    }
+
+    async fn journal_promotion(&self, master: &PeerName, diverged: Vec<PeerName>) {
+        if self.mesh.state().format >= format::PROMOTIONS {
+            let entry = AddedEntry::Promoted { master: master.clone(), by: self.node.name.clone(), diverged };
+            let _logged = self.mesh.add(entry).await;
+        }
     }
 
     /// Parks the servers other than `master` that a failed switchover has left as held masters. The config file of `master` may
     /// still make it their replica, so after a restart it would sync from them, and lose the writes since its promotion.
-    async fn park_held_successors(&self, view: &View, master: &PeerName, sessions: &mut Sessions<'_>) {
-        let is_held = |node: &PeerName| {
-            view.transaction.is_held(node) && view.server(node).is_some_and(|server| server.is_master)
-        };
+    async fn park_held_successors(
+        &self,
+        view: &View,
+        master: &PeerName,
+        sessions: &mut Sessions<'_>,
+    ) -> Result {
+        let is_held = |node: &PeerName| view.transaction.is_held(node) && view.is_master(node);
         for (node, session) in sessions.iter_mut().filter(|(node, _)| *node != master && is_held(node)) {
             // Clients are waiting, and the server's own sidecar will demote it anyway.
             let parked = self.node.clock.timeout(TIMERS.probe, session.follow(&parking_address())).await;
@@ -186,16 +226,15 @@ impl RoleLoop<'_> {
                     "the held successor of a failed switchover can't be demoted yet"
                 );
             }
+            require(self.node.is_within_lease(view.at))?;
         }
+        Ok(())
     }
 
     /// Opens a fenced session (a connection that closes any other sidecar's session) on the new master and on every other
-    /// reachable server. If the driver doesn't support fencing, no sessions are opened and the sidecar may promote only its own
-    /// server.
+    /// reachable server. If the driver doesn't support fencing, no sessions are opened.
     async fn fence(&self, view: &View, master: &PeerName) -> Result<Sessions<'_>> {
-        let Some(fencing) = self.driver.fencing() else {
-            return require(*master == view.node).map(|()| Sessions::new());
-        };
+        let Some(fencing) = self.driver.fencing() else { return Ok(Sessions::new()) };
         let open = async |node: &PeerName| match fencing.open(self.node.store_of(node).as_ref()).await {
             Err(error) if node == master => Err(error),
             opened => Ok(opened.ok().map(|session| (node.clone(), session))),
@@ -230,7 +269,21 @@ impl RoleLoop<'_> {
         let detail = format!("no server accepts writes: {why}");
         let mut report = self.roles.report.lock();
         report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
+        if !matches!(situation, Situation::NoMaster(None) | Situation::Ring(None) | Situation::Unclear) {
+            report.failed_promotion = None;
+        }
         report.is_urgent = matches!(situation, Situation::Ring(_));
         report.has_ended_ring &= view.transaction.phase.is_over() && self.memory.is_in_aftercare(view.at);
+    }
+}
+
+fn log_promotion(master: &PeerName, diverged: &[PeerName]) {
+    tracing::warn!(master = &**master, "this sidecar has made a server the master");
+    for node in diverged {
+        tracing::error!(
+            node = &**node,
+            master = &**master,
+            "a server has another replication history than the new master, so any writes that only it has are lost when it syncs"
+        );
     }
 }

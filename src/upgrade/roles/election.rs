@@ -6,6 +6,12 @@ use segue_core::PeerName;
 
 use super::{Action, Finding, Memory, Server, Situation, View};
 
+/// A server that answers and has loaded its data.
+type Candidate<'a> = (&'a PeerName, &'a Server);
+
+/// Depending on the release, a replica that has never synced reports 0 or 1.
+const EMPTY_OFFSET_MAX: u64 = 1;
+
 /// Chooses a new master when no server accepts writes, because each is either a replica or still blocked by a switchover.
 pub(super) fn elect(
     view: &View,
@@ -14,42 +20,71 @@ pub(super) fn elect(
     kind: fn(Option<PeerName>) -> Situation,
     wait: Duration,
 ) -> Finding {
-    let transaction = &view.transaction;
-    let loaded = |node: &PeerName| view.server(node).filter(|server| !server.is_loading);
-    // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
-    let is_spare = |node: &PeerName| node != agreed && transaction.keeps_down(node);
-    let has_replica =
-        view.servers.keys().any(|other| other != agreed && !is_spare(other) && loaded(other).is_some());
-    let is_needed = |node: &&PeerName| loaded(node).is_none() && !(has_replica && is_spare(node));
-    if let Some(missing) = view.servers.keys().find(is_needed) {
+    let candidates = candidates(view);
+    if let Some(missing) = missing_node(view, agreed, &candidates) {
         return (kind(Some(missing.clone())), None);
     }
-    let candidates: Vec<_> = view.servers.keys().filter_map(|node| Some((node, loaded(node)?))).collect();
     let last_master = view.decided().unwrap_or(agreed);
-    let choose = |masters: &[&PeerName]| {
-        // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
-        // restarted as the master anyway.
-        let with_log = masters.last().filter(|node| memory.restarts.from_log.contains(**node));
-        let with_log = candidates.iter().find(|(node, _)| Some(node) == with_log);
-        with_log.map(|(node, _)| *node).or_else(|| newest(&candidates, masters))
-    };
-    let expected = choose(&[last_master]);
+    let expected = choose(memory, &candidates, &[last_master]);
     let elected = match unrecorded_master(view, memory, agreed) {
-        Some(successor) => choose(&[last_master, successor]),
+        Some(successor) => choose(memory, &candidates, &[last_master, successor]),
         None => expected,
     };
-    // After the transaction, the other sidecars can't be informed of a successor, and leave the promotion to the node they expect.
-    let promoter = view.named().or(if transaction.phase.is_over() { expected } else { elected });
-    let action = elected.and_then(|newest| {
-        // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master.
-        if view.is_fenced || promoter == Some(&view.node) {
-            view.may_promote(newest).then(|| Action::Promote(newest.clone()))
-        } else {
-            let is_news = view.manager.is_none() && newest != agreed && !transaction.phase.is_over();
-            is_news.then(|| Action::Appoint(newest.clone()))
-        }
-    });
+    let Some(elected) = elected else { return (kind(None), None) };
+
+    // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master. After the
+    // transaction, they can't be informed of a successor, and leave the promotion to the node that they expect.
+    let is_over = view.transaction.phase.is_over();
+    let promoter = view.named().or(if is_over { expected } else { Some(elected) });
+    let action = if view.is_fenced || promoter == Some(&view.node) {
+        view.may_promote(elected).then(|| Action::Promote(elected.clone()))
+    } else {
+        let is_news = view.manager.is_none() && elected != agreed && !is_over;
+        is_news.then(|| Action::Appoint(elected.clone()))
+    };
     (kind(None), action.map(|action| (action, wait)))
+}
+
+/// Returns the nodes whose servers may have writes that `elected` lacks, and will lose them when they sync from it. Replication
+/// can't merge two histories, and their offsets aren't comparable.
+#[must_use]
+pub fn diverged(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerName> {
+    let Some(winner) = view.server(elected) else { return Vec::new() };
+    // Servers that a switchover has held or parked have the same writes.
+    if winner.is_parked || view.masters().next().is_some() {
+        return Vec::new();
+    }
+    let recent = [view.transaction.topology.master(), view.decided(), view.possible_successor.as_ref()];
+    let has_diverged = |(node, server): &Candidate<'_>| {
+        let is_continued = winner.branch_offset >= Some(server.offset);
+        let has_own_data =
+            memory.restarts.from_log.contains(*node) || server.offset > EMPTY_OFFSET_MAX && !is_continued;
+        let may_have_served = recent.contains(&Some(node)) || server.offset > winner.offset;
+        server.history != winner.history && has_own_data && may_have_served
+    };
+    candidates(view).into_iter().filter(has_diverged).map(|(node, _)| node.clone()).collect()
+}
+
+fn candidates(view: &View) -> Vec<Candidate<'_>> {
+    let answering = view.servers.iter().filter_map(|(node, server)| Some((node, server.as_ref()?)));
+    answering.filter(|(_, server)| !server.is_loading).collect()
+}
+
+/// Returns a node that the election has to wait for, because its server may have the newest data.
+fn missing_node<'a>(view: &'a View, agreed: &PeerName, candidates: &[Candidate<'_>]) -> Option<&'a PeerName> {
+    // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
+    let is_spare = |node: &PeerName| node != agreed && view.transaction.keeps_down(node);
+    let has_replica = candidates.iter().any(|(node, _)| *node != agreed && !is_spare(node));
+    let is_candidate = |node: &PeerName| candidates.iter().any(|(candidate, _)| *candidate == node);
+    view.servers.keys().find(|node| !(is_candidate(node) || has_replica && is_spare(node)))
+}
+
+/// Returns the best candidate, given the recent `masters` from the oldest to the newest.
+fn choose<'a>(memory: &Memory, candidates: &[Candidate<'a>], masters: &[&PeerName]) -> Option<&'a PeerName> {
+    // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
+    // restarted as the master anyway.
+    let has_log = |node: &&PeerName| masters.last() == Some(node) && memory.restarts.from_log.contains(*node);
+    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters))
 }
 
 /// Returns the successor of an unfenced switchover, if it may have been master without the agreed state knowing. Only the old
@@ -69,7 +104,7 @@ fn unrecorded_master<'a>(view: &'a View, memory: &Memory, agreed: &PeerName) -> 
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
-fn newest<'a>(candidates: &[(&'a PeerName, &Server)], masters: &[&PeerName]) -> Option<&'a PeerName> {
+fn newest<'a>(candidates: &[Candidate<'a>], masters: &[&PeerName]) -> Option<&'a PeerName> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;

@@ -14,6 +14,8 @@ use std::{
 use segue_core::PeerName;
 
 use super::{steps::Timestamp, transaction::Transaction};
+#[doc(hidden)]
+pub use election::diverged;
 use election::elect;
 
 /// The intervals and timeouts used by the role logic.
@@ -177,6 +179,8 @@ pub struct Memory {
     /// When a transaction last made progress, or a replication cycle was last seen.
     active_at: Option<Duration>,
     restarts: Restarts,
+    /// The transaction and its number of master changes when a switchover last chose this node.
+    chosen_in: Option<(u64, u64)>,
 }
 
 /// Classifies the situation and returns the role change, if any, that this sidecar should make. `now` is the host's uptime.
@@ -265,7 +269,7 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             _ if is_successor && !view.is_fenced || is_busy => None,
             (_, Some(_)) if !is_behind => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
             // If the step of an unfenced switchover was given up, only the old master's sidecar knows, and demotes its own server.
-            _ if !view.is_fenced && memory.restarts.deposed.as_ref() != Some(&view.node) => {
+            _ if !view.is_fenced && memory.was_successor(view) => {
                 Some((Action::Follow(agreed.clone()), TIMERS.grace))
             }
             _ => follow(agreed),
@@ -411,7 +415,9 @@ impl View {
         self.server(&self.node)
     }
 
-    fn is_master(&self, node: &PeerName) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_master(&self, node: &PeerName) -> bool {
         self.server(node).is_some_and(|server| server.is_master)
     }
 
@@ -513,8 +519,20 @@ impl Memory {
         self.active_at.is_some_and(|at| now.saturating_sub(at) <= TIMERS.aftercare)
     }
 
+    /// Returns whether the latest switchover chose this node. Only from format level 9 on does the agreed state retain that.
+    fn was_successor(&self, view: &View) -> bool {
+        let transaction = &view.transaction;
+        match transaction.authority() {
+            Some(authority) => authority.target.as_ref() == Some(&view.node),
+            None => self.chosen_in == Some((transaction.id, transaction.topology.master_moves)),
+        }
+    }
+
     fn observe(&mut self, view: &View, now: Duration) {
-        let Transaction { topology, phase, .. } = &view.transaction;
+        let Transaction { id, topology, phase, .. } = &view.transaction;
+        if view.successor() == Some(&view.node) {
+            self.chosen_in = Some((*id, topology.master_moves));
+        }
         // Anything may have happened while this sidecar was frozen.
         if now.saturating_sub(std::mem::replace(&mut self.decided_at, now)) > TIMERS.grace {
             (self.finding, self.own_run) = (None, None);

@@ -27,6 +27,7 @@ struct Sidecar {
     transaction: Transaction,
     manager: Option<Manager>,
     possible_successor: Option<PeerName>,
+    driver_fences: bool,
     memory: Memory,
     outage: Outage,
     outages: Vec<Duration>,
@@ -45,6 +46,7 @@ impl Sidecar {
             transaction,
             manager: None,
             possible_successor: None,
+            driver_fences: true,
             memory,
             outage,
             outages,
@@ -61,12 +63,28 @@ impl Sidecar {
         self
     }
 
-    /// Begins a switchover from n1 to n2, with the manager at epoch 0.
-    fn switching(mut self) -> Self {
+    /// Schedules a switchover from n1 to n2.
+    fn scheduled(mut self) -> Self {
         while self.transaction.move_action().is_none() {
             let id = self.transaction.unfinished().next().unwrap().id;
             self.transaction.handle(Event::Ended(id, Outcome::Done), Timestamp(0));
         }
+        self
+    }
+
+    /// Schedules a switchover from n1 to n2, and lets it fail until its step is given up.
+    fn given_up(mut self) -> Self {
+        self = self.scheduled();
+        self.poll("M 1 1");
+        while let Some(id) = self.transaction.move_action().map(|action| action.id) {
+            self.transaction.handle(Event::Ended(id, Outcome::Failed(String::new())), Timestamp(0));
+        }
+        self
+    }
+
+    /// Begins a switchover from n1 to n2, with the manager at epoch 0.
+    fn switching(mut self) -> Self {
+        self = self.scheduled();
         let action = self.transaction.move_action().unwrap().id;
         self.changed(RoleChange::Begin { action, run: Some(1.to_string()), manager_epoch: Some(0) })
     }
@@ -81,6 +99,13 @@ impl Sidecar {
     /// replicates from. A word may be followed by a replication history and an offset. History `b` began with a promotion at
     /// offset 50.
     fn poll(&mut self, servers: &str) -> (Situation, Option<Action>) {
+        self.now += SECOND;
+        let view = self.view(servers);
+        self.outages.extend(self.outage.observe(&view, self.now));
+        decide(&view, &mut self.memory, self.now)
+    }
+
+    fn view(&self, servers: &str) -> View {
         let server = |(at, word): (usize, &str)| {
             let (role, data) = word.split_at(1);
             let (history, offset) = if data.is_empty() { ("h", "0") } else { data.split_at(1) };
@@ -98,21 +123,18 @@ impl Sidecar {
         };
         let servers: BTreeMap<_, _> = (1..).map(n).zip(servers.split(' ').enumerate().map(server)).collect();
         let source = servers[&self.node].as_ref().and_then(|own| own.follows.as_ref());
-        self.now += SECOND;
-        let view = View {
+        View {
             node: self.node.clone(),
             transaction: self.transaction.clone(),
             is_routed: source == self.transaction.topology.master(),
             servers,
             is_complete: true,
             manager: self.manager.clone(),
-            is_fenced: self.transaction.authority.is_some(),
+            is_fenced: self.driver_fences && self.transaction.authority.is_some(),
             possible_successor: self.possible_successor.clone(),
             pause_time_max: 5 * SECOND,
             at: self.now,
-        };
-        self.outages.extend(self.outage.observe(&view, self.now));
-        decide(&view, &mut self.memory, self.now)
+        }
     }
 
     /// Polls for up to a minute. Returns the resulting situation, and the first action along with the seconds that elapsed before
@@ -307,7 +329,7 @@ fn a_deposed_master_that_has_restarted_is_demoted_instead_of_adopted() {
 }
 
 #[test]
-fn without_fencing_only_a_deposed_master_is_known_to_be_wrong() {
+fn a_deposed_master_is_not_adopted_while_the_agreed_one_is_silent() {
     let outcome = |deposed: Option<usize>, servers| {
         let mut sidecar = Sidecar::of(2, 3).unfenced();
         sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
@@ -316,8 +338,39 @@ fn without_fencing_only_a_deposed_master_is_known_to_be_wrong() {
     };
     assert_eq!(outcome(None, "- M 1"), Some((Appoint(n(2)), 10)));
     assert_eq!(outcome(Some(2), "- M 1"), Some((Follow(n(1)), 2)));
-    assert_eq!(outcome(None, "M M 1"), Some((Follow(n(1)), 5)), "n1 may know that it has passed the role on");
-    assert_eq!(outcome(Some(2), "M M 1"), Some((Follow(n(1)), 0)));
+}
+
+#[test]
+fn without_fencing_only_the_successor_of_a_failed_switchover_gets_time_as_a_second_master() {
+    let in_old_mesh = |node| Sidecar::of(node, 3).unfenced();
+    let with_exec_driver = |node| Sidecar { driver_fences: false, ..Sidecar::of(node, 3) };
+    for sidecar in [in_old_mesh, with_exec_driver] {
+        assert_eq!(sidecar(2).outcome("M M 1").1, Some((Follow(n(1)), 0)));
+        assert_eq!(sidecar(3).given_up().outcome("M 1 M").1, Some((Follow(n(1)), 0)));
+        // Only the sidecar of n1 knows whether it has passed the role on.
+        assert_eq!(sidecar(2).given_up().outcome("M M 1").1, Some((Follow(n(1)), 5)));
+    }
+    let mut restarted = Sidecar { memory: Memory::default(), ..with_exec_driver(2).given_up() };
+    assert_eq!(restarted.outcome("M M 1").1, Some((Follow(n(1)), 5)));
+}
+
+#[test]
+fn an_election_identifies_the_servers_that_may_have_other_writes() {
+    let diverged_from = |elected, servers, from_log: &[usize]| {
+        let mut sidecar = Sidecar { possible_successor: Some(n(2)), ..Sidecar::of(1, 3) };
+        sidecar
+            .memory
+            .set_restarts(Restarts { from_log: from_log.iter().copied().map(n).collect(), deposed: None });
+        diverged(&sidecar.view(servers), &sidecar.memory, &n(elected))
+    };
+    assert_eq!(diverged_from(3, "2x5 1x5 1h90", &[]), [n(1), n(2)], "n1 has served after restarting empty");
+    assert_eq!(diverged_from(1, "2h7 1h7 1x9", &[]), [n(3)], "n3 has served in isolation");
+    assert_eq!(diverged_from(1, "2x0 1y0 1z0", &[1, 2, 3]), [n(2)], "n2 may have been master");
+    for (elected, servers) in
+        [(3, "2h7 1h7 1h9"), (3, "2x1 1h7 1h9"), (3, "2h40 1h50 1b90"), (1, "Ph7 Mx9 1h7")]
+    {
+        assert_eq!(diverged_from(elected, servers, &[]), [], "{servers}");
+    }
 }
 
 #[test]

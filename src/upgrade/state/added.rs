@@ -65,6 +65,9 @@ pub enum AddedEntry {
     HandOver { from: PeerName, stage: Stage },
     /// Adds the typed parts of a message that a step is about to report. Requires format level 12.
     Message(Message),
+    /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
+    /// writes. Requires format level 12.
+    Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
 }
 
 impl AddedEntry {
@@ -121,6 +124,29 @@ impl AddedEntry {
             Self::Obstructed { id, outcome, output, code } => {
                 state.end_action(id, outcome, Some(code), output, at)
             }
+            Self::Promoted { master, by, diverged } => {
+                state.journal_promotion(&master, &by, diverged, at);
+                EntryResponse::Done
+            }
+        }
+    }
+}
+
+impl State {
+    fn journal_promotion(
+        &mut self,
+        master: &PeerName,
+        by: &PeerName,
+        diverged: Vec<PeerName>,
+        at: Timestamp,
+    ) {
+        let promotion = format!("no server accepted writes, so the sidecar of {by} has promoted this one");
+        self.journal(at, Some(master.clone()), None, Line::Notice(&promotion));
+        let loss = format!(
+            "the server had another replication history than {master}, so any writes that only it had are lost"
+        );
+        for node in diverged {
+            self.journal(at, Some(node), None, Line::Notice(&loss));
         }
     }
 }
@@ -139,5 +165,25 @@ mod tests {
         assert_eq!(AddedEntry::inside(&serde_json::from_str(&stored).unwrap()), Some((added, at)));
         let progress = Entry::Progressed { at, id: ActionId { transaction: 1, ..NO_ACTION }, text };
         assert_eq!(AddedEntry::inside(&progress), None);
+    }
+
+    #[test]
+    fn a_promotion_is_journaled_with_the_histories_that_it_discards() {
+        let mut state = State::default();
+        let promoted =
+            AddedEntry::Promoted { master: "n2".into(), by: "n3".into(), diverged: vec!["n1".into()] };
+        promoted.apply(&mut state, Timestamp(7));
+        let lines: Vec<_> =
+            state.journal.iter().map(|line| (line.node.as_deref().unwrap(), &*line.text)).collect();
+        assert_eq!(
+            lines,
+            [
+                ("n2", "no server accepted writes, so the sidecar of n3 has promoted this one"),
+                (
+                    "n1",
+                    "the server had another replication history than n2, so any writes that only it had are lost"
+                ),
+            ]
+        );
     }
 }
