@@ -15,7 +15,7 @@ use super::{
         format, journal,
         plan::Command,
         request::{RequestError, UpgradeRequest},
-        status::operator_commands,
+        status::{operator_commands, status},
         steps::{ActionId, Outcome, Timestamp},
         strategy::UpgradeStrategy,
         topology::Topology,
@@ -353,6 +353,18 @@ fn the_format_level_rises_once_every_member_knows_it_and_never_falls() {
     assert_eq!(state.format, format::NEWEST);
     assert_eq!(state.apply(raise(format::FIRST)), EntryResponse::Done);
     assert_eq!(state.format, format::NEWEST);
+}
+
+#[test]
+fn a_replicas_lag_is_unknown_while_its_master_is_unreachable() {
+    let mut state = started();
+    register(&mut state, "n2", "");
+    let lag = |state: &State| status(&"n2".into(), state, &Default::default(), AT).nodes[0].behind_bytes;
+    assert_eq!(lag(&state), Some(0));
+    let mut topology = state.running().unwrap().topology.clone();
+    topology.members.get_mut("n1").unwrap().reachable = false;
+    state.apply(Entry::Seen { at: AT, topology });
+    assert_eq!(lag(&state), None);
 }
 
 #[test]

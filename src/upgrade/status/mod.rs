@@ -167,7 +167,8 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
         (None, None) => NodeRole::Unknown,
     };
     let master = view.and_then(|view| *cluster.masters.get(&view.shard)?);
-    let master = master.and_then(|master| topology?.members.get(master));
+    // A master whose sidecar is down may still be accepting writes.
+    let master = master.and_then(|master| topology?.members.get(master)).filter(|master| master.reachable);
     UpgradeNode {
         id: name.to_string(),
         store: record.store.clone(),
