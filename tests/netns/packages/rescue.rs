@@ -80,7 +80,9 @@ fn a_server_that_apt_has_downgraded_gets_its_keys_back() -> Result<()> {
     let before = patient.files()?;
     // The marker with which an upgrade keeps the unit down.
     patient.host.run("mkdir /run/segue-down && ln -s /proc/1 /run/segue-down/redis-server.service")?;
-    patient.expect("segue rescue --yes", 1, &["an upgrade is restarting"])?;
+    for target in ["", "/var/lib/redis -- redis-server"] {
+        patient.expect(&format!("segue rescue --yes {target}"), 1, &["an upgrade is restarting"])?;
+    }
     patient.host.run("rm -r /run/segue-down")?;
     patient.host.run(
         "systemd-run --unit other --collect systemd-socket-activate --listen 127.0.0.1:6379 --accept true",

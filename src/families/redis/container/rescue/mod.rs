@@ -80,9 +80,9 @@ pub struct Context<'a> {
 pub fn run(options: &Options, context: &Context<'_>) -> Result<Report> {
     let subject = Subject::find(options)?;
     let service = Service::of(&subject, context.environment);
-    let left = LeftBehind::find(&subject)?;
+    let left = LeftBehind::find(&subject).map_err(unchanged)?;
     let mut report = Report::about(&subject);
-    if let Some(running) = service.running(context.progress)? {
+    if let Some(running) = service.running(context.progress).map_err(unchanged)? {
         report.keys = running.keys();
         if left.is_none() || report.keys != Some(0) {
             report.warnings.extend(left.map(|left| left.not_brought_over()));
@@ -93,7 +93,7 @@ pub fn run(options: &Options, context: &Context<'_>) -> Result<Report> {
 
     subject.check_not_upgrading()?;
     subject.check_line_ends().map_err(unchanged)?;
-    let workspace = Workspace::claim(&subject, context.interruption)?;
+    let workspace = Workspace::claim(&subject, context.interruption).map_err(unchanged)?;
     let plan = Plan::make(&subject, left, &workspace, (options, context.progress), &mut report)
         .map_err(unchanged)?;
     if report.repairs.is_empty() {
@@ -180,7 +180,7 @@ impl Plan {
         mut report: Report,
     ) -> Result<Report> {
         let service = Service::of(subject, context.environment);
-        let running = service.running(context.progress)?;
+        let running = service.running(context.progress).map_err(unchanged)?;
         let is_idle =
             running.as_ref().is_none_or(|running| self.examined.is_none() && running.keys() == Some(0));
         ensure!(is_idle, "{} is in use by now. {UNCHANGED}", subject.name());

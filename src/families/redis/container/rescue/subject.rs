@@ -40,6 +40,8 @@ const HOW_TO_SPECIFY: &str = "Specify the data directory and the server's comman
 
 pub(super) struct Subject {
     pub unit: Option<Unit>,
+    /// The units that use the same files, if the operator has specified another command for them.
+    bypassed_units: Vec<Unit>,
     pub build: Build,
     /// The user as whom the server's files are read and written.
     pub account: Account,
@@ -89,7 +91,8 @@ impl Subject {
         let of_units: Vec<_> =
             units.iter().filter_map(|loaded| Self::of_unit(&loaded.unit).ok()).filter(is_target).collect();
         if of_units.is_empty() || options.program.is_some() || !options.command.is_empty() {
-            return Self::at(&path, options);
+            let bypassed_units = of_units.into_iter().filter_map(|subject| subject.unit).collect();
+            return Ok(Self { bypassed_units, ..Self::at(&path, options)? });
         }
         Self::most_needy(of_units)
     }
@@ -212,7 +215,17 @@ impl Subject {
         })?;
         let dir = command.dir.canonicalize();
         let dir = dir.with_context(|| format!("cannot open the data directory {}", command.dir.display()))?;
-        Ok(Self { unit: None, build, account, dir, files, command, words, working_dir })
+        Ok(Self {
+            unit: None,
+            bypassed_units: Vec::new(),
+            build,
+            account,
+            dir,
+            files,
+            command,
+            words,
+            working_dir,
+        })
     }
 
     /// Reads the config again, after it was changed.
@@ -224,10 +237,10 @@ impl Subject {
     }
 
     pub fn check_not_upgrading(&self) -> Result<()> {
-        if self.unit.as_ref().is_some_and(Unit::is_kept_down) {
+        if let Some(unit) = self.unit.iter().chain(&self.bypassed_units).find(|unit| unit.is_kept_down()) {
             bail!(
                 "an upgrade is restarting {} right now, so nothing was changed: see segue upgrade status",
-                self.name()
+                unit.0
             );
         }
         Ok(())
