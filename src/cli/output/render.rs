@@ -409,7 +409,7 @@ pub(crate) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
         format!("\n{}", loss_report(shadow, heading, now_unix_s))
     });
     let text = match losses.total {
-        0 => "nothing was omitted\n".to_owned(),
+        0 => "nothing was omitted in replication\n".to_owned(),
         _ => loss_report(losses, "omitted since the sidecar started, or at risk in a rollback", now_unix_s),
     };
     text + &shadow.unwrap_or_default()

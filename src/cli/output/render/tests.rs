@@ -254,7 +254,7 @@ refused links, newest first:
 
 #[test]
 fn no_losses() {
-    assert_eq!(losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was omitted\n");
+    assert_eq!(losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was omitted in replication\n");
 }
 
 #[test]
@@ -308,7 +308,8 @@ fn losses_by_kind_and_one_by_one() {
 
     let shadow = LossesStatus { shadow: Some(Box::new(status)), ..LossesStatus::default() };
     let text = losses(&shadow, NOW_UNIX_S);
-    let heading = "nothing was omitted\n\nSHADOW: sent, but the shadowed release would have lost: 23\n";
+    let heading =
+        "nothing was omitted in replication\n\nSHADOW: sent, but the shadowed release would have lost: 23\n";
     assert!(text.starts_with(heading) && text.ends_with(tail), "{text}");
 }
 

@@ -284,19 +284,19 @@ impl Node<'_> {
 /// Stops a Sentinel and adapts its config to `build`. The config can't be edited earlier, because a running Sentinel keeps
 /// rewriting it. Like package installation, this step can't be cancelled.
 pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
-    let process = sentinel.service.process();
+    let (process, port) = (sentinel.service.process(), sentinel.service.port);
+    if !sentinel.service.is_listening() {
+        reporter
+            .note(format!("the Sentinel on port {port} is down, and will be started with {}", build.name()));
+    }
     let until = Instant::now() + SENTINEL_TIME_MAX;
     sentinel.service.request_stop(process)?;
     while !sentinel.service.has_stopped(process)? {
-        ensure!(
-            Instant::now() < until,
-            "the Sentinel on port {} does not stop{}",
-            sentinel.service.port,
-            sentinel.log_tail("")
-        );
+        ensure!(Instant::now() < until, "the Sentinel on port {port} does not stop{}", sentinel.log_tail(""));
         let _abandoned = reporter.pause().await;
     }
-    let mut files = sentinel.read()?;
+    let mut files =
+        sentinel.read().with_context(|| format!("the Sentinel on port {port} can't be restarted"))?;
     let level = build.level()?;
     files.config.fit_sentinel(level);
     files.acl.iter_mut().for_each(|acl| drop(acl.fit(level, &[])));
