@@ -9,7 +9,7 @@ mod reader;
 
 use std::{
     fs,
-    net::SocketAddr,
+    net::{SocketAddr, TcpStream},
     path::Path,
     process::{Command, Stdio},
 };
@@ -347,6 +347,25 @@ fn the_sample_hooks_leave_a_server_with_the_same_port_on_another_address_alone()
     assert_all_run(&site, "redis-8.0")?;
     ensure!(other.exited()?.is_none(), "the other server was stopped");
     Ok(())
+}
+
+#[test]
+fn the_sample_hook_starts_a_server_whose_port_is_in_use_on_another_address() -> Result<()> {
+    let site = site(&["redis-7.0"], 1, "")?;
+    let node = &site.nodes[0];
+    let port = node.port.to_string();
+    let mut command = Command::new(Store::want("redis-6.2")?.server);
+    command.args(["--bind", "127.0.0.2", "--port", &port, "--save", ""]).stdout(Stdio::null());
+    let _other = ChildProcess::spawn(&mut command)?;
+    let is_listening = || Ok(TcpStream::connect(("127.0.0.2", node.port)).ok());
+    wait_for(SYNC_TIME_MAX, is_listening)?.context("the other server doesn't start")?;
+
+    let mut start = Command::new(workspace().join("config/hooks/store-process.sh"));
+    start.args(["start", "redis-7.0", &site.program()]).arg(node.file()).arg(&node.dir).arg(&port);
+    start.env("SEGUE", env!("CARGO_BIN_EXE_segue")).env("SEGUE_HOOK_STORE", node.address().to_string());
+    ensure!(start.status()?.success(), "the hook fails");
+    wait_for(SYNC_TIME_MAX, || Ok(node.info().ok()))?.context("the server doesn't start")?;
+    assert_all_run(&site, "redis-7.0")
 }
 
 #[test]
