@@ -457,8 +457,8 @@ fn an_unrecorded_successor_wins_the_election_after_its_step_is_given_up() {
 
 #[test]
 fn a_second_master_is_demoted_at_once_by_the_exec_driver() {
-    // The old master's host restarts at the end of the switchover, so its sidecar remembers nothing.
-    let setup = unsaved_roles! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
+    // The old master's host is down until its successor has been adopted, and its sidecar remembers nothing.
+    let setup = unsaved_roles! { At(Announce) => Reboot Actor, 20; };
     for outcome in run(&Setup { has_exec_driver: true, ..setup }, Seen::StrayDemoted) {
         assert!(outcome.longest_stray < 4000, "{outcome:?}");
     }
