@@ -145,11 +145,12 @@ function box(node, { known, releases }) {
   const silent = member && !member.reachable;
   const isWorkedOn = Boolean(node.part?.heading);
   const behind = node.replication?.lag_bytes ?? node.behind_bytes;
+  const isInSync = node.in_sync && node.replication?.link !== "down";
   const states = [
     ROLES[node.role] ?? node.role,
     node.reachable &&
       node.role === "secondary" &&
-      (node.in_sync ? "in sync" : h("b", { class: "warn" }, "not in sync")),
+      (isInSync ? "in sync" : h("b", { class: "warn" }, "not in sync")),
     node.reachable && behind > 0 && `${bytes(behind)} behind`,
     !node.reachable &&
       node.store &&

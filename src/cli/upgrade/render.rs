@@ -6,7 +6,8 @@ use indicatif::BinaryBytes;
 use segue_api::{
     facts::FullStatus,
     upgrade::{
-        NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus, UpgradeNode,
+        LinkState, NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus,
+        UpgradeNode,
     },
 };
 use segue_upgrade::{status::phase_kind::PhaseKind, transaction::PauseCause};
@@ -118,6 +119,8 @@ pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
     let progress = node.part.as_ref();
     let unknown = || "-".to_owned();
     let behind = node.behind_bytes.filter(|_| node.reachable);
+    // While the master's sidecar is silent, the agreed state keeps a replica's last value.
+    let is_link_down = node.replication.as_ref().is_some_and(|state| state.link == Some(LinkState::Down));
     [
         escape_control(&node.id),
         role_in_shard(node),
@@ -126,7 +129,7 @@ pub(super) fn node(node: &UpgradeNode) -> [String; 7] {
         match node.role {
             NodeRole::Witness => "-",
             _ if !node.reachable => "-",
-            _ if node.in_sync => "yes",
+            _ if node.in_sync && !is_link_down => "yes",
             _ => "no",
         }
         .to_owned(),

@@ -1,4 +1,4 @@
-use segue_api::upgrade::MeshMemberStatus;
+use segue_api::upgrade::{LinkState, MeshMemberStatus, Replication};
 use segue_upgrade::{
     state::State, status, steps::Timestamp, strategy::UpgradeStrategy, topology::Topology,
     transaction::Transaction,
@@ -131,6 +131,22 @@ fn reports_of_a_missing_master_come_first_and_once() {
             vec![report(Some("n3"), "no server is master, and that of n3 does not answer")];
         let remedy = "start or reconnect the server and the sidecar of n3";
         assert_no_master_first(&status, "No server is master, and that of n3", remedy);
+    }
+}
+
+#[test]
+fn a_replica_whose_link_is_down_is_not_shown_as_in_sync() {
+    for (link, expected) in [(LinkState::Translated, "yes"), (LinkState::Down, "no")] {
+        let replication =
+            Replication { at_ms: 0, offset: 9, lag_bytes: None, source: None, link: Some(link) };
+        let replica = UpgradeNode {
+            in_sync: true,
+            reachable: true,
+            replication: Some(replication),
+            ..upgrading().nodes[1].clone()
+        };
+        let [.., in_sync, _behind, _steps] = super::super::render::node(&replica);
+        assert_eq!(in_sync, expected);
     }
 }
 
