@@ -48,7 +48,9 @@ switch)
     echo '{"ask": "still-wanted"}'
     read -r wanted
     [ "$wanted" = yes ] || not_yet "the upgrade no longer wants this move"
-    [ "$(at "$1" "$2" FAILOVER TO "$5" "$6" TIMEOUT "$7")" = OK ] || not_yet "FAILOVER was refused"
+    # The master must know its replica by this address. With explicit links, set replica-announce-port to the link's port.
+    reply=$(at "$1" "$2" FAILOVER TO "$5" "$6" TIMEOUT "$7" | tr -d '"\\\n')
+    [ "$reply" = OK ] || not_yet "FAILOVER TO $5 $6 was refused: $reply"
     until info=$(at "$1" "$2" INFO replication); [ "$(field master_failover_state)" = no-failover ]; do
         sleep 0.1
     done
