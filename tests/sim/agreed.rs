@@ -84,6 +84,11 @@ impl World {
             }
             _ => {}
         }
+        if matches!(entry, Entry::Ended { .. }) && after.topology.master() != before.topology.master() {
+            let is_agreed_replica =
+                |at: usize| after.topology.is_master(&self.names[at]) && !self.servers[at].is_master();
+            self.seen.extend((0..self.servers.len()).any(is_agreed_replica).then_some(Seen::ReplicaAgreed));
+        }
         let is_changed = after.nodes.keys().any(|node| after.changed_outside(node).is_some());
         self.seen.extend(is_changed.then_some(Seen::ChangedOutside));
         self.seen.extend((after.nodes.len() > before.nodes.len()).then_some(Seen::Joined));

@@ -80,6 +80,8 @@ pub enum Seen {
     ContentLost,
     /// The operator promoted the server that a sidecar had elected, but couldn't promote.
     PromotedByHand,
+    /// A step that has ended made a node the agreed master whose server wasn't one.
+    ReplicaAgreed,
 }
 
 impl Seen {

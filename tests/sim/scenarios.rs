@@ -477,3 +477,9 @@ fn the_operator_is_asked_to_promote_the_elected_server_if_the_driver_cannot() {
         run(&Setup { has_exec_driver: true, strategy, ..setup }, Seen::PromotedByHand);
     }
 }
+
+#[test]
+fn a_switchover_that_the_exec_driver_only_reports_does_not_count() {
+    let setup = Setup { has_exec_driver: true, pretends_until: 30_000, ..Setup::with(Vec::new()) };
+    assert_never(&run(&setup, Seen::Done), Seen::ReplicaAgreed);
+}

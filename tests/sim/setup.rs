@@ -50,6 +50,8 @@ pub struct Setup {
     pub can_hold: bool,
     /// True for a driver like `exec`, which has no sessions, can't promote a server, and knows nothing about a server's start.
     pub has_exec_driver: bool,
+    /// Until then, the driver reports a switchover without making it.
+    pub pretends_until: Ms,
     pub config_writer: ConfigWriter,
     pub save_roles: SaveRoles,
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
@@ -88,6 +90,7 @@ impl Setup {
             saves_often: true,
             can_hold: true,
             has_exec_driver: false,
+            pretends_until: 0,
             save_roles: SaveRoles::Auto,
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
@@ -133,6 +136,7 @@ impl Setup {
             saves_often: seed % 4 != 1,
             can_hold: rng.u8(..4) > 0,
             has_exec_driver: false,
+            pretends_until: 0,
             save_roles: SaveRoles::Auto,
             config_writer: match seed % 7 {
                 0 => ConfigWriter::Nobody,

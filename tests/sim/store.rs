@@ -407,6 +407,10 @@ impl Store for Handle {
         switchover: &Switchover,
         control: &(dyn SwitchoverControl + '_),
     ) -> Result<Moved, StepError> {
+        let pretends_until = self.lock().setup.pretends_until;
+        if self.lock().now < pretends_until {
+            return Ok(Moved::default());
+        }
         let mut old = self.connect(self.node).await?;
         if old.status().await?.follows == Some(parking_address()) {
             return Err(switchover::restore(&mut old, control, "interrupted").await);

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use segue_base::atomic_file;
 use segue_core::PeerName;
 use segue_store::driver::StoreStatus;
-use segue_upgrade::transaction::Transaction;
+use segue_upgrade::{roles::Manager, transaction::Transaction};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "upgrade-given.json";
@@ -30,6 +30,9 @@ struct Record {
     /// [`StoreStatus::run_id`] of this node's server.
     #[serde(rename = "run")]
     run_id: Option<String>,
+    /// [`Manager::epoch`] before this switchover, if there is a manager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    manager_epoch: Option<u64>,
 }
 
 impl SwitchoverRecord {
@@ -42,10 +45,16 @@ impl SwitchoverRecord {
     }
 
     /// Durably records that the master role is about to move to `to`.
-    pub fn record(&self, running: &Transaction, to: &PeerName, own: &StoreStatus) -> io::Result<()> {
+    pub fn record(
+        &self,
+        running: &Transaction,
+        to: &PeerName,
+        own: &StoreStatus,
+        manager_epoch: Option<u64>,
+    ) -> io::Result<()> {
         let moves = running.topology.master_moves;
         let run_id = own.run_id.clone();
-        let record = Record { transaction: running.id, moves, to: to.clone(), run_id };
+        let record = Record { transaction: running.id, moves, to: to.clone(), run_id, manager_epoch };
         let mut newest = self.newest.lock();
         if newest.as_ref() != Some(&record) {
             atomic_file::write_json(&self.dir, &self.dir.join(FILE), &record)?;
@@ -69,9 +78,22 @@ impl SwitchoverRecord {
     }
 
     /// Returns the node that may have taken over from `own` as master, if this node's server has been demoted or restarted since
-    /// the switchover began. Returns `None` if the same server process is master, because it then holds the role legitimately.
-    pub fn successor(&self, running: &Transaction, own: &PeerName, now: &StoreStatus) -> Option<PeerName> {
-        let Record { transaction, moves, to, run_id } = self.newest.lock().clone()?;
+    /// the switchover began. Returns `None` if the same server process is master, or if the manager has since failed over to this
+    /// server, because it then holds the role legitimately.
+    pub fn successor(
+        &self,
+        running: &Transaction,
+        own: &PeerName,
+        now: &StoreStatus,
+        manager: Option<&Manager>,
+    ) -> Option<PeerName> {
+        let Record { transaction, moves, to, run_id, manager_epoch } = self.newest.lock().clone()?;
+        let has_chosen_own = |(manager, before): (&Manager, u64)| {
+            manager.epoch > before && manager.master.as_ref() == Some(own)
+        };
+        if manager.zip(manager_epoch).is_some_and(has_chosen_own) {
+            return None;
+        }
         let is_valid = (transaction, moves) == (running.id, running.topology.master_moves);
         let is_restarted = now.run_id.is_none() || now.run_id != run_id;
         (is_valid && running.topology.is_master(own) && (!now.is_master || is_restarted)).then_some(to)
@@ -97,16 +119,21 @@ mod tests {
         let successor = |running: &_, node: &str, run, is_master| {
             let (node, own) = (node.into(), status(run, is_master));
             record.observe(&own);
-            let found = record.successor(running, &node, &own);
-            assert_eq!(SwitchoverRecord::open(directory.path()).successor(running, &node, &own), found);
+            let found = record.successor(running, &node, &own, None);
+            assert_eq!(SwitchoverRecord::open(directory.path()).successor(running, &node, &own, None), found);
             found
         };
         assert_eq!(successor(&running, "n1", Some("b"), true), None, "there is no record");
-        record.record(&running, &"n2".into(), &status(Some("a"), true)).unwrap();
+        record.record(&running, &"n2".into(), &status(Some("a"), true), Some(3)).unwrap();
         assert_eq!(successor(&running, "n1", Some("a"), true), None, "it has taken the role back");
         // A server without a run ID may have restarted.
         for (run, is_master) in [(Some("a"), false), (None, false), (None, true), (Some("b"), true)] {
             assert_eq!(successor(&running, "n1", run, is_master), n2, "{run:?} {is_master}");
+        }
+        for (master, epoch, expected) in [("n1", 3, &n2), ("n2", 4, &n2), ("n1", 5, &None)] {
+            let manager = Manager { master: Some(master.into()), epoch, is_busy: false };
+            let found = record.successor(&running, &"n1".into(), &status(Some("b"), true), Some(&manager));
+            assert_eq!(found, *expected, "{manager:?}");
         }
         let (mut moved, mut next) = (running.clone(), running.clone());
         (moved.topology.master_moves, next.id) = (1, 8);

@@ -99,6 +99,8 @@ impl Roles {
             .iter()
             .map(|(node, answer)| (node.clone(), answer.as_ref().map(|status| server(node, status))));
         let routes = [self.node.upstream(&transaction), verdict.and_then(|verdict| verdict.master)];
+        let possible_successor = own
+            .and_then(|own| self.switchovers.successor(&transaction, &self.node.name, own, manager.as_ref()));
         Some(View {
             node: self.node.name.clone(),
             servers: servers.collect(),
@@ -106,8 +108,7 @@ impl Roles {
             manager,
             is_fenced: self.node.is_fenced(&transaction),
             is_routed: own.is_some_and(|own| own.follows.is_some() && routes.contains(&own.follows)),
-            possible_successor: own
-                .and_then(|status| self.switchovers.successor(&transaction, &self.node.name, status)),
+            possible_successor,
             pause_time_max: config.upgrade.as_ref().map_or(Duration::ZERO, |upgrade| upgrade.pause_time_max),
             transaction,
             at,

@@ -123,6 +123,8 @@ struct Attempt {
     /// The host's uptime when the servers' roles were last observed and then confirmed with the mesh. Commands that change a role
     /// may be sent only for a short time (the lease) after this.
     observed_at: Option<Duration>,
+    /// The manager's epoch at that time.
+    manager_epoch: Option<u64>,
     /// Whether the lease has had to be renewed since the attempt began.
     has_stalled: bool,
     /// Durations of the write pauses that the driver measured.
@@ -182,7 +184,15 @@ impl Mover<'_> {
             self.mesh.yield_leadership().await;
         }
         let _switching_over = self.roles().switching_over.lock().await;
-        driver.switch_over(switchover, self).await
+        let moved = driver.switch_over(switchover, self).await?;
+        // A driver without sessions runs somebody else's code, whose word is no evidence.
+        if driver.fencing().is_none() && !driver.status_of(&switchover.to).await?.is_master {
+            return Err(StepError::waits(
+                Code::MasterStays,
+                format!("the driver has reported a switchover, but {} is not a master", self.target),
+            ));
+        }
+        Ok(moved)
     }
 
     async fn check_preconditions(&self, switchover: &Switchover) -> Result<(), StepError> {
@@ -265,7 +275,8 @@ impl Mover<'_> {
                 is_claimed && self.mesh.state().running().map(Transaction::term) == Some(term)
             }
         };
-        self.attempt.lock().observed_at = is_confirmed.then_some(view.at);
+        let mut attempt = self.attempt.lock();
+        (attempt.observed_at, attempt.manager_epoch) = (is_confirmed.then_some(view.at), manager_epoch);
         is_confirmed && self.node.is_within_lease(view.at)
     }
 
@@ -330,10 +341,15 @@ impl SwitchoverControl for Mover<'_> {
         if transaction.topology.has_shards() {
             return self.mesh.claim(self.action).await;
         }
-        let log =
-            |error: &_| tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
-        self.renew(Proof::Claim).await
-            && self.roles().switchovers.record(transaction, target, own).inspect_err(log).is_ok()
+        if !self.renew(Proof::Claim).await {
+            return false;
+        }
+        let manager_epoch = self.attempt.lock().manager_epoch;
+        let recorded = self.roles().switchovers.record(transaction, target, own, manager_epoch);
+        if let Err(error) = &recorded {
+            tracing::error!(%error, "the switchover can't be recorded, so the role stays here");
+        }
+        recorded.is_ok()
     }
 
     async fn may_act(&self) -> bool {

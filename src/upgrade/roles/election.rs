@@ -24,12 +24,8 @@ pub(super) fn elect(
     if let Some(missing) = missing_node(view, agreed, &candidates) {
         return (kind(Some(missing.clone())), None);
     }
-    let last_master = view.decided().unwrap_or(agreed);
-    let expected = choose(memory, &candidates, &[last_master]);
-    let elected = match unrecorded_master(view, memory, agreed) {
-        Some(successor) => choose(memory, &candidates, &[last_master, successor]),
-        None => expected,
-    };
+    let expected = choose(memory, &candidates, &[view.decided().unwrap_or(agreed)]);
+    let elected = choose(memory, &candidates, &recent_masters(view, memory, agreed));
     let Some(elected) = elected else { return (kind(None), None) };
 
     // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master. After the
@@ -56,11 +52,13 @@ pub fn diverged(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerNam
     }
     let recent = [view.transaction.topology.master(), view.decided(), view.possible_successor.as_ref()];
     let has_diverged = |(node, server): &Candidate<'_>| {
-        let is_continued = winner.branch_offset >= Some(server.offset);
-        let has_own_data =
-            memory.restarts.from_log.contains(*node) || server.offset > EMPTY_OFFSET_MAX && !is_continued;
-        let may_have_served = recent.contains(&Some(node)) || server.offset > winner.offset;
-        server.history != winner.history && has_own_data && may_have_served
+        let may_be_ahead = if memory.restarts.from_log.contains(*node) {
+            // Every server that loads its log gets a history of its own, and no offset.
+            recent.contains(&Some(node))
+        } else {
+            server.offset > EMPTY_OFFSET_MAX && winner.branch_offset < Some(server.offset)
+        };
+        server.history != winner.history && may_be_ahead
     };
     candidates(view).into_iter().filter(has_diverged).map(|(node, _)| node.clone()).collect()
 }
@@ -87,15 +85,17 @@ fn choose<'a>(memory: &Memory, candidates: &[Candidate<'a>], masters: &[&PeerNam
     candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters))
 }
 
-/// Returns the successor of an unfenced switchover, if it may have been master without the agreed state knowing. Only the old
-/// master's sidecar has that record.
-fn unrecorded_master<'a>(view: &'a View, memory: &Memory, agreed: &PeerName) -> Option<&'a PeerName> {
-    let successor = view.possible_successor.as_ref()?;
+/// Returns the nodes that may have been master last, with the most likely one at the end. After an unfenced switchover, the old
+/// master's sidecar knows that this may have been the successor, although the agreed state doesn't.
+fn recent_masters<'a>(view: &'a View, memory: &Memory, agreed: &'a PeerName) -> Vec<&'a PeerName> {
+    let (None, Some(successor)) = (view.decided(), &view.possible_successor) else {
+        return vec![view.decided().unwrap_or(agreed)];
+    };
     // The switchover points the old master at the successor before it promotes that.
-    let is_pointed = view.server(agreed)?.follows.as_ref() == Some(successor);
+    let is_pointed = view.server(agreed).is_some_and(|server| server.follows.as_ref() == Some(successor));
     // A restart has that effect too, even before the successor has caught up, and an append-only file has no offset to compare.
     let may_be_ahead = memory.restarts.from_log.contains(agreed);
-    (is_pointed && !may_be_ahead && view.decided().is_none()).then_some(successor)
+    if is_pointed && !may_be_ahead { vec![agreed, successor] } else { vec![successor, agreed] }
 }
 
 /// Returns the candidate with the newest data, judged by replication offset. A candidate normally qualifies only if it has the

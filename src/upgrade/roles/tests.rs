@@ -258,6 +258,11 @@ fn the_successor_of_an_unfenced_switchover_keeps_its_writes_in_an_election() {
     let action = |mut sidecar: Sidecar, servers| sidecar.outcome(servers).1.map(|(action, _)| action);
     let has_served = "2h7 1x9 1h7";
     assert_eq!(action(unfenced(1), has_served), Some(Appoint(n(2))));
+    assert_eq!(
+        action(unfenced(1), "3h7 1x9 1h7"),
+        Some(Appoint(n(2))),
+        "n1 has restarted with an outdated file"
+    );
     assert_eq!(action(unfenced(1).ended(0), has_served), Some(Promote(n(2))));
     assert_eq!(action(unfenced(2).ended(0), has_served), None, "only one sidecar promotes");
     assert_eq!(action(unfenced(1), "2x9 1h7 1h7"), Some(Promote(n(1))), "the switchover was undone");
@@ -364,7 +369,9 @@ fn an_election_identifies_the_servers_that_may_have_other_writes() {
         diverged(&sidecar.view(servers), &sidecar.memory, &n(elected))
     };
     assert_eq!(diverged_from(3, "2x5 1x5 1h90", &[]), [n(1), n(2)], "n1 has served after restarting empty");
-    assert_eq!(diverged_from(1, "2h7 1h7 1x9", &[]), [n(3)], "n3 has served in isolation");
+    for servers in ["2h7 1h7 1x9", "2h7 1h7 1x5"] {
+        assert_eq!(diverged_from(1, servers, &[]), [n(3)], "n3 has served in isolation");
+    }
     assert_eq!(diverged_from(1, "2x0 1y0 1z0", &[1, 2, 3]), [n(2)], "n2 may have been master");
     for (elected, servers) in
         [(3, "2h7 1h7 1h9"), (3, "2x1 1h7 1h9"), (3, "2h40 1h50 1b90"), (1, "Ph7 Mx9 1h7")]
