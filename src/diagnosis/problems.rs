@@ -36,6 +36,13 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
     {
         return single_is_down(single, status);
     }
+    let mut problems = status.nodes.iter().flat_map(|node| &node.problems);
+    if let Some(failed) = problems.find(|problem| problem.reason == CauseCode::PROMOTION_FAILED.label()) {
+        let problem = format!("No server accepts writes: {}", escape_control(&failed.detail));
+        let elected = escape_control(failed.peer.as_deref().unwrap_or("that node"));
+        let remedy = format!("promote the server of {elected} yourself, and no other one");
+        return Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy));
+    }
     let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
     let promote = if has_shards {
         "promote the replica with the newest data (CLUSTER FAILOVER FORCE)"

@@ -16,7 +16,7 @@
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
 //! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
-//! | 12 | 0.6.0 | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); promotions outside a switchover ([`AddedEntry::Promoted`]) |
+//! | 12 | 0.6.0 | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); corrected roles ([`AddedEntry::Promoted`], [`AddedEntry::Demoted`]) |
 //!
 //! A release adds at most one level.
 //!
@@ -116,8 +116,8 @@ pub const RETURNS: u32 = 12;
 pub const ABSENCES: u32 = 12;
 pub const HAND_OVERS: u32 = 12;
 
-/// First level at which the journal has the promotions that a sidecar makes outside a switchover.
-pub const PROMOTIONS: u32 = 12;
+/// First level at which the journal has the promotions and demotions that a sidecar makes outside a switchover.
+pub const ROLE_CORRECTIONS: u32 = 12;
 
 /// First level at which the probe's counter is a string, which an older sidecar would take for its hash, and at which a probe
 /// records that it has missed some time.

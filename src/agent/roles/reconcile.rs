@@ -120,13 +120,13 @@ impl RoleLoop<'_> {
             self.roles.was_second_master.store(true, Relaxed);
             self.roles.metrics.second_masters.inc();
             self.roles.metrics.second_master_writes.inc_by(writes.unwrap_or_default());
-            let writes = writes.map_or_else(|| "unknown".to_owned(), |writes| writes.to_string());
             tracing::error!(
                 master = &**master,
-                writes,
+                writes = writes.map_or_else(|| "unknown".to_owned(), |writes| writes.to_string()),
                 "this node's server was a second master; it now replicates \
                 from the rightful one, and the writes that it accepted as a master are lost"
             );
+            self.journal(AddedEntry::Demoted { node: self.node.name.clone(), writes }).await;
         }
         Ok(())
     }
@@ -187,12 +187,18 @@ impl RoleLoop<'_> {
             Err(DriverError::Failed("this driver can't promote another node's server".to_owned()))
         };
         if let Err(error) = &promoted {
+            let mut detail =
+                format!("the server of {master} was elected as master, but can't be promoted: {error}");
+            if !diverged.is_empty() {
+                detail += &format!(
+                    ". That discards any writes that exist only on {}, with another replication history",
+                    diverged.join(", ")
+                );
+            }
             self.roles.report.lock().failed_promotion = Some(NodeProblem {
                 reason: CauseCode::PROMOTION_FAILED.to_string(),
                 peer: Some(master.to_string()),
-                detail: format!(
-                    "the server of {master} was elected as master, but can't be promoted: {error}"
-                ),
+                detail,
             });
             return promoted;
         }
@@ -202,9 +208,13 @@ impl RoleLoop<'_> {
     }
 
     async fn journal_promotion(&self, master: &PeerName, diverged: Vec<PeerName>) {
-        if self.mesh.state().format >= format::PROMOTIONS {
-            let entry = AddedEntry::Promoted { master: master.clone(), by: self.node.name.clone(), diverged };
-            let _logged = self.mesh.add(entry).await;
+        self.journal(AddedEntry::Promoted { master: master.clone(), by: self.node.name.clone(), diverged })
+            .await;
+    }
+
+    async fn journal(&self, correction: AddedEntry) {
+        if self.mesh.state().format >= format::ROLE_CORRECTIONS {
+            let _logged = self.mesh.add(correction).await;
         }
     }
 

@@ -131,6 +131,14 @@ fn reports_of_a_missing_master_come_first_and_once() {
             vec![report(Some("n3"), "no server is master, and that of n3 does not answer")];
         let remedy = "start or reconnect the server and the sidecar of n3";
         assert_no_master_first(&status, "No server is master, and that of n3", remedy);
+        let failed =
+            NodeProblem { reason: "promotion-failed".to_owned(), ..report(Some("n2"), "n2 was elected") };
+        status.nodes[2].problems = vec![failed];
+        assert_no_master_first(
+            &status,
+            "No server accepts writes: n2 was elected",
+            "promote the server of n2",
+        );
     }
 }
 

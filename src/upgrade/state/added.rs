@@ -68,6 +68,9 @@ pub enum AddedEntry {
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
     /// writes. Requires format level 12.
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
+    /// Journals that a node's server was demoted as a second master, with the number of writes since its start if that is known.
+    /// Requires format level 12.
+    Demoted { node: PeerName, writes: Option<u64> },
 }
 
 impl AddedEntry {
@@ -128,11 +131,25 @@ impl AddedEntry {
                 state.journal_promotion(&master, &by, diverged, at);
                 EntryResponse::Done
             }
+            Self::Demoted { node, writes } => {
+                state.journal_demotion(node, writes, at);
+                EntryResponse::Done
+            }
         }
     }
 }
 
 impl State {
+    fn journal_demotion(&mut self, node: PeerName, writes: Option<u64>, at: Timestamp) {
+        let loss = match writes {
+            None => "any writes that it accepted in that role are lost".to_owned(),
+            Some(0) => "it had accepted no writes".to_owned(),
+            Some(count) => format!("the writes that it accepted in that role are lost, at most {count}"),
+        };
+        let text = format!("the server was demoted as a second master; {loss}");
+        self.journal(at, Some(node), None, Line::Notice(&text));
+    }
+
     fn journal_promotion(
         &mut self,
         master: &PeerName,
@@ -168,11 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn a_promotion_is_journaled_with_the_histories_that_it_discards() {
+    fn a_corrected_role_is_journaled_with_the_writes_that_it_discards() {
         let mut state = State::default();
         let promoted =
             AddedEntry::Promoted { master: "n2".into(), by: "n3".into(), diverged: vec!["n1".into()] };
         promoted.apply(&mut state, Timestamp(7));
+        AddedEntry::Demoted { node: "n3".into(), writes: Some(4) }.apply(&mut state, Timestamp(8));
         let lines: Vec<_> =
             state.journal.iter().map(|line| (line.node.as_deref().unwrap(), &*line.text)).collect();
         assert_eq!(
@@ -182,6 +200,10 @@ mod tests {
                 (
                     "n1",
                     "the server had another replication history than n2, so any writes that only it had are lost"
+                ),
+                (
+                    "n3",
+                    "the server was demoted as a second master; the writes that it accepted in that role are lost, at most 4"
                 ),
             ]
         );
