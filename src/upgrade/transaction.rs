@@ -182,6 +182,12 @@ impl NodeProgress {
         Self { to, done: 0, attempts: 0, waits_since: None, away_since: None }
     }
 
+    /// Returns the progress of an upgrade that has installed the new release.
+    pub(super) fn installed() -> Self {
+        let start = Step::sequence(Generation::New).iter().position(|step| *step == Step::Start);
+        Self { done: start.unwrap_or_default(), ..Self::new(Generation::New) }
+    }
+
     pub(super) fn next(&self) -> Option<Step> {
         Step::sequence(self.to).get(self.done).copied()
     }

@@ -291,6 +291,11 @@ impl Transaction {
     fn resume(&mut self) -> Result<(), Rejected> {
         let pause = self.paused.take().ok_or(Rejected::NotPaused)?;
         self.barrier_open |= pause.cause == PauseCause::Barrier;
+        if let Some(master) = self.kept_on_new_release().cloned()
+            && let Some(node) = self.nodes.get_mut(&master)
+        {
+            node.progress = Some(NodeProgress::installed());
+        }
         for node in self.nodes.values_mut() {
             node.blocked = None;
             if let Some(progress) = &mut node.progress {

@@ -15,7 +15,7 @@ use crate::{
     journal::Line,
     rollback::consent::Checkpoint,
     state::NodeRecord,
-    steps::{Action, Generation, Timestamp},
+    steps::{Action, Generation, Step, Timestamp},
     topology::Topology,
     transaction::{NamedRelease, NodeState, PauseCause, Phase, Transaction},
 };
@@ -232,6 +232,23 @@ impl Transaction {
         if let (Some(observed), Some(release), true) = (&mut self.observed, release, is_news) {
             observed.reported.insert(record.node.clone(), NamedRelease(release));
         }
+    }
+
+    /// Returns a master that was to return to the old release after a failed restart in place, but can't, and is serving with the
+    /// new one. Clients may have written content that only this release can hold, so resuming completes its upgrade instead.
+    pub(crate) fn kept_on_new_release(&self) -> Option<&PeerName> {
+        let restart = self.strategy.master_restart?;
+        let master = self.topology.master()?;
+        let node = self.nodes.get(master)?;
+        let progress = node.progress?;
+        let NamedRelease(release) = self.observed.as_ref()?.reported.get(master)?;
+        let is_recovering =
+            progress.to == Generation::Old && !matches!(self.phase, Phase::RollingBack { .. });
+        let is_stuck = node.blocked.is_some() && matches!(progress.next(), Some(Step::Stop | Step::SetAside));
+        let serves = self.topology.answers(master)
+            && classify(release, &self.from, &self.to) == Runs::Known(Generation::New);
+        (self.has_level_12_rules() && !restart.is_one_way && is_recovering && is_stuck && serves)
+            .then_some(master)
     }
 
     /// Adds a journal line for each master change in the `new` topology that no step requested.

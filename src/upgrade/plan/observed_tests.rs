@@ -11,7 +11,7 @@ use crate::{
     state::{Entry, EntryResponse, NodeRecord, State, added::AddedEntry},
     status::report::report,
     steps::{Action, ActionId, Generation, Outcome, Step, Timestamp},
-    strategy::{OnFailure, UpgradeStrategy},
+    strategy::{MasterRestart, OnFailure, UpgradeStrategy},
     topology::{Topology, TopologyChanges},
     transaction::Transaction,
 };
@@ -411,6 +411,31 @@ fn a_stop_that_has_undone_its_changes_needs_no_recovery_unless_it_is_part_of_one
         cluster.fail(stop);
         assert_eq!(cluster.transaction().unfinished().count(), 0);
         assert_eq!(cluster.command(Command::Abort) == EntryResponse::Done, !is_recovering);
+    }
+}
+
+#[test]
+fn resuming_completes_the_upgrade_of_a_master_that_serves_and_cannot_return_to_the_old_release() {
+    for (has_started, is_rolled_back, expected) in
+        [(true, false, Step::Start), (false, false, Step::Stop), (true, true, Step::Stop)]
+    {
+        let mut cluster = Cluster::running(&[OLD]);
+        let master_restart = Some(MasterRestart { time_max: TIMERS.aftercare, is_one_way: false });
+        let strategy =
+            UpgradeStrategy { attempts_max: 1, canary: 0, master_restart, ..UpgradeStrategy::default() };
+        cluster.start(NEW, strategy).unwrap();
+        let start = cluster.run_until("n1", Step::Start);
+        cluster.fail(start);
+        if has_started {
+            cluster.register("n1", NEW);
+        }
+        if is_rolled_back {
+            assert_eq!(cluster.command(ROLLBACK), EntryResponse::Done);
+        }
+        let stop = cluster.run_until_stop();
+        cluster.fail(stop);
+        assert_eq!(cluster.command(Command::Resume), EntryResponse::Done);
+        assert_eq!(cluster.transaction().unfinished().next().unwrap().step, expected);
     }
 }
 

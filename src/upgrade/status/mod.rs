@@ -326,6 +326,13 @@ fn pause_status(pause: &Pause, transaction: &Transaction) -> PauseStatus {
 }
 
 fn advice(pause: &Pause, transaction: &Transaction) -> String {
+    if let Some(master) = transaction.kept_on_new_release() {
+        return format!(
+            "{master} is serving with {} and could not return to the old release; repair the cause, then run segue upgrade \
+             resume, which completes its upgrade, or rollback",
+            transaction.to
+        );
+    }
     let code = transaction.codes.as_ref().and_then(|codes| codes.halt);
     let silent = transaction.silent_node().filter(|_| code == Some(Code::GateNode));
     let is_dropped = |node: &PeerName| !transaction.nodes.contains_key(node);

@@ -317,6 +317,30 @@ fn writes_resume_when_the_hook_fails() -> Result<()> {
     server.ask("SET key 1")
 }
 
+#[test]
+fn an_upgrade_can_be_completed_if_newer_content_prevents_the_recovery_from_a_failed_start() -> Result<()> {
+    let mut site = site(&["redis-7.0", NEW], 1, SAVE_POINTS)?;
+    site.start("redis-7.0", &[])?;
+    let (script, cli) =
+        (workspace().join("config/hooks/store-process.sh"), Store::want(NEW)?.cli.context("no redis-cli")?);
+    let (program, config, dir) = (site.program(), site.nodes[0].file(), site.nodes[0].dir.clone());
+    // The first time, the hook fails after a client has written to the new release.
+    let write = "until $6 -p $5 HSETEX session EX 9999 FIELDS 1 field value | grep -qx 1; do sleep 0.1; done";
+    let start = format!("$0 start $1 $2 $3 $4 $5 && if mkdir $4/failed; then {write}; exit 1; fi");
+    let hook = format!(
+        r#"start=["sh","-c",{start:?},{script:?},"{{release}}",{program:?},{config:?},{dir:?},"{{store_port}}",{cli:?},"{{master_host}}","{{master_port}}"]"#
+    );
+    site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["start"])?;
+    await_text(&site, "upgrade status", "can't return to redis-7.0, and its server is down")?;
+    site.nodes[0].start(NEW, &[])?;
+    await_text(&site, "upgrade status", "which completes its upgrade")?;
+    site.upgrade("resume")?;
+    assert_all_run(&site, NEW)?;
+    ensure!(site.nodes[0].ask::<bool>("HEXISTS session field")?, "the newer content is lost");
+    Ok(())
+}
+
 /// Returns an upgraded server whose `set_aside` hook is the sample, which the words `before` it may hide.
 fn upgraded_with_sample_hook(config: &str, before: &str) -> Result<Site> {
     let mut site = site(&["redis-7.0", NEW], 1, config)?;
