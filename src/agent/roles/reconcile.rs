@@ -155,7 +155,7 @@ impl RoleLoop<'_> {
             return self.promote_unfenced(master, diverged).await;
         };
         // The server's own sidecar would take repeated promotions for somebody else's orders.
-        let is_replica = !view.is_master(master);
+        let is_replica = view.masters().all(|node| node != master);
         if is_replica {
             session.promote().await?;
         }
@@ -226,8 +226,8 @@ impl RoleLoop<'_> {
         master: &PeerName,
         sessions: &mut Sessions<'_>,
     ) -> Result {
-        let is_held = |node: &PeerName| view.transaction.is_held(node) && view.is_master(node);
-        for (node, session) in sessions.iter_mut().filter(|(node, _)| *node != master && is_held(node)) {
+        for node in view.masters().filter(|node| *node != master && view.transaction.is_held(node)) {
+            let Some(session) = sessions.get_mut(node) else { continue };
             // Clients are waiting, and the server's own sidecar will demote it anyway.
             let parked = self.node.clock.timeout(TIMERS.probe, session.follow(&parking_address())).await;
             if !matches!(parked, Some(Ok(_))) {

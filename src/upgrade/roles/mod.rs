@@ -415,9 +415,7 @@ impl View {
         self.server(&self.node)
     }
 
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_master(&self, node: &PeerName) -> bool {
+    fn is_master(&self, node: &PeerName) -> bool {
         self.server(node).is_some_and(|server| server.is_master)
     }
 
