@@ -68,7 +68,7 @@ pub enum AddedEntry {
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
     /// writes. Requires format level 12.
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
-    /// Journals that a node's server was demoted as a second master, with the number of writes since its start if that is known.
+    /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     /// Requires format level 12.
     Demoted { node: PeerName, writes: Option<u64> },
 }
@@ -141,12 +141,12 @@ impl AddedEntry {
 
 impl State {
     fn journal_demotion(&mut self, node: PeerName, writes: Option<u64>, at: Timestamp) {
-        let loss = match writes {
-            None => "any writes that it accepted in that role are lost".to_owned(),
-            Some(0) => "it had accepted no writes".to_owned(),
-            Some(count) => format!("the writes that it accepted in that role are lost, at most {count}"),
-        };
-        let text = format!("the server was demoted as a second master; {loss}");
+        // The count is no upper bound, because the server's statistics can be reset.
+        let counted =
+            writes.map(|count| format!(" (write commands in its statistics: {count})")).unwrap_or_default();
+        let text = format!(
+            "the server was demoted as a second master; any writes that it accepted in that role are lost{counted}"
+        );
         self.journal(at, Some(node), None, Line::Notice(&text));
     }
 
@@ -203,7 +203,7 @@ mod tests {
                 ),
                 (
                     "n3",
-                    "the server was demoted as a second master; the writes that it accepted in that role are lost, at most 4"
+                    "the server was demoted as a second master; any writes that it accepted in that role are lost (write commands in its statistics: 4)"
                 ),
             ]
         );
