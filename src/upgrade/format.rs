@@ -16,7 +16,7 @@
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
 //! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
-//! | 12 | 0.6.0 | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); corrected roles ([`AddedEntry::Promoted`], [`AddedEntry::Demoted`]) |
+//! | 12 | 0.6.0 (`39676a02`) | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); corrected roles ([`AddedEntry::Promoted`], [`AddedEntry::Demoted`]) |
 //!
 //! A release adds at most one level.
 //!

@@ -6,6 +6,9 @@ mod b21428e;
 mod b21428e_paths;
 mod eda57d5;
 mod eda57d5_paths;
+#[path = "pinned/39676a02.rs"]
+#[rustfmt::skip]
+mod pinned_39676a02;
 #[path = "pinned/4e9183c9.rs"]
 #[rustfmt::skip]
 mod pinned_4e9183c9;

@@ -14,7 +14,7 @@ use crate::{samples, sidecars::SEGUE};
 
 #[test]
 fn a_remembered_cluster_is_read_and_would_be_written_alike() {
-    for format in ["format-9", "format-10", "format-11"] {
+    for format in ["format-9", "format-10", "format-11", "format-12"] {
         let cluster = Inventory(samples::folder(format)).get(Some("deployed")).unwrap();
         let third = Destination { host: "db3".to_owned(), user: Some("admin".to_owned()), jump: None };
         let host = cluster.select(Some("n3")).unwrap()[0];
@@ -65,7 +65,7 @@ fn a_deployed_config_stays_valid_and_gets_a_warning_with_the_fix() {
 
 #[test]
 fn a_deployed_config_with_a_token_gets_no_warning() {
-    for format in ["format-10", "format-11"] {
+    for format in ["format-10", "format-11", "format-12"] {
         assert_eq!(check_config(format), "", "{format}");
     }
 }

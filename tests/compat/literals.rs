@@ -334,3 +334,22 @@ fn an_unfinished_move_to_another_unit_keeps_its_form() {
         r#"{"origin":"redis-server.service","destination":"valkey-server.service","names":["redis.service"],"starts_at_boot":true,"socket":[{"path":"/run/redis/redis.sock","uid":101,"gid":103},"/run/valkey/valkey.sock"]}"#,
     ]);
 }
+
+#[test]
+fn the_entries_of_format_12_keep_their_form() {
+    pinned::<segue_upgrade::state::added::AddedEntry>(&[
+        r#"{"touch":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
+        r#"{"untouch":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
+        r#"{"hand-over":{"from":"n1","stage":"begins"}}"#,
+        r#"{"hand-over":{"from":"n1","stage":{"moved-to":"n2"}}}"#,
+        r#"{"hand-over":{"from":"n1","stage":"failed"}}"#,
+        r#"{"message":[{"text":"1 × array: "},{"keys":"k"},{"foreign":"a line of a hook"}]}"#,
+        r#"{"promoted":{"master":"n2","by":"n3","diverged":["n1"]}}"#,
+        r#"{"demoted":{"node":"n1","writes":4}}"#,
+        r#"{"demoted":{"node":"n1","writes":null}}"#,
+        r#"{"measured":{"node":"n1","measurement":{"absent":{"ms":900}}}}"#,
+        r#"{"roll-back":{"who":"operator","terms":{"accept_losses":false,"waive":[],"force":true},"verdict":{"is_lossless":true,"concerns":[{"topic":"means","answer":"no","node":"n1","text":"the build is missing","remedy":"install it","at_ms":1700000000000,"lost":[]}]}}}"#,
+        r#"{"probed":{"transaction":1,"node":"n1","way":"master","probed":{"has_worked":true,"longest_gap_ms":702,"lost_writes":0,"is_incomplete":true}}}"#,
+    ]);
+    pinned::<Vec<segue_api::facts::LineKind>>(&[r#"["absent","handed-over"]"#]);
+}

@@ -13,12 +13,12 @@ use tempfile::TempDir;
 use crate::names::*;
 
 /// The sample directories, named after the format level of the agreed state in them.
-pub const FORMATS: [&str; 7] =
-    ["format-1", "format-5", "format-6", "format-8", "format-9", "format-10", "format-11"];
+pub const FORMATS: [&str; 8] =
+    ["format-1", "format-5", "format-6", "format-8", "format-9", "format-10", "format-11", "format-12"];
 /// Number of losses that n2 had counted in each of [`FORMATS`].
-const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 24];
+const LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 24, 24];
 /// Number of those losses that had reached the agreed state.
-const AGREED_LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 23];
+const AGREED_LOSSES: [u64; FORMATS.len()] = [44, 23, 23, 24, 24, 24, 23, 22];
 
 pub fn folder(format: &str) -> PathBuf {
     workspace().join("tests/compat").join(format)
@@ -57,7 +57,9 @@ fn the_recorded_log_leads_to_the_recorded_state() {
         let own: &[&str] = match format {
             "format-1" => &["start", "seen"],
             "format-10" => &["start-with", "observe", "paused", "require-format", "role"],
-            "format-11" => &["start-with", "observe", "obstructed", "progressed", "require-format", "role"],
+            "format-11" | "format-12" => {
+                &["start-with", "observe", "obstructed", "progressed", "require-format", "role"]
+            }
             "format-9" => &["start-with", "observe", "obstructed", "paused", "require-format", "role"],
             _ => &["start", "observe", "paused", "raise-format"],
         };
@@ -152,7 +154,7 @@ fn loss_counts_and_translation_changes_are_read() {
 /// Each file name is derived from the stream and its replica. The current release must derive the same name.
 #[test]
 fn the_saved_state_of_every_stream_is_found() {
-    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1, 1, 1]) {
+    for (format, own_ids) in FORMATS.into_iter().zip([1, 1, 2, 1, 1, 1, 1, 1]) {
         assert_streams_are_found(format, own_ids);
     }
 }

@@ -162,8 +162,8 @@ fn answers_during_an_upgrade_keep_their_fields() {
         }
         now
     }
-    let recorded: [BTreeMap<String, Value>; 6] =
-        ["format-1", "format-6", "format-8", "format-9", "format-10", "format-11"]
+    let recorded: [BTreeMap<String, Value>; 7] =
+        ["format-1", "format-6", "format-8", "format-9", "format-10", "format-11", "format-12"]
             .map(|format| samples::json(format, "answers.json"));
     let mut compared = 0;
     for (asked, then) in recorded.iter().flatten() {
@@ -182,7 +182,7 @@ fn answers_during_an_upgrade_keep_their_fields() {
         assert!(missing.is_empty(), "the answer to {asked} lacks fields:\n{}", missing.join("\n"));
         compared += 1;
     }
-    assert_eq!(compared, 56, "{recorded:?}");
+    assert_eq!(compared, 67, "{recorded:?}");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn every_config_key_is_accepted() {
         fs::copy(file, folder.path().join(at)).unwrap();
     }
     fs::write(folder.path().join("password"), "secret\n").unwrap();
-    for format in ["format-1", "format-7", "format-9"] {
+    for format in ["format-1", "format-7", "format-9", "format-12"] {
         for recorded in fs::read_dir(samples::folder(format).join("config")).unwrap() {
             let recorded = recorded.unwrap().path();
             let name = recorded.display();
@@ -217,8 +217,8 @@ fn every_config_key_is_accepted() {
 #[test]
 fn samples_are_listed_and_printed_as_json() {
     let all = json_of(Command::new(SEGUE).args(["sample", "--json"]));
-    let released: [Value; 3] =
-        ["format-9", "format-10", "format-11"].map(|format| samples::json(format, "samples.json"));
+    let released: [Value; 4] = ["format-9", "format-10", "format-11", "format-12"]
+        .map(|format| samples::json(format, "samples.json"));
     for name in released.iter().flat_map(|listed| listed["samples"].as_array().unwrap()) {
         assert!(all["samples"].as_array().unwrap().contains(name), "the sample {name} is gone");
     }

@@ -22,7 +22,8 @@ pub const FORMAT_8: Release = Release { commit: "eda57d5", format_level: 8 };
 pub const FORMAT_9: Release = Release { commit: "4e9183c9", format_level: 9 };
 pub const FORMAT_10: Release = Release { commit: "595baa7e", format_level: 10 };
 pub const FORMAT_11: Release = Release { commit: "843f6dcc", format_level: 11 };
-pub const RELEASES: [Release; 5] = [FORMAT_1, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11];
+pub const FORMAT_12: Release = Release { commit: "39676a02", format_level: 12 };
+pub const RELEASES: [Release; 6] = [FORMAT_1, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11, FORMAT_12];
 
 impl Release {
     /// Returns the path of the release's binary, like [`segue`].

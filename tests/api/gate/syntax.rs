@@ -18,6 +18,7 @@ use crate::{
 const PUBLIC_MODULES: &[(&str, &str)] = &[
     ("clap_builder", "clap"),
     ("core::sync::atomic", "std::sync::atomic"),
+    ("futures_core::future", "futures_core::future"),
     ("prometheus::metrics", "prometheus::core"),
     ("prometheus::proto", "prometheus::proto"),
     ("rustls", "tokio_rustls::rustls"),

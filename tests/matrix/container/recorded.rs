@@ -54,13 +54,21 @@ fn volumes_of_format_11_keep_their_data_and_their_originals() -> Result<()> {
     assert_volumes_open("format-11")
 }
 
+#[test]
+fn volumes_of_format_12_keep_their_data_and_their_originals() -> Result<()> {
+    assert_volumes_open("format-12")
+}
+
 fn assert_volumes_open(format: &str) -> Result<()> {
     for (name, options) in VOLUMES {
         for next in ["redis-7.0", "redis-6.2", "redis-8.0"] {
             let volume = Volume::new()?;
             copy(&samples(format).join(name), volume.0.path())?;
             let mut originals = volume.files();
-            originals.retain(|path, _| path.to_string_lossy().contains("segue-originals"));
+            // The originals of an exact conversion are marked as expendable, so the next conversion, for 6.2, deletes them.
+            let is_expendable = originals.keys().any(|path| path.ends_with("segue-expendable.json"));
+            let may_be_deleted = is_expendable && next == "redis-6.2";
+            originals.retain(|path, _| !may_be_deleted && path.to_string_lossy().contains("segue-originals"));
 
             ensure!(volume.add(next, true, options)? == 3, "{name} has lost members under {next}");
             let now = volume.files();

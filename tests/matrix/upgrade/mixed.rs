@@ -38,6 +38,11 @@ fn sidecars_of_format_11_can_be_replaced_during_an_upgrade() -> Result<()> {
 }
 
 #[test]
+fn sidecars_of_format_12_can_be_replaced_during_an_upgrade() -> Result<()> {
+    replace_sidecars(earlier::FORMAT_12, "")
+}
+
+#[test]
 fn sidecars_of_format_1_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
     let etcd = Server::start(1, None)?;
     replace_sidecars(earlier::FORMAT_1, etcd.mesh_lines())
@@ -65,6 +70,12 @@ fn sidecars_of_format_10_can_be_replaced_during_an_upgrade_with_etcd() -> Result
 fn sidecars_of_format_11_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
     let etcd = Server::start(1, None)?;
     replace_sidecars(earlier::FORMAT_11, etcd.mesh_lines())
+}
+
+#[test]
+fn sidecars_of_format_12_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
+    let etcd = Server::start(1, None)?;
+    replace_sidecars(earlier::FORMAT_12, etcd.mesh_lines())
 }
 
 /// Replaces each sidecar while another node is being upgraded. The sidecar of n1, the master at that point, is replaced by a

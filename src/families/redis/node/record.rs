@@ -192,7 +192,7 @@ mod tests {
     /// Segue may be updated between an upgrade and its rollback, so records written by older versions must stay readable.
     #[test]
     fn the_records_of_earlier_releases_are_read_completely() {
-        for format in ["format-9", "format-10", "format-11"] {
+        for format in ["format-9", "format-10", "format-11", "format-12"] {
             let file = segue_lab::workspace().join(format!("tests/compat/{format}/deployed/host-6379.json"));
             let record: Record = atomic_file::read_json(&file).unwrap().unwrap();
             let releases =

@@ -253,3 +253,18 @@ fn identify(options: &Options) -> Option<Target> {
     let silent: Progress = Arc::new(drop);
     Target::observe(options, &silent).ok()?
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_of_format_12_keep_their_form() {
+        let stored = include_str!("../../../../../tests/compat/format-12/written/preparation.json");
+        let record: Record = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
+        let stored = include_str!("../../../../../tests/compat/format-12/written/.segue-images");
+        let sighting: Sighting = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&sighting).unwrap(), stored.trim_end());
+    }
+}

@@ -216,3 +216,16 @@ fn copy_privately(from: &Path, to: &Path) -> Result<()> {
     };
     copy().with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_of_format_12_keeps_its_form() {
+        let stored =
+            include_str!("../../../../../tests/compat/format-12/written/segue-originals-1/segue-rescue.json");
+        let record: Record = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
+    }
+}
