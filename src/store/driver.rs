@@ -478,6 +478,18 @@ pub trait SwitchoverControl: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether the operator can still waive a check, which an upgrade that began with older sidecars doesn't allow.
+    #[doc(hidden)]
+    fn has_waivers(&self) -> bool {
+        true
+    }
+
+    /// Returns whether the switchover is part of a rollback.
+    #[doc(hidden)]
+    fn is_rolling_back(&self) -> bool {
+        false
+    }
+
     /// Returns the position of the replication stream to the replica, if the local sidecar rewrites that stream. In that case,
     /// the two servers' offsets differ.
     fn secondary_position(&self) -> Option<StreamPosition> {

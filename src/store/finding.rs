@@ -38,8 +38,10 @@ pub enum Severity {
 pub enum Occasion {
     /// The preflight, and its predictions by `check --live` and `plan`.
     Preflight,
-    /// A stop or a switchover in a running upgrade or rollback.
+    /// A stop in a running upgrade or rollback, or a switchover in an upgrade.
     Step,
+    /// A switchover in a rollback. Its successor has the settings from before the upgrade, so a mere difference must not hold it.
+    Rollback,
     HandOver,
     /// A hand-over after which the pod stops in any case, and a failover would promote the same replica less gently.
     PreStop,
@@ -59,10 +61,10 @@ impl Severity {
     pub const fn response(self, occasion: Occasion) -> Response {
         match (self, occasion) {
             (Self::Passed, _) => Response::Pass,
-            (Self::Note, _) | (_, Occasion::PreStop) | (Self::Difference, Occasion::HandOver) => {
-                Response::Warn
-            }
-            (Self::Unknown, _) | (_, Occasion::Step) => Response::Wait,
+            (Self::Note, _)
+            | (_, Occasion::PreStop)
+            | (Self::Difference, Occasion::HandOver | Occasion::Rollback) => Response::Warn,
+            (Self::Unknown, _) | (_, Occasion::Step | Occasion::Rollback) => Response::Wait,
             (Self::Difference | Self::Harm, Occasion::Preflight | Occasion::HandOver) => Response::Refuse,
         }
     }
@@ -101,6 +103,12 @@ impl Finding {
     #[must_use]
     pub fn with_severity(self, severity: Severity) -> Self {
         Self { severity, ..self }
+    }
+
+    /// Removes the waiver if the upgrade's format level has none, so that no message offers it.
+    #[must_use]
+    pub fn waivable_if(self, has_waivers: bool) -> Self {
+        Self { waiver: self.waiver.filter(|_| has_waivers), ..self }
     }
 
     fn message(&self) -> String {
@@ -152,11 +160,18 @@ pub fn decide(
     Err(if response == Response::Wait { StepError::NotYet(cause) } else { StepError::Failed(cause) })
 }
 
-/// Describes how to waive all of these findings on this occasion, if that is possible.
+/// Describes how to accept all of these findings on this occasion, if that is possible.
 #[must_use]
 pub fn how_to_accept(findings: &[Finding], occasion: Occasion) -> Option<String> {
+    let settings = findings.iter().map(|finding| Some(format!("\"{}\"", finding.setting.as_ref()?)));
+    let exemption = settings.collect::<Option<BTreeSet<_>>>().map(|settings| {
+        format!("or add {} to ignore_settings in [upgrade]", Vec::from_iter(settings).join(", "))
+    });
     let waivers = findings.iter().map(|finding| Some(finding.waiver.as_ref()?.label()));
-    let waivers = Vec::from_iter(waivers.collect::<Option<BTreeSet<_>>>()?).join(",");
+    let Some(waivers) = waivers.collect::<Option<BTreeSet<_>>>() else {
+        return exemption.map(|exemption| format!("{exemption}, and reload the sidecars"));
+    };
+    let waivers = Vec::from_iter(waivers).join(",");
     let command = match (occasion, findings.first()?.severity.response(occasion)) {
         (Occasion::HandOver | Occasion::PreStop, _) => {
             return Some(format!("or accept that with --waive {waivers}"));
@@ -164,13 +179,7 @@ pub fn how_to_accept(findings: &[Finding], occasion: Occasion) -> Option<String>
         (_, Response::Wait) => "segue upgrade waive",
         _ => "segue upgrade start --waive",
     };
-    let settings = findings.iter().map(|finding| Some(format!("\"{}\"", finding.setting.as_ref()?)));
-    let narrower = match settings.collect::<Option<BTreeSet<_>>>() {
-        Some(settings) => {
-            format!(", or add {} to ignore_settings in [upgrade]", Vec::from_iter(settings).join(", "))
-        }
-        None => String::new(),
-    };
+    let narrower = exemption.map(|exemption| format!(", {exemption}")).unwrap_or_default();
     Some(format!("or accept that with {command} {waivers}{narrower}"))
 }
 
@@ -184,6 +193,7 @@ mod tests {
             let stops = |occasion| severity.response(occasion) >= Response::Wait;
             assert_eq!(stops(Step), stops(Preflight), "{severity:?}");
             assert!(stops(Preflight) || !stops(HandOver), "{severity:?}");
+            assert_eq!(stops(Rollback), matches!(severity, Unknown | Harm), "{severity:?}");
             assert!(!stops(PreStop), "{severity:?}");
         }
         assert_eq!(Unknown.response(Preflight), Response::Wait);

@@ -73,5 +73,6 @@ pub(crate) async fn stop_refusal(
     if restart.is_waived {
         return None;
     }
-    refusal(judge(&*node.host, upgrade, upkeep, &restart).await?, &restart)
+    let finding = judge(&*node.host, upgrade, upkeep, &restart).await?;
+    refusal(finding.waivable_if(transaction.facts().is_some()), &restart)
 }

@@ -19,9 +19,11 @@ use crate::{evidence::rehearsal, node::change::is_rolling_back};
 
 /// How old the sample of an assessment may be for a stop to rely on it.
 const SAMPLE_AGE_MS_MAX: u64 = 60_000;
+/// How to accept an overflow in an upgrade that began with sidecars that have no waivers.
+const EXEMPTION: &str = "add \"maxmemory\" to ignore_settings in [upgrade], and reload the sidecars";
 
 /// Returns the check that the operator would have to waive.
-pub const fn memory_code(transaction: &Transaction) -> CauseCode {
+const fn memory_code(transaction: &Transaction) -> CauseCode {
     if is_rolling_back(transaction) { CauseCode::ROLLBACK_MEMORY } else { CauseCode::MEMORY }
 }
 
@@ -113,11 +115,13 @@ impl StepContext<'_> {
             return Ok(());
         }
         let code = CauseCode::ROLLBACK_MEMORY;
-        let why = format!(
-            "{}; or accept that with segue upgrade rollback --waive {code}, or keep the new release with segue upgrade abort",
-            finding.message()
-        );
-        Err(StepError::fails(code, why))
+        let way_out = match self.transaction.facts() {
+            Some(_) => &format!(
+                "accept that with segue upgrade rollback --waive {code}, or keep the new release with segue upgrade abort"
+            ),
+            None => EXEMPTION,
+        };
+        Err(StepError::fails(code, format!("{}; or {way_out}", finding.message())))
     }
 
     /// Waits while this replica, which has just changed its release, exceeds the limit that it shares with its master. Changing the
@@ -153,5 +157,11 @@ fn overflow(context: &StepContext<'_>, node: &PeerName, replica: &Usage, master:
     if accepts_overflow(context) {
         return None;
     }
-    Some(Cause::Coded(memory_code(&context.transaction), format!("{node} {}", replica.overflow(master)?)))
+    let transaction = &context.transaction;
+    let mut why = format!("{node} {}", replica.overflow(master)?);
+    // The general advice for this cause offers only the waiver.
+    if transaction.facts().is_none() {
+        why = format!("{why}: raise its maxmemory, or {EXEMPTION}");
+    }
+    Some(Cause::Coded(memory_code(transaction), why))
 }

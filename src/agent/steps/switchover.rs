@@ -20,11 +20,11 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{StepContext, StepRun, room, shards};
+use super::{StepContext, StepRun, shards};
 use crate::{
     checks::preconditions::{self, Act, Promotion},
     mesh::Mesh,
-    node::Node,
+    node::{Node, change::is_rolling_back},
     roles::Roles,
     routes::client_route::ClientRoute,
 };
@@ -403,12 +403,15 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn waived(&self) -> Vec<CauseCode> {
-        let transaction = &self.context.transaction;
-        let mut waived =
-            Vec::from_iter(transaction.facts().into_iter().flat_map(|facts| facts.waived.clone()));
-        // A driver doesn't know whether it is rolling back.
-        waived.extend(transaction.waives(room::memory_code(transaction)).then_some(CauseCode::MEMORY));
-        waived
+        self.context.transaction.facts().into_iter().flat_map(|facts| facts.waived.clone()).collect()
+    }
+
+    fn has_waivers(&self) -> bool {
+        self.context.transaction.facts().is_some()
+    }
+
+    fn is_rolling_back(&self) -> bool {
+        is_rolling_back(&self.context.transaction)
     }
 
     fn secondary_position(&self) -> Option<StreamPosition> {

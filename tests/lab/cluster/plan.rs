@@ -60,6 +60,8 @@ pub struct Plan {
     pub bus_links: bool,
     /// Extra command-line options for the servers.
     pub options: &'static str,
+    /// Whether the servers have no `save` line, so that each release uses its default.
+    pub without_save: bool,
     /// Extra lines for the `[upgrade]` table.
     pub upgrade: &'static str,
     /// Extra config text: additional hooks, followed by additional tables.

@@ -73,6 +73,9 @@ impl Site {
         [plan.from, plan.to].into_iter().try_for_each(|release| site.add_release(release))?;
         site.add_options(if plan.on_hosts { "--bind 0.0.0.0 --protected-mode no" } else { "" })?;
         site.add_options(plan.options)?;
+        if plan.without_save {
+            fs::write(path.join("no-save"), "")?;
+        }
         if plan.cluster {
             site.add_options("--cluster-enabled yes --cluster-node-timeout 5000")?;
             let place = if plan.on_hosts { "replica-validity-factor 0" } else { "announce-ip 127.0.0.1" };

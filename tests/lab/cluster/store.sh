@@ -1,6 +1,7 @@
 #!/bin/sh
 # Hooks of a node in the tests. FOLDER has the server's data, its programs as bin/RELEASE, and these files:
 #   options    more options for the server
+#   no-save    omits the save line, so that each release uses its default
 #   as         a command that runs the server, such as setpriv
 #   hold-HOOK  makes that hook wait while the file exists
 #   pass-HOOK  lets one waiting hook continue, which deletes the file
@@ -40,8 +41,9 @@ install)
 start)
     is_running && exit 0
     set -- --port "$port" --bind 127.0.0.1 --dir "$folder" --logfile "$folder/log" --loglevel verbose \
-        --pidfile "$folder/pid" --daemonize yes --save "3600 1" --repl-backlog-size 64mb --repl-diskless-sync-delay 0 \
+        --pidfile "$folder/pid" --daemonize yes --repl-backlog-size 64mb --repl-diskless-sync-delay 0 \
         --repl-timeout 10 ${5:+--replicaof "$5" "$6"}
+    [ -e no-save ] || set -- --save "3600 1" "$@"
     # shellcheck disable=SC2046 # words
     $(cat as 2>/dev/null) "./bin/$(cat installed)" "$@" $(cat options 2>/dev/null)
     ;;

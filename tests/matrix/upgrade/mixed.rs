@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use segue::upgrade::format::NEWEST;
-use segue_lab::{child::wait_for, earlier};
+use segue_lab::{child::wait_for, client, command, earlier};
 
 use super::{
     assert_nothing_lost,
@@ -76,6 +76,31 @@ fn sidecars_of_format_11_can_be_replaced_during_an_upgrade_with_etcd() -> Result
 fn sidecars_of_format_12_can_be_replaced_during_an_upgrade_with_etcd() -> Result<()> {
     let etcd = Server::start(1, None)?;
     replace_sidecars(earlier::FORMAT_12, etcd.mesh_lines())
+}
+
+/// Without a `save` line, 6.0 has no save points and 8.0 has three. The first release's sidecars let that change through.
+#[test]
+fn a_rollback_returns_to_the_defaults_of_the_old_release() -> Result<()> {
+    let programs = [earlier::FORMAT_1.binary()?; 3];
+    let lab = Lab::start(&Plan { programs, without_save: true, ..Plan::new("redis-6.0", "redis-8.0") })?;
+    let writers = lab.write()?;
+    lab.start_upgrade(0, "redis-8.0")?;
+    NODES.into_iter().try_for_each(|node| lab.await_upgraded(node))?;
+    lab.await_phase("upgraded")?;
+    let save_points = || -> Result<String> {
+        let mut master = client::connect(lab.stores[lab.master()?].port)?;
+        let [_, value]: [String; 2] = command!("CONFIG", "GET", "save").query(&mut master)?;
+        Ok(value)
+    };
+    ensure!(!save_points()?.is_empty(), "the upgrade has kept the old default");
+
+    lab.nodes.iter().try_for_each(|node| node.sidecar.replace(Path::new(SEGUE)))?;
+    lab.await_registered()?;
+    lab.command(1, &["rollback"])?;
+    lab.await_phase("rolled-back")?;
+    lab.assert_all_run("6.0")?;
+    ensure!(save_points()?.is_empty(), "the master doesn't have the settings from before the upgrade");
+    assert_nothing_lost(&lab, writers).map(drop)
 }
 
 /// Replaces each sidecar while another node is being upgraded. The sidecar of n1, the master at that point, is replaced by a

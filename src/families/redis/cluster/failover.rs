@@ -85,7 +85,7 @@ impl Pair<'_> {
             successor: Observed::read(&mut self.replica, self.replica_options).await?,
             name: self.replica_options.address.to_string(),
             ignored: self.control.ignored_settings(),
-            waived: self.control.waived(),
+            waived: self.control.has_waivers().then(|| self.control.waived()),
         };
         let mut notes = promotion.permit(occasion, false)?;
         notes.extend(promotion.copy_settings(&mut self.replica, occasion, false).await?);

@@ -138,7 +138,8 @@ impl ClusterDriver for RedisCluster {
     ) -> Result<(), DriverError> {
         let own = self.directory.own_options().await?;
         let replica = self.directory.connect_options(to).await;
-        failover::fail_over([&own, &replica], control, Occasion::Step).await.map(drop)
+        let occasion = if control.is_rolling_back() { Occasion::Rollback } else { Occasion::Step };
+        failover::fail_over([&own, &replica], control, occasion).await.map(drop)
     }
 }
 

@@ -26,6 +26,7 @@ use segue_store::{
     carried::ClientImpact,
     cause::{Cause, StepError},
     driver::{ConnectOptions, Manager, Moved, Switchover, SwitchoverControl},
+    finding::Occasion,
     switchover::{self, Pair, Party, Session, Stage, parking_address},
 };
 use tokio::time::{Instant, sleep_until};
@@ -414,9 +415,10 @@ impl StorePair<'_> {
             successor: Observed::read(&mut secondary.connection, &secondary.options).await?,
             name: self.switchover.to.to_string(),
             ignored: self.control.ignored_settings(),
-            waived: self.control.waived(),
+            waived: self.control.has_waivers().then(|| self.control.waived()),
         };
-        let occasion = self.shared.tools.occasion;
+        let occasion =
+            if self.control.is_rolling_back() { Occasion::Rollback } else { self.shared.tools.occasion };
         // The sidecars' connections count towards the limits, so those come first.
         let may_carry = promotion.has_other_limits() && links::are_listening(&mut self.own.connection).await;
         self.notes.extend(promotion.permit(occasion, may_carry)?);

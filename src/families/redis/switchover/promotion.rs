@@ -3,6 +3,9 @@
 //!
 //! Settings can differ because `CONFIG SET` isn't replicated, and applications do use it. Session stores, for example, enable
 //! keyspace events at startup.
+//!
+//! A rollback may return to the settings from before the upgrade, so it waits only for what is worse than those: lost writes, evicted
+//! keys, or a user who is locked out.
 
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_config::StoreAddress;
@@ -42,6 +45,8 @@ const LIMITS: [&str; 2] = [CLIENTS_MAX, EVICTION];
 /// Other settings whose difference is worth a note.
 const NOTED: [&str; 2] = ["min-replicas-to-write", "appendfsync"];
 const READ_ONLY: &str = "replica-read-only";
+/// The prefix of a user's entry in `ignore_settings`.
+const USER: &str = "user ";
 
 /// An observation of one server.
 #[derive(Clone, Debug)]
@@ -115,7 +120,8 @@ pub struct Promotion {
     pub name: String,
     /// The entries of `ignore_settings`.
     pub ignored: Vec<String>,
-    pub waived: Vec<CauseCode>,
+    /// `None` if the upgrade's format level has no waivers.
+    pub waived: Option<Vec<CauseCode>>,
 }
 
 impl Promotion {
@@ -148,7 +154,12 @@ impl Promotion {
         let mut findings = self.judge();
         findings.retain(|finding| !is_about(finding, &COPIED));
         for finding in &mut findings {
-            if carries_clients && finding.severity == Severity::Difference && is_about(finding, &LIMITS) {
+            if occasion == Occasion::Rollback {
+                adapt_to_rollback(finding);
+            } else if carries_clients
+                && finding.severity == Severity::Difference
+                && is_about(finding, &LIMITS)
+            {
                 finding.severity = Severity::Harm;
             }
         }
@@ -171,9 +182,9 @@ impl Promotion {
         let mut findings = Vec::new();
         for setting in COPIED.into_iter().filter(|setting| !is_ignored(setting, &self.ignored)) {
             let Some(difference) = self.compare(setting, Severity::Note) else { continue };
-            let is_copied = occasion == Occasion::Step || carries_clients;
+            let is_copied = matches!(occasion, Occasion::Step | Occasion::Rollback) || carries_clients;
             findings.push(if is_copied {
-                self.copy(setting, difference, successor).await
+                self.copy(setting, difference, successor, occasion).await
             } else {
                 difference
             });
@@ -181,7 +192,13 @@ impl Promotion {
         self.decide(findings, occasion)
     }
 
-    async fn copy(&self, setting: &str, difference: Finding, successor: &mut Connection) -> Finding {
+    async fn copy(
+        &self,
+        setting: &str,
+        difference: Finding,
+        successor: &mut Connection,
+        occasion: Occasion,
+    ) -> Finding {
         let [wanted, actual] = [&self.master, &self.successor].map(|server| server.effective.text(setting));
         let copied = async {
             let config = config_command(successor).await?;
@@ -189,7 +206,9 @@ impl Promotion {
         };
         if let Err(error) = copied.await {
             let text = format!("{}, which refuses the change ({error})", difference.text);
-            return Finding { text, severity: Severity::Harm, ..difference };
+            // The old release may not know a value that was set on the new one, such as a newer class of keyspace events.
+            let severity = if occasion == Occasion::Rollback { Severity::Note } else { Severity::Harm };
+            return Finding { text, severity, ..difference };
         }
         tracing::info!(setting, value = wanted, "a setting was copied to the successor");
         Finding::note(format!(
@@ -199,7 +218,8 @@ impl Promotion {
     }
 
     fn decide(&self, findings: Vec<Finding>, occasion: Occasion) -> Result<Vec<String>, StepError> {
-        finding::decide(findings, occasion, |code| self.waived.contains(code))
+        let findings = findings.into_iter().map(|finding| finding.waivable_if(self.waived.is_some()));
+        finding::decide(findings, occasion, |code| self.waived.iter().flatten().any(|waived| waived == code))
     }
 
     /// If the master's setting can't be read, its replica's is the best evidence.
@@ -220,7 +240,7 @@ impl Promotion {
                 format!("{} lacks the user {user} with {}", self.name, acl::shortfall(line, own.get(user))?);
             let remedy =
                 format!("run ACL SETUSER {user} there with the rules that ACL LIST shows on the master");
-            Some(about(&format!("user {user}"), Severity::Difference, problem).with_remedy(remedy))
+            Some(about(&format!("{USER}{user}"), Severity::Difference, problem).with_remedy(remedy))
         };
         wanted.iter().filter_map(judge).collect()
     }
@@ -289,6 +309,17 @@ fn about(setting: &str, severity: Severity, problem: String) -> Finding {
     Finding { severity, setting: Some(setting.to_owned()), ..Finding::harm(code, problem) }
 }
 
+fn adapt_to_rollback(finding: &mut Finding) {
+    if is_about(finding, &[MEMORY_MAX]) {
+        finding.code = Some(CauseCode::ROLLBACK_MEMORY);
+        finding.waiver.clone_from(&finding.code);
+    }
+    // An application that has changed to a new user or password since the upgrade began would be locked out.
+    if finding.setting.as_ref().is_some_and(|entry| entry.starts_with(USER)) {
+        finding.severity = Severity::Harm;
+    }
+}
+
 /// Returns whether `ignore_settings` lists what a finding is about.
 pub fn is_exempt(finding: &Finding, ignored: &[String]) -> bool {
     finding.setting.as_ref().is_some_and(|name| is_ignored(name, ignored))
@@ -318,7 +349,7 @@ mod tests {
     }
 
     fn promotion(master: Observed, successor: Observed) -> Promotion {
-        Promotion { master, successor, name: "db2".to_owned(), ignored: Vec::new(), waived: Vec::new() }
+        Promotion { master, successor, name: "db2".to_owned(), ignored: Vec::new(), waived: Some(Vec::new()) }
     }
 
     fn is_permitted(master: Observed, successor: Observed) -> bool {
@@ -359,6 +390,52 @@ mod tests {
         assert!(is_permitted(master, observed("redis_version:7.0.15", &[])));
     }
 
+    #[test]
+    fn a_rollback_only_warns_of_settings_that_it_returns_to() {
+        for (setting, new, old) in [
+            ("save", "3600 1", ""),
+            ("appendonly", "yes", "no"),
+            (EVICTION, "allkeys-lru", "noeviction"),
+            (CLIENTS_MAX, "100", "10"),
+        ] {
+            let with = |value| observed("connected_clients:8", &[(setting, value), (MEMORY_MAX, "500")]);
+            let promotion = promotion(with(new), with(old));
+            assert!(promotion.permit(Occasion::Step, true).is_err(), "{setting}");
+            let warnings = promotion.permit(Occasion::Rollback, true).unwrap();
+            assert!(matches!(&*warnings, [warning] if warning.starts_with(setting)), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_rollback_waits_for_harm_and_offers_only_what_its_format_level_has() {
+        let with_limit = |limit| observed("used_memory:35", &[(MEMORY_MAX, limit)]);
+        let with_users = |users: &[&str]| {
+            let mut server = observed("", &[]);
+            let lines =
+                users.iter().map(|name| ((*name).to_owned(), format!("user {name} on nopass ~* +@all")));
+            server.effective.users = Some(lines.collect());
+            server
+        };
+        for (master, successor, waiver, entry) in [
+            (with_limit("500"), with_limit("20"), "rollback-memory", MEMORY_MAX),
+            (with_users(&["app"]), with_users(&[]), "role-unfit", "user app"),
+            (observed("", &[(READ_ONLY, "no")]), observed("", &[]), "role-unfit", READ_ONLY),
+        ] {
+            let mut promotion = promotion(master, successor);
+            let refusal =
+                |promotion: &Promotion| promotion.permit(Occasion::Rollback, false).unwrap_err().to_string();
+            assert!(refusal(&promotion).contains(&format!("segue upgrade waive {waiver}")), "{entry}");
+            promotion.waived = None;
+            let refusal = refusal(&promotion);
+            assert!(
+                !refusal.contains("waive") && refusal.contains(&format!("add \"{entry}\" to")),
+                "{refusal}"
+            );
+            promotion.ignored = vec![entry.to_owned()];
+            assert!(promotion.permit(Occasion::Rollback, false).is_ok(), "{entry}");
+        }
+    }
+
     prop_compose! {
         fn any_server()(used in 0..3u8, clients in 0..3u8, has_user: bool, values in prop::array::uniform7(0..3usize)) -> Observed {
             let choices = [
@@ -385,6 +462,7 @@ mod tests {
             let passes = promotion.decide(promotion.judge(), Occasion::Preflight).is_ok();
             prop_assert_eq!(promotion.permit(Occasion::Step, carries).is_ok(), passes);
             prop_assert!(promotion.permit(Occasion::HandOver, carries).is_ok() || !passes);
+            prop_assert!(promotion.permit(Occasion::Rollback, carries).is_ok() || !passes);
             prop_assert!(promotion.permit(Occasion::PreStop, carries).is_ok());
         }
 
@@ -395,7 +473,7 @@ mod tests {
             promotion.ignored = findings.iter().filter_map(|finding| finding.setting.clone()).collect();
             prop_assert_eq!(promotion.judge(), []);
             promotion.ignored.clear();
-            promotion.waived = findings.iter().flat_map(|finding| &finding.waiver).cloned().collect();
+            promotion.waived = Some(findings.iter().flat_map(|finding| &finding.waiver).cloned().collect());
             prop_assert!(promotion.permit(Occasion::Step, true).is_ok());
         }
     }

@@ -66,7 +66,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
             successor: own,
             name: "this node".to_owned(),
             ignored: roles.ignored.to_vec(),
-            waived: Vec::new(),
+            waived: Some(Vec::new()),
         };
         found.extend(promotion.judge_successor());
     }
