@@ -53,6 +53,26 @@ pub fn all() -> Result<Vec<Form>> {
     lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(Form::parse).collect()
 }
 
+/// Returns a form for each ordered pair of the options in `combinations.txt`. No server accepts some of them.
+///
+/// # Errors
+/// The file contains an invalid line.
+pub fn combinations() -> Result<Vec<Form>> {
+    let mut forms = Vec::new();
+    for line in include_str!("combinations.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (template, options) = line.rsplit_once(" | ").with_context(|| format!("no options: `{line}`"))?;
+        let (name, steps) = template.split_once(" |").with_context(|| format!("no name: `{line}`"))?;
+        for first in options.split(" , ") {
+            for second in options.split(" , ") {
+                let name = format!("{name}/{first}/{second}").replace(' ', "_").replace(['@', '*'], "+");
+                let steps = steps.replacen('%', first, 1).replacen('%', second, 1);
+                forms.push(Form::parse(format!("{name} |{steps}").leak())?);
+            }
+        }
+    }
+    Ok(forms)
+}
+
 impl Form {
     /// Returns the name of the form that a key belongs to.
     #[must_use]

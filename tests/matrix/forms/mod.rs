@@ -6,12 +6,14 @@ mod links;
 use anyhow::Result;
 use segue_core::{Release, Verdict};
 use segue_lab::{
+    command,
+    compare::DIFFERENCES_KEPT_MAX,
     forms::{self, Form, Taken},
     progress::Progress,
     server::{Options, Server},
     stores::{self, Family, Store, Version},
 };
-use segue_redis::releases::{recognize, verdict};
+use segue_redis::releases::{level, recognize, verdict};
 
 use board::{Board, Cell};
 use links::{Differing, Links};
@@ -46,6 +48,29 @@ fn is_like_witness(master: &Server, replica: &Server) -> bool {
 /// `SEGUE_TIER=all` selects all of them.
 #[test]
 fn every_form_reaches_every_replica() -> Result<()> {
+    let forms = forms::all()?;
+    let (board, stores) = replicate(&[&forms], |_, _| true)?;
+    board.verdict(&forms, stores)
+}
+
+/// A replica whose release descends from the master's is skipped, because it gets the master's options unchanged.
+#[test]
+fn repeated_and_combined_options_reach_every_replica() -> Result<()> {
+    let forms = forms::combinations()?;
+    let level_of = |store: &Store| level(&release(store)?);
+    let is_translated = |master: &Store, replica: &Store| {
+        level_of(master)
+            .zip(level_of(replica))
+            .is_some_and(|(from, to)| from == to || !to.descends_from(from))
+    };
+    let (board, stores) = replicate(&Vec::from_iter(forms.chunks(DIFFERENCES_KEPT_MAX)), is_translated)?;
+    // Many combinations are accepted by no master, so that isn't checked.
+    board.verdict(&[], stores)
+}
+
+/// Runs each batch of forms on the selected masters, starting from no data. Returns the results of the pairs that are judged, and
+/// the number of releases.
+fn replicate(batches: &[&[Form]], is_judged: impl Fn(&Store, &Store) -> bool) -> Result<(Board, usize)> {
     let progress = Progress::new("stores");
     let stores = stores::fetch(&stores::all_names(), &progress);
     progress.finish();
@@ -55,17 +80,25 @@ fn every_form_reaches_every_replica() -> Result<()> {
     let replicas: Vec<Server> = stores.iter().map(start).collect::<Result<_>>()?;
     let wanted = masters::selection()?;
 
-    let forms = forms::all()?;
     let mut board = Board::new(&replicas);
     for store in stores.iter().filter(|store| wanted(&store.name()) && is_linked_to_all(store, &stores)) {
         let master = start(store)?;
         let witness = sends_remaining_time(&master).then(|| start(&witness)).transpose()?;
         let links = Links::start(&master, &replicas, witness.as_ref())?;
-        let taken = run(&forms, &master, &links, &mut board)?;
-        board.add(&store.name(), taken.len(), judge(&taken, &master, &links)?);
+        for (number, forms) in batches.iter().enumerate() {
+            if number > 0 {
+                command!("FLUSHALL").exec(&mut master.client()?)?;
+                links.await_received()?;
+            }
+            let taken = run(forms, &master, &links, &mut board)?;
+            let cells = judge(&taken, &master, &links)?.into_iter().zip(&stores);
+            let cells =
+                cells.map(|(cell, replica)| if is_judged(store, replica) { cell } else { Cell::default() });
+            board.add(&store.name(), taken.len(), cells.collect());
+        }
     }
     println!("{board}");
-    board.verdict(&forms, stores.len())
+    Ok((board, stores.len()))
 }
 
 /// Returns true if Segue can link this master to every replica. Other masters are skipped.

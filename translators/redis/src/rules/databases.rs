@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Lost, Rewritten, Rules, command, commands, eval, find_word, is_word, scripts};
+use super::{Lost, Rewritten, Rules, command, commands, eval, is_word, options, scripts};
 use crate::resp::{self, Command};
 use segue_core::Grade;
 
@@ -47,8 +47,7 @@ impl Rules {
                 }
             };
         }
-        let named = if is("MOVE") { original.get(2) } else { None };
-        let named = named.or_else(|| original.get(find_word(original, 3, "DB").filter(|_| is("COPY"))? + 1));
+        let named = if is("MOVE") { original.get(2) } else { options::last_value(original, "DB") };
         let word = name.escape_ascii();
         if left_out {
             if commands::find(name).is_some_and(|spec| spec.is_in_no_database) {

@@ -1,4 +1,4 @@
-//! Checks that a listed command has a known form: a known number of arguments, and only listed options.
+//! Checks that a listed command has a known form: a known number of arguments, and only listed options that don't interfere.
 //!
 //! The check precedes the rules, because a rule would drop or misread an argument that it doesn't know. Whether the replica
 //! supports a listed option is decided afterwards.
@@ -16,6 +16,8 @@ const OPTION_BYTES_MAX: usize = 32;
 pub enum Deviation {
     /// The argument at this index stands where an option would, but isn't one.
     Option(usize),
+    /// The option at this index repeats or contradicts an earlier one.
+    Combination(usize),
     /// Arguments are missing or left over.
     Arguments,
 }
@@ -84,12 +86,14 @@ impl Deviation {
     /// Completes the sentence "the command X …". It quotes an argument only if that looks like a keyword, because no log may contain a
     /// value or a script.
     pub fn describe(self, command: &[impl AsRef<[u8]>]) -> String {
+        let keyword = |at: usize| command.get(at).map(AsRef::as_ref).filter(|word| is_keyword(word));
         let option = match self {
-            Self::Option(at) => command.get(at).map(AsRef::as_ref).filter(|word| is_keyword(word)),
+            Self::Option(at) => keyword(at).zip(Some("the replica does not know")),
+            Self::Combination(at) => keyword(at).zip(Some("repeats or contradicts an earlier one")),
             Self::Arguments => None,
         };
         match option {
-            Some(word) => format!("has the option {}, which the replica does not know", word.escape_ascii()),
+            Some((word, problem)) => format!("has the option {}, which {problem}", word.escape_ascii()),
             None => format!(
                 "has a form with {} arguments that Segue does not know",
                 command.len().saturating_sub(1)

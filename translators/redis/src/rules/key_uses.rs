@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{commands, find_word, is_word, word};
+use super::{commands, find_word, is_word, options, word};
 use crate::{
     modules,
     resp::{Command, integer},
@@ -120,7 +120,7 @@ fn uses_of(name: &[u8]) -> &'static [(Use, Keys)] {
 fn other_database<'a>(name: &[u8], command: &'a Command) -> Option<&'a Bytes> {
     match name {
         b"MOVE" => command.get(2),
-        b"COPY" => command.get(find_word(command, 3, "DB")? + 1),
+        b"COPY" => options::last_value(command, "DB"),
         _ => None,
     }
 }

@@ -7,7 +7,8 @@
 //! # Adding a rule
 //!
 //! 1. Extend the command's entry: its arity, its keys, every option with its first release, and a rule for each form. The first
-//!    rule that matches applies, and a command with another arity or an unlisted option is never sent.
+//!    rule that matches applies, and a command with another arity or an unlisted option is never sent. List which options override
+//!    or exclude each other, and add them to `tests/lab/forms/combinations.txt`.
 //! 2. Write the replacement below the table. A Lua script also goes into `ALL` in `scripts.rs`, because sidecars recognize each
 //!    other's scripts by their text. A command that affects another database needs code in `databases.rs` or `key_uses.rs`.
 //! 3. Test it in `tests.rs`, and on real servers with a line in `tests/lab/forms`. A new command also needs an example in this
@@ -359,6 +360,16 @@ impl Rules {
 
     /// Rewrites a command without taking previously dropped keys into account.
     pub(crate) fn rewrite_alone(&mut self, command: Command, limits: &Limits) -> Rewritten {
+        let Some(shorter) = options::of(&command).find_map(|options| options.without_overridden(&command))
+        else {
+            return self.rewrite_checked(command, limits);
+        };
+        let mut rewritten = self.rewrite_checked(shorter, limits);
+        rewritten.rules.insert(0, "overridden-option");
+        rewritten
+    }
+
+    fn rewrite_checked(&mut self, command: Command, limits: &Limits) -> Rewritten {
         let grammar = command.first().and_then(|name| self.entry(name)?.grammar);
         if let Some(deviation) = grammar.and_then(|grammar| grammar.check(&command).err()) {
             return Rewritten::of_unknown_form(&command, deviation);

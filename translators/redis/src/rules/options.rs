@@ -2,6 +2,11 @@
 //!
 //! An option that the replica doesn't support must never reach it, because the replica would silently skip the whole command.
 //! Source: the servers' `COMMAND DOCS`. `tests/matrix/documents.rs` checks the tables against it.
+//!
+//! Releases also differ in the repetitions and combinations that they accept. Options that a later one overrides are dropped, so the
+//! rules see each option once, and what then remains of a repetition or a contradiction is an unknown form.
+
+use bytes::Bytes;
 
 use super::{commands, grammar::Deviation, is_word};
 use crate::{
@@ -18,6 +23,10 @@ pub struct Options {
     start: Start,
     end: End,
     list: Option<List>,
+    /// Sets of options of which only the last one counts.
+    overriding: &'static [&'static [&'static str]],
+    /// Sets of options that no known master sends together.
+    exclusive: &'static [&'static [&'static str]],
     pub words: &'static [CommandOption],
 }
 
@@ -26,8 +35,22 @@ pub struct CommandOption {
     /// The option's keyword, or two keywords that only form an option together, such as `AGGREGATE SUM`.
     pub text: &'static str,
     takes: Takes,
+    /// Whether each occurrence has its own effect.
+    is_cumulative: bool,
     pub since: Since,
 }
+
+/// What an option means for an earlier one in the same command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    Independent,
+    Overrides,
+    Conflicts,
+}
+
+/// A set of indices into [`Options::words`].
+#[derive(Clone, Copy, Default)]
+struct Seen(u32);
 
 /// Where a group of options starts in a command.
 #[derive(Clone, Copy)]
@@ -87,7 +110,7 @@ enum Takes {
 }
 
 pub(super) const fn between(start: Start, end: End, words: &'static [CommandOption]) -> Options {
-    Options { start, end, list: None, words }
+    Options { start, end, list: None, overriding: &[], exclusive: &[], words }
 }
 
 /// Describes a command that has no options, and only numbers or stream IDs from this argument index on.
@@ -96,7 +119,7 @@ pub(super) const fn numbers_from(at: usize) -> Options {
 }
 
 pub(super) const fn option(text: &'static str, since: Since) -> CommandOption {
-    CommandOption { text, takes: Takes::Count(0), since }
+    CommandOption { text, takes: Takes::Count(0), is_cumulative: false, since }
 }
 
 impl CommandOption {
@@ -114,6 +137,10 @@ impl CommandOption {
 
     pub(super) const fn counted(self, each: usize) -> Self {
         Self { takes: Takes::Counted(each), ..self }
+    }
+
+    pub(super) const fn cumulative(self) -> Self {
+        Self { is_cumulative: true, ..self }
     }
 
     /// If this option appears at index `at`, returns how many arguments it spans, including its keyword.
@@ -148,6 +175,11 @@ pub fn find(command: &Command, text: &str) -> Option<Place> {
     of(command).find_map(|options| options.find(command, text))
 }
 
+/// Returns the value of an option's last occurrence, for a command that may still have overridden options.
+pub(super) fn last_value<'a>(command: &'a Command, text: &str) -> Option<&'a Bytes> {
+    command.get(of(command).find_map(|options| options.find_last(command, &[text]))?.value_at())
+}
+
 /// An option's argument index, and the number of arguments that it spans including its keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -165,6 +197,15 @@ impl Place {
 impl Options {
     pub(super) const fn then(self, list: List) -> Self {
         Self { list: Some(list), ..self }
+    }
+
+    /// Lists the sets of options of which only the last one counts. An option with a value may be repeated only if it is in one.
+    pub(super) const fn overriding(self, overriding: &'static [&'static [&'static str]]) -> Self {
+        Self { overriding, ..self }
+    }
+
+    pub(super) const fn exclusive(self, exclusive: &'static [&'static [&'static str]]) -> Self {
+        Self { exclusive, ..self }
     }
 
     pub(super) const fn end_is_number(&self) -> bool {
@@ -221,10 +262,11 @@ impl Options {
             .find_map(|(place, word)| (!word.is_some_and(|word| word.since.has(to))).then_some(place.at))
     }
 
-    /// Checks that the options are listed and complete, and that the list after them has its form.
+    /// Checks that the options are listed, complete and independent of each other, and that the list after them has its form.
     pub(super) fn check(&self, of: &[impl AsRef<[u8]>]) -> Result<(), Deviation> {
         let Some(start) = self.start_in(of) else { return Ok(()) };
-        let list_at = self.skip_listed(of, start)?;
+        let mut seen = Seen::default();
+        let list_at = self.skip_listed(of, start, &mut seen)?;
         let list = of.get(list_at..).unwrap_or_default();
         let has_its_form = match self.list {
             None => true,
@@ -237,20 +279,101 @@ impl Options {
                 list.len() % 2 == 1 && ids.all(|id| is_number(id.as_ref()))
             }
             Some(List::Counted(size)) => {
-                let items = count_at(list, 1).ok_or(Deviation::Arguments)?.saturating_mul(size);
-                self.skip_listed(of, items.saturating_add(list_at + 2))? == of.len()
+                let end = counted_end(of, list_at, size).ok_or(Deviation::Arguments)?;
+                self.skip_listed(of, end, &mut seen)? == of.len()
             }
         };
         if has_its_form { Ok(()) } else { Err(Deviation::Arguments) }
     }
 
     /// Returns the index just past the options that begin at `start`.
-    fn skip_listed(&self, of: &[impl AsRef<[u8]>], start: usize) -> Result<usize, Deviation> {
+    fn skip_listed(
+        &self,
+        of: &[impl AsRef<[u8]>],
+        start: usize,
+        seen: &mut Seen,
+    ) -> Result<usize, Deviation> {
         self.walk_from(of, Some(start)).try_fold(start, |_, (place, word)| match word {
             None => Err(Deviation::Option(place.at)),
             Some(_) if place.value_at() >= of.len() => Err(Deviation::Arguments),
-            Some(_) => Ok(place.value_at() + 1),
+            Some(word)
+                if self.among(*seen).any(|earlier| self.relation(earlier, word) != Relation::Independent) =>
+            {
+                Err(Deviation::Combination(place.at))
+            }
+            Some(word) => {
+                self.add(word, seen);
+                Ok(place.value_at() + 1)
+            }
         })
+    }
+
+    /// Returns the command without the options that later ones override, or `None` if it has none.
+    pub(super) fn without_overridden(&self, of: &Command) -> Option<Command> {
+        self.walk_around_list(of).nth(1)?;
+        let given: Vec<_> = self.walk_around_list(of).collect();
+        let (mut kept, mut dropped) = (Seen::default(), Vec::new());
+        for (place, word) in given.into_iter().rev() {
+            if self.among(kept).any(|later| self.relation(word, later) == Relation::Overrides) {
+                dropped.push(place);
+            } else {
+                self.add(word, &mut kept);
+            }
+        }
+        if dropped.is_empty() {
+            return None;
+        }
+        let (mut shorter, mut at) = (Command::new(), 0);
+        for place in dropped.into_iter().rev() {
+            shorter.extend_from_slice(of.get(at..place.at)?);
+            at = place.value_at() + 1;
+        }
+        shorter.extend_from_slice(of.get(at..)?);
+        Some(shorter)
+    }
+
+    fn relation(&self, earlier: &CommandOption, later: &CommandOption) -> Relation {
+        let share = |sets: &[&[&str]]| {
+            sets.iter().any(|set| set.contains(&earlier.text) && set.contains(&later.text))
+        };
+        if earlier.text != later.text {
+            if share(self.exclusive) {
+                Relation::Conflicts
+            } else if share(self.overriding) {
+                Relation::Overrides
+            } else {
+                Relation::Independent
+            }
+        } else if later.is_cumulative {
+            Relation::Independent
+        } else if matches!(later.takes, Takes::Count(0)) || share(self.overriding) {
+            Relation::Overrides
+        } else {
+            Relation::Conflicts
+        }
+    }
+
+    fn add(&self, word: &CommandOption, seen: &mut Seen) {
+        if let Some(index) = self.words.iter().position(|listed| std::ptr::eq(listed, word)) {
+            seen.0 |= 1 << index;
+        }
+    }
+
+    fn among(&self, seen: Seen) -> impl Iterator<Item = &CommandOption> {
+        let bits = std::iter::successors(Some(seen.0), |bits| Some(bits >> 1)).take_while(|bits| *bits != 0);
+        bits.zip(self.words).filter_map(|(bits, word)| (bits & 1 == 1).then_some(word))
+    }
+
+    /// Iterates over the listed options, including those that follow a counted list.
+    fn walk_around_list<'a>(
+        &'a self,
+        of: &'a Command,
+    ) -> impl Iterator<Item = (Place, &'a CommandOption)> + 'a {
+        let resumes_at = match self.list {
+            Some(List::Counted(size)) => self.end(of).and_then(|list_at| counted_end(of, list_at, size)),
+            _ => None,
+        };
+        self.walk(of).chain(self.walk_from(of, resumes_at)).filter_map(|(place, word)| Some((place, word?)))
     }
 
     /// Iterates over the options in a command along with their positions. An unrecognized keyword is yielded as `None` and ends
@@ -302,6 +425,11 @@ impl Options {
     }
 }
 
+/// Returns the index just past `KEYWORD n item …`, whose items have `size` arguments each.
+fn counted_end(of: &[impl AsRef<[u8]>], list_at: usize, size: usize) -> Option<usize> {
+    count_at(of, list_at.checked_add(1)?)?.checked_mul(size)?.checked_add(list_at + 2)
+}
+
 /// Returns the index just past a vector and its element. For an unknown format, returns the index of its keyword, which is then
 /// reported like an unknown option.
 fn after_vector(of: &[impl AsRef<[u8]>], first: usize) -> Option<usize> {
@@ -327,8 +455,6 @@ fn count_at(of: &[impl AsRef<[u8]>], at: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::releases::RELEASES;
 
@@ -372,6 +498,20 @@ mod tests {
         assert_eq!(unknown("FUNCTION LOAD REPLACE code", "redis-8.10"), None);
         assert_eq!(unknown("FUNCTION LOAD SOON code", "redis-8.10"), Some(2));
         assert_eq!(unknown("FUNCTION RESTORE payload SOON", "redis-8.10"), Some(3));
+    }
+
+    #[test]
+    fn every_group_fits_into_a_set_and_relates_only_its_own_options() {
+        for spec in commands::all() {
+            for options in spec.options {
+                assert!(options.words.len() <= u32::BITS as usize, "{}", spec.name);
+                for text in options.overriding.iter().chain(options.exclusive).copied().flatten() {
+                    let is_listed =
+                        options.words.iter().any(|word| word.text == *text && !word.is_cumulative);
+                    assert!(is_listed, "{text} of {}", spec.name);
+                }
+            }
+        }
     }
 
     #[test]

@@ -89,6 +89,91 @@ fn options_stand_where_the_replica_expects_them() {
 }
 
 #[test]
+fn only_the_last_of_the_options_that_override_each_other_is_translated() {
+    check("redis-6.0", "COPY a k DB 1 DB 0", &["EVAL {COPY} 2 a k 0"]);
+    check("redis-7.0", "MSETEX 1 k v PXAT 98 PXAT 99", &["SET k v PXAT 99"]);
+    check("redis-7.0", "MSETEX 1 k v EXAT 98 PXAT 99", &["SET k v PXAT 99"]);
+    check("redis-6.0", "SET k v PXAT 98 XX pxat 99", &["SET k v XX", "PEXPIREAT k 99"]);
+    check("valkey-9.0", "SET k v IFEQ 5 XX", &["SET k v XX"]);
+    check("valkey-9.0", "SET k v IFEQ 4 IFEQ 5", &["SET k v IFEQ 5"]);
+    check(
+        "redis-8.0",
+        "ZUNIONSTORE d 1 s AGGREGATE COUNT AGGREGATE MIN",
+        &["ZUNIONSTORE d 1 s AGGREGATE MIN"],
+    );
+    check("redis-8.0", "HPEXPIREAT k 99 GT FIELDS 1 GT GT", &["HPEXPIREAT k 99 GT FIELDS 1 GT"]);
+    check("redis-6.2", "XGROUP CREATE k g 0 MKSTREAM MKSTREAM", &["XGROUP CREATE k g 0 MKSTREAM"]);
+    check(
+        "redis-6.0",
+        &format!("SET k v{} KEEPTTL", " GET".repeat(2 * REWRITE_DEPTH_MAX)),
+        &["SET k v KEEPTTL"],
+    );
+}
+
+#[test]
+fn options_that_each_have_an_effect_may_be_repeated() {
+    for text in [
+        "LMOVE a b LEFT LEFT",
+        "SORT k BY a BY b GET # GET # STORE d",
+        "BITFIELD k INCRBY u4 0 1 INCRBY u4 0 1",
+    ] {
+        check("redis-7.0", text, &[text]);
+    }
+}
+
+#[test]
+fn a_contradiction_and_a_repetition_of_unknown_meaning_are_losses() {
+    for text in [
+        "SET k v NX IFEQ 5 XX",
+        "MSETEX 1 k v KEEPTTL PXAT 99",
+        "ZADD k GT LT 1 m",
+        "XDELEX k DELREF IDS 1 1-1 KEEPREF",
+        "ZMOVE a b MIN COUNT 1 COUNT 2",
+    ] {
+        let rewritten = rules("redis-8.12", "redis-6.0").rewrite_alone(command_of(text), &Limits::default());
+        assert!(rewritten.commands.is_empty(), "{text}");
+        let [Lost { kind: "unknown-form", what, .. }] = &*rewritten.losses else {
+            panic!("{text}: {rewritten:?}")
+        };
+        assert!(what.ends_with("repeats or contradicts an earlier one"), "{what}");
+    }
+}
+
+#[test]
+fn a_repetition_is_collected_even_if_no_rule_applies() {
+    let passage = |text| {
+        let mut input = BytesMut::new();
+        resp::write(&mut input, &command_of(text));
+        rules("redis-8.10", "redis-7.0").passage(b"ZADD", 6, &input, &Limits::default())
+    };
+    assert!(matches!(passage("ZADD k XX GT 1 m"), Some(Passage::Checked { .. })));
+    assert!(matches!(passage("ZADD k GT GT 1 m"), Some(Passage::Collect)));
+}
+
+#[test]
+fn only_valkey_gets_two_conditions_on_a_field_ttl() {
+    let sent =
+        |to, conditions| rewritten_by("valkey-9.1", to, &format!("HPEXPIREAT k 99 {conditions} FIELDS 1 f"));
+    assert_eq!(sent("valkey-9.0", "XX LT"), ["HPEXPIREAT k 99 XX LT FIELDS 1 f"]);
+    assert_eq!(sent("redis-8.0", "GT XX"), ["HPEXPIREAT k 99 GT FIELDS 1 f"]);
+    assert_eq!(sent("redis-8.0", "XX LT"), ["!unknown-form"]);
+    assert_eq!(sent("redis-7.2", "XX LT"), ["!hash-field-ttl"]);
+}
+
+#[test]
+fn a_range_of_ranks_ignores_its_limit() {
+    check("redis-6.0", "ZRANGESTORE d s 0 2 LIMIT 1 -1", &["EVAL {ZRANGESTORE} 2 d s ZRANGE 0 2"]);
+}
+
+#[test]
+fn the_last_database_of_a_copy_decides_whether_the_replica_has_it() {
+    let [master, replica] = [16, 4].map(|databases| told(Some(databases), Some(&[])));
+    let mut rules = rules_with("redis-8.0", "redis-7.0", [&master, &replica]);
+    assert_eq!(next_of(&mut rules, "COPY a b DB 9 DB 1"), ["COPY a b DB 1"]);
+    assert_eq!(next_of(&mut rules, "COPY a b DB 1 DB 9"), ["!database"]);
+}
+
+#[test]
 fn a_move_replaces_the_key_in_the_other_database() {
     let moved = |to| rewritten_by("valkey-9.2", to, "MOVE k 1 replace");
     assert_eq!(moved("valkey-9.1"), ["EVAL {DELETE_IN_DATABASE} 1 k 1", "MOVE k 1"]);

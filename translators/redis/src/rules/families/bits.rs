@@ -25,8 +25,9 @@ use crate::{
 pub const COMMANDS: &[Spec] = &[
     spec("BITFIELD", FIRST, at_least(2))
         .options(&[between(Start::At(2), End::Last, &[
-            option("GET", FIRST).takes(2), option("SET", FIRST).takes(3), option("INCRBY", FIRST).takes(3),
-            option("OVERFLOW WRAP", FIRST), option("OVERFLOW SAT", FIRST), option("OVERFLOW FAIL", FIRST),
+            option("GET", FIRST).takes(2).cumulative(), option("SET", FIRST).takes(3).cumulative(),
+            option("INCRBY", FIRST).takes(3).cumulative(), option("OVERFLOW WRAP", FIRST).cumulative(),
+            option("OVERFLOW SAT", FIRST).cumulative(), option("OVERFLOW FAIL", FIRST).cumulative(),
         ])]),
     spec("SETBIT", FIRST, exactly(4)),
     spec("BITOP", FIRST, at_least(4))

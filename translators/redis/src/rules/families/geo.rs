@@ -49,7 +49,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("GEORADIUS", FIRST, at_least(6))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE", "STOREDIST"]))])
         .floats(|_| vec![2, 3, 4])
-        .options(&[between(Start::At(6), End::Last, RADIUS_WORDS)])
+        .options(&[between(Start::At(6), End::Last, RADIUS_WORDS).overriding(RADIUS_SETTINGS)])
         .rules(&[
             hexadecimal("GEORADIUS key longitude latitude 0x10 …", HEX_REFUSED, 6),
             rule("geo-unit", "GEORADIUS key longitude latitude radius KM …", common(7, 0))
@@ -64,7 +64,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("GEORADIUSBYMEMBER", FIRST, at_least(5))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE", "STOREDIST"]))])
         .floats(|_| vec![3])
-        .options(&[between(Start::At(5), End::Last, RADIUS_WORDS)])
+        .options(&[between(Start::At(5), End::Last, RADIUS_WORDS).overriding(RADIUS_SETTINGS)])
         .rules(&[
             hexadecimal("GEORADIUSBYMEMBER key member 0x10 …", HEX_REFUSED, 5),
             rule("geo-unit", "GEORADIUSBYMEMBER key member radius KM …", common(7, 0))
@@ -105,13 +105,16 @@ const GEOSEARCHSTORE_OPTIONS: Options = between(Start::At(3), End::Last, &[
     option("BYPOLYGON", valkey(9, 0)).counted(2),
     option("ASC", common(6, 2)), option("DESC", common(6, 2)), option("COUNT", common(6, 2)).takes(1),
     option("ANY", common(6, 2)), option("STOREDIST", common(6, 2)),
-]);
+])
+    .overriding(&[&["FROMMEMBER"], &["FROMLONLAT"], &["BYRADIUS"], &["BYBOX"], &["ASC", "DESC"], &["COUNT"]])
+    .exclusive(&[&["FROMMEMBER", "FROMLONLAT"], &["BYRADIUS", "BYBOX", "BYPOLYGON"]]);
 
 #[rustfmt::skip]
 const RADIUS_WORDS: &[CommandOption] = &[
     option("WITHCOORD", FIRST), option("WITHDIST", FIRST), option("WITHHASH", FIRST), option("ASC", FIRST), option("DESC", FIRST),
     option("COUNT", FIRST).takes(1), option("ANY", common(6, 2)), option("STORE", FIRST).takes(1), option("STOREDIST", FIRST).takes(1),
 ];
+const RADIUS_SETTINGS: &[&[&str]] = &[&["ASC", "DESC"], &["COUNT"], &["STORE", "STOREDIST"]];
 
 /// Returns whether the distance unit contains uppercase letters, which releases before 7.0 reject.
 fn has_capital_unit(search: &Command, _: &Pair) -> bool {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::{keys::EXCLUSIVE_CONDITIONS, strings::EXPIRIES};
 use crate::{
     releases::{
         Pair, Since,
@@ -16,6 +17,7 @@ use crate::{
         rule::rule,
         scripts,
         spec::{FIRST, Spec, spec},
+        without,
     },
 };
 
@@ -46,13 +48,15 @@ pub const COMMANDS: &[Spec] = &[
         ]),
     spec("HPEXPIREAT", FIELD_TTLS, at_least(6))
         .sent_for(&["HEXPIRE", "HEXPIREAT", "HGETEX", "HPEXPIRE"])
-        .options(&[between(Start::At(3), End::At("FIELDS"), &[
-            option("NX", FIELD_TTLS), option("XX", FIELD_TTLS), option("GT", FIELD_TTLS), option("LT", FIELD_TTLS),
-        ]).then(List::Counted(1))])
+        .options(&[EXPIRY_OPTIONS])
         .rules(&[
             rule("hash-option-order", "HPEXPIREAT key ms FIELDS n field … condition", redis(8, 6))
                 .measured().arguments(7).when(has_options_last)
                 .replaced_by("HPEXPIREAT with the condition before FIELDS", options_first),
+            rule("hash-expiry-conditions", "HPEXPIREAT key ms XX GT|LT FIELDS n field …", valkey(9, 0))
+                .measured().arguments(8).when(has_two_conditions)
+                .replaced_by("the same without XX, which GT implies; nothing for LT", one_condition)
+                .losing(&["unknown-form"]),
             rule("hpexpireat", "HPEXPIREAT key ms [condition] FIELDS n field …", FIELD_TTLS).arguments(6)
                 .replaced_by("nothing; the master still sends HDEL when the fields expire", hpexpireat)
                 .losing(&["hash-field-ttl"]),
@@ -76,7 +80,16 @@ pub const COMMANDS: &[Spec] = &[
 const HSETEX_OPTIONS: Options = between(Start::At(2), End::At("FIELDS"), &[
     option("FNX", HSETEX), option("FXX", HSETEX), option("NX", valkey(9, 1)), option("XX", valkey(9, 1)), option("KEEPTTL", HSETEX),
     option("EX", HSETEX).takes(1), option("PX", HSETEX).takes(1), option("EXAT", HSETEX).takes(1), option("PXAT", HSETEX).takes(1),
-]).then(List::Counted(2));
+]).then(List::Counted(2))
+    .overriding(&[EXPIRIES])
+    .exclusive(&[
+        &["FNX", "FXX"], &["NX", "XX"], &["KEEPTTL", "EX"], &["KEEPTTL", "PX"], &["KEEPTTL", "EXAT"], &["KEEPTTL", "PXAT"],
+    ]);
+
+#[rustfmt::skip]
+const EXPIRY_OPTIONS: Options = between(Start::At(3), End::At("FIELDS"), &[
+    option("NX", FIELD_TTLS), option("XX", FIELD_TTLS), option("GT", FIELD_TTLS), option("LT", FIELD_TTLS),
+]).then(List::Counted(1)).exclusive(EXCLUSIVE_CONDITIONS);
 
 /// Index of the first option in `HSETEX key …`. The options end at `FIELDS`.
 const OPTIONS_AT: usize = 2;
@@ -149,6 +162,22 @@ fn hgetdel(hgetdel: &Command, to: &mut Rewriting<'_>) {
     let mut hdel = command(["HDEL".into(), key.into()]);
     hdel.extend(names.iter().cloned());
     to.emit(hdel);
+}
+
+/// Returns whether a replica with field TTLs would get `XX` together with `GT` or `LT`, which only Valkey accepts.
+fn has_two_conditions(hpexpireat: &Command, pair: &Pair) -> bool {
+    let has = |text| EXPIRY_OPTIONS.has(hpexpireat, text);
+    FIELD_TTLS.has(pair.to) && has("XX") && (has("GT") || has("LT"))
+}
+
+/// A field without a TTL fails `GT` but passes `LT`. Valkey also sends the fields that failed, so the condition must stay exact.
+fn one_condition(hpexpireat: &Command, to: &mut Rewriting<'_>) {
+    match EXPIRY_OPTIONS.find(hpexpireat, "XX").filter(|_| EXPIRY_OPTIONS.has(hpexpireat, "GT")) {
+        Some(place) => to.emit(without(hpexpireat, place.at, place.length)),
+        None => {
+            to.lose("unknown-form", "HPEXPIREAT with XX and LT, which the replica refuses", hpexpireat.get(1))
+        }
+    }
 }
 
 fn hpexpireat(hpexpireat: &Command, to: &mut Rewriting<'_>) {

@@ -82,7 +82,7 @@ pub const COMMANDS: &[Spec] = &[
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::At(2))])
         .options(&[between(Start::At(3), End::Last, &[
             option("DB", common(6, 2)).takes(1), option("REPLACE", common(6, 2)),
-        ])])
+        ]).overriding(&[&["DB"]])])
         .rules(&[
             rule("copy", "COPY source destination [DB n] [REPLACE]", common(6, 2)).arguments(3)
                 .replaced_by("a script: DUMP, RESTORE with the expiry of the source", copy),
@@ -153,9 +153,9 @@ pub const COMMANDS: &[Spec] = &[
     spec("SORT", FIRST, at_least(2))
         .keys(&[(Read, Keys::At(1)), (Replace, Keys::Behind(&["STORE"]))])
         .options(&[between(Start::At(2), End::Last, &[
-            option("BY", FIRST).takes(1), option("LIMIT", FIRST).takes(2), option("GET", FIRST).takes(1),
+            option("BY", FIRST).takes(1).cumulative(), option("LIMIT", FIRST).takes(2), option("GET", FIRST).takes(1).cumulative(),
             option("ASC", FIRST), option("DESC", FIRST), option("ALPHA", FIRST), option("STORE", FIRST).takes(1),
-        ])])
+        ]).overriding(&[&["LIMIT"], &["ASC", "DESC"], &["STORE"]])])
         .rules(&[
             rule("sort-pattern", "SORT key BY|GET pattern … STORE destination", redis(7, 4).valkey(8, 0))
                 .measured().arguments(6).when(has_refused_pattern)
@@ -167,12 +167,15 @@ pub const COMMANDS: &[Spec] = &[
 #[rustfmt::skip]
 const EXPIRY_OPTIONS: Options = between(Start::At(3), End::Last, &[
     option("NX", common(7, 0)), option("XX", common(7, 0)), option("GT", common(7, 0)), option("LT", common(7, 0)),
-]);
+]).exclusive(EXCLUSIVE_CONDITIONS);
+
+/// Of the conditions on an earlier expiry or score, only `XX` can be combined, with `GT` or `LT`.
+pub const EXCLUSIVE_CONDITIONS: &[&[&str]] = &[&["NX", "XX"], &["NX", "GT", "LT"]];
 
 #[rustfmt::skip]
 const RESTORE_OPTIONS: Options = between(Start::At(4), End::Last, &[
     option("REPLACE", FIRST), option("ABSTTL", FIRST), option("IDLETIME", FIRST).takes(1), option("FREQ", FIRST).takes(1),
-]);
+]).overriding(&[&["IDLETIME"], &["FREQ"]]).exclusive(&[&["IDLETIME", "FREQ"]]);
 
 /// Returns whether `name` is `RESTORE` or `RESTORE-ASKING`, which carry a DUMP payload.
 pub fn is_restore(name: &[u8]) -> bool {

@@ -53,7 +53,7 @@ pub const COMMANDS: &[Spec] = &[
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .sent_for(&["BLMOVE"])
         .options(&[between(Start::At(3), End::Last, &[
-            option("LEFT", common(6, 2)), option("RIGHT", common(6, 2)),
+            option("LEFT", common(6, 2)).cumulative(), option("RIGHT", common(6, 2)).cumulative(),
         ])])
         .rules(&[
             rule("lmove", "LMOVE source destination LEFT|RIGHT LEFT|RIGHT", common(6, 2)).arguments(5)
@@ -63,9 +63,9 @@ pub const COMMANDS: &[Spec] = &[
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .sent_for(&["BLMOVEM"])
         .options(&[between(Start::At(3), End::Last, &[
-            option("LEFT", LMOVEM), option("RIGHT", LMOVEM), option("OBO", LMOVEM), option("BULK", LMOVEM),
+            option("LEFT", LMOVEM).cumulative(), option("RIGHT", LMOVEM).cumulative(), option("OBO", LMOVEM), option("BULK", LMOVEM),
             option("COUNT", LMOVEM).takes(1), option("EXACTLY", LMOVEM).takes(1),
-        ])])
+        ]).exclusive(&[&["COUNT", "EXACTLY"], &["OBO", "BULK"]])])
         .rules(&[
             rule("lmovem", "LMOVEM source destination LEFT|RIGHT LEFT|RIGHT [COUNT|EXACTLY n OBO|BULK]", LMOVEM)
                 .arguments(5)

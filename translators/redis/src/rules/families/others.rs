@@ -88,7 +88,7 @@ pub const COMMANDS: &[Spec] = &[
             between(Start::AfterVector(2), End::Last, &[
                 option("CAS", VECTOR_SETS), option("NOQUANT", VECTOR_SETS), option("BIN", VECTOR_SETS), option("Q8", VECTOR_SETS),
                 option("EF", VECTOR_SETS).takes(1), option("SETATTR", VECTOR_SETS).takes(1), option("M", VECTOR_SETS).takes(1),
-            ]),
+            ]).overriding(&[&["NOQUANT", "BIN", "Q8"], &["EF"], &["SETATTR"], &["M"]]),
         ])
         .rules(&[
             rule("vadd", "VADD key …", VECTOR_SETS).arguments(2)

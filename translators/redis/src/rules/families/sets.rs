@@ -34,7 +34,7 @@ pub const COMMANDS: &[Spec] = &[
             option("MNX", redis(8, 12)), option("MXX", redis(8, 12)), option("KEEPTTL", redis(8, 12)),
             option("EX", redis(8, 12)).takes(1), option("PX", redis(8, 12)).takes(1), option("EXAT", redis(8, 12)).takes(1),
             option("PXAT", redis(8, 12)).takes(1), option("MEMBERS", redis(8, 12)).counted(1),
-        ])])
+        ]).exclusive(&[&["MNX", "MXX"], &["KEEPTTL", "EX", "PX", "EXAT", "PXAT"]])])
         .rules(&[
             rule("saddex", "SADDEX key [MNX|MXX] [PXAT ms|KEEPTTL] MEMBERS n member …", redis(8, 12))
                 .arguments(5).when(has_members)

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::sets::{has_members, members};
+use super::{
+    keys::EXCLUSIVE_CONDITIONS,
+    sets::{has_members, members},
+};
 use crate::{
     releases::{
         Pair,
@@ -39,7 +42,7 @@ pub const COMMANDS: &[Spec] = &[
         .options(&[between(Start::At(3), End::Last, &[
             option("MIN", redis(8, 12)), option("MAX", redis(8, 12)), option("BYSCORE", redis(8, 12)).takes(2),
             option("COUNT", redis(8, 12)).takes(1),
-        ])])
+        ]).exclusive(&[&["MIN", "MAX", "BYSCORE"]])])
         .rules(&[
             rule("zmove", "ZMOVE source destination MIN|MAX|BYSCORE min max [COUNT n]", redis(8, 12))
                 .arguments(4).when(selects)
@@ -49,7 +52,7 @@ pub const COMMANDS: &[Spec] = &[
         .keys(&[(Change, Keys::At(1)), (Change, Keys::At(2))])
         .options(&[between(Start::At(3), End::Last, &[
             option("NX", redis(8, 12)), option("XX", redis(8, 12)), option("MEMBERS", redis(8, 12)).counted(1),
-        ])])
+        ]).exclusive(&[&["NX", "XX"]])])
         .rules(&[
             rule("zmovemember", "ZMOVEMEMBER source destination [NX|XX] MEMBERS n member …", redis(8, 12))
                 .arguments(6).when(has_members)
@@ -61,7 +64,7 @@ pub const COMMANDS: &[Spec] = &[
         .options(&[between(Start::At(2), End::Number, &[
             option("NX", FIRST), option("XX", FIRST), option("CH", FIRST), option("INCR", FIRST),
             option("GT", common(6, 2)), option("LT", common(6, 2)),
-        ]).then(List::Numbered(2))])
+        ]).then(List::Numbered(2)).exclusive(EXCLUSIVE_CONDITIONS)])
         .rules(&[
             hexadecimal("ZADD key 0x10 member …", HEX_REFUSED, 4),
             rule("zadd-gt-lt", "ZADD key [XX] GT|LT [CH] [INCR] score member …", common(6, 2))
@@ -104,7 +107,7 @@ pub const COMMANDS: &[Spec] = &[
         .options(&[between(Start::At(5), End::Last, &[
             option("BYSCORE", common(6, 2)), option("BYLEX", common(6, 2)), option("REV", common(6, 2)),
             option("LIMIT", common(6, 2)).takes(2),
-        ])])
+        ]).overriding(&[&["LIMIT"]]).exclusive(&[&["BYSCORE", "BYLEX"]])])
         .rules(&[
             hexadecimal("ZRANGESTORE destination source 0x10 0x20 BYSCORE", HEX_RANGES_REFUSED, 6),
             rule("zrangestore", "ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT …]", common(6, 2))
@@ -125,7 +128,7 @@ const AGGREGATE_OPTIONS: Options = between(Start::AfterKeys(2), End::Last, &[
     option("WEIGHTS", FIRST).each_key(2),
     option("AGGREGATE SUM", FIRST), option("AGGREGATE MIN", FIRST), option("AGGREGATE MAX", FIRST),
     option("AGGREGATE COUNT", redis(8, 8)),
-]);
+]).overriding(&[&["WEIGHTS"], &["AGGREGATE SUM", "AGGREGATE MIN", "AGGREGATE MAX", "AGGREGATE COUNT"]]);
 
 /// Index of the first flag in `ZADD key …`.
 const FLAGS_AT: usize = 2;
@@ -169,7 +172,8 @@ fn zrangestore(store: &Command, to: &mut Rewriting<'_>) {
         (_, _, true) => "ZREVRANGE",
     };
     let mut arguments = vec![range.into(), min.clone(), max.clone()];
-    if let Some(limit) = find_word(store, 5, "LIMIT") {
+    // A range of ranks accepts only the count -1, and then ignores the offset.
+    if let Some(limit) = find_word(store, 5, "LIMIT").filter(|_| has("BYSCORE") || has("BYLEX")) {
         arguments.extend(store.iter().skip(limit).take(3).cloned());
     }
     to.emit(eval(scripts::ZRANGESTORE, &[destination.clone(), source.clone()], arguments));

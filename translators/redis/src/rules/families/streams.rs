@@ -72,7 +72,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("XDELEX", XDELEX, at_least(5))
         .options(&[between(Start::At(2), End::At("IDS"), &[
             option("KEEPREF", XDELEX), option("DELREF", XDELEX), option("ACKED", XDELEX),
-        ]).then(List::Counted(1))])
+        ]).then(List::Counted(1)).exclusive(&[&REFERENCES])])
         .rules(&[
             rule("xdelex", "XDELEX key [KEEPREF|DELREF|ACKED] IDS n id …", XDELEX).arguments(5).when(has_ids)
                 .replaced_by("XDEL; for DELREF and ACKED, a script: XACK in every group, XDEL", xdelex),
@@ -80,7 +80,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("XACKDEL", XDELEX, at_least(6))
         .options(&[between(Start::At(3), End::At("IDS"), &[
             option("KEEPREF", XDELEX), option("DELREF", XDELEX), option("ACKED", XDELEX),
-        ]).then(List::Counted(1))])
+        ]).then(List::Counted(1)).exclusive(&[&REFERENCES])])
         .rules(&[
             rule("xackdel", "XACKDEL key group [KEEPREF|DELREF|ACKED] IDS n id …", XDELEX).arguments(6).when(has_ids)
                 .replaced_by("a script: XDEL of the entries that XACK found pending", xackdel),
@@ -102,7 +102,7 @@ pub const COMMANDS: &[Spec] = &[
         .options(&[between(Start::At(3), End::Last, &[
             option("SILENT", XNACK), option("FAIL", XNACK), option("FATAL", XNACK), option("IDS", XNACK).counted(1),
             option("RETRYCOUNT", XNACK).takes(1), option("FORCE", XNACK),
-        ])])
+        ]).exclusive(&[&["SILENT", "FAIL", "FATAL"]])])
         .rules(&[
             rule("xnack", "XNACK key group SILENT|FAIL|FATAL IDS n id …", XNACK).arguments(6)
                 .replaced_by("nothing; the entries stay with their consumer", xnack).losing(&["stream-nacked"]),
@@ -115,7 +115,8 @@ pub const COMMANDS: &[Spec] = &[
                 option("CREATECONSUMER", common(6, 2)),
             ]),
             between(Start::Of("DESTROY", 4), End::Last, &[]),
-            between(Start::At(5), End::Last, &[option("MKSTREAM", FIRST), option("ENTRIESREAD", common(7, 0)).takes(1)]),
+            between(Start::At(5), End::Last, &[option("MKSTREAM", FIRST), option("ENTRIESREAD", common(7, 0)).takes(1)])
+                .overriding(&[&["ENTRIESREAD"]]),
         ])
         .rules(&[
             rule("xgroup-createconsumer", "XGROUP CREATECONSUMER key group consumer", common(6, 2))
@@ -128,7 +129,7 @@ pub const COMMANDS: &[Spec] = &[
     spec("XSETID", FIRST, at_least(3))
         .options(&[between(Start::At(3), End::Last, &[
             option("ENTRIESADDED", common(7, 0)).takes(1), option("MAXDELETEDID", common(7, 0)).takes(1),
-        ])])
+        ]).overriding(&[&["ENTRIESADDED"], &["MAXDELETEDID"]])])
         .rules(&[
             rule("xsetid-counters", "XSETID key id ENTRIESADDED n MAXDELETEDID id", common(7, 0)).arguments(4)
                 .replaced_by("XSETID key id", drop_setid_counters).losing(&["stream-counters"]),
@@ -152,14 +153,15 @@ const XADD_OPTIONS: Options = between(Start::At(2), End::Number, &[
     option("NOMKSTREAM", common(6, 2)),
     option("KEEPREF", TRIM_REFERENCES), option("DELREF", TRIM_REFERENCES), option("ACKED", TRIM_REFERENCES),
     option("IDMPAUTO", redis(8, 6)).takes(1), option("IDMP", redis(8, 6)).takes(2),
-]).then(List::Entry);
+]).then(List::Entry).overriding(TRIM_SETTINGS).exclusive(&[&["MAXLEN", "MINID"], &REFERENCES, &["IDMPAUTO", "IDMP"]]);
 
 #[rustfmt::skip]
 const XTRIM_OPTIONS: Options = between(Start::At(2), End::Last, &[
     option("MAXLEN", FIRST).threshold(), option("MINID", common(6, 2)).threshold(), option("LIMIT", common(6, 2)).takes(1),
     option("KEEPREF", TRIM_REFERENCES), option("DELREF", TRIM_REFERENCES), option("ACKED", TRIM_REFERENCES),
-]);
+]).overriding(TRIM_SETTINGS).exclusive(&[&["MAXLEN", "MINID"], &REFERENCES]);
 
+const TRIM_SETTINGS: &[&[&str]] = &[&["MAXLEN"], &["LIMIT"]];
 const REFERENCES: [&str; 3] = ["KEEPREF", "DELREF", "ACKED"];
 
 /// Returns the option table for `XADD` or `XTRIM`, depending on the command.

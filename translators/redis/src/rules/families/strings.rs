@@ -11,7 +11,7 @@ use crate::{
     rules::{
         Rewriting,
         arity::{at_least, exactly},
-        command, eval,
+        command, eval, is_word,
         key_uses::{
             Keys,
             Use::{Change, Read, Replace},
@@ -81,7 +81,7 @@ pub const COMMANDS: &[Spec] = &[
             option("BYINT", valkey(9, 2)).takes(1), option("BYFLOAT", valkey(9, 2)).takes(1), option("SATURATE", valkey(9, 2)),
             option("LBOUND", valkey(9, 2)).takes(1), option("UBOUND", valkey(9, 2)).takes(1), option("EX", valkey(9, 2)).takes(1),
             option("PX", valkey(9, 2)).takes(1), option("EXAT", valkey(9, 2)).takes(1), option("PXAT", valkey(9, 2)).takes(1),
-        ])])
+        ]).exclusive(&[&["NX", "XX"]])])
         .rules(&[
             rule("increx", "INCREX key [BYINT n] [NX|XX]", valkey(9, 2)).arguments(2).when(is_plain_increx)
                 .replaced_by("INCRBY key n; the condition was true on the master", increx),
@@ -95,13 +95,21 @@ const SET_OPTIONS: Options = between(Start::At(3), End::Last, &[
     option("EXAT", common(6, 2)).takes(1), option("PXAT", common(6, 2)).takes(1),
     option("IFEQ", redis(8, 4).valkey(8, 1)).takes(1),
     option("IFNE", redis(8, 4)).takes(1), option("IFDEQ", redis(8, 4)).takes(1), option("IFDNE", redis(8, 4)).takes(1),
-]);
+])
+    // Every condition held on the master, so the last one suffices.
+    .overriding(&[EXPIRIES, &["NX", "XX", "IFEQ", "IFNE", "IFDEQ", "IFDNE"]])
+    .exclusive(CONTRADICTIONS);
 
 #[rustfmt::skip]
 const MSETEX_OPTIONS: Options = between(Start::AfterPairs(1), End::Last, &[
     option("NX", MSETEX), option("XX", MSETEX), option("KEEPTTL", MSETEX),
     option("EX", MSETEX).takes(1), option("PX", MSETEX).takes(1), option("EXAT", MSETEX).takes(1), option("PXAT", MSETEX).takes(1),
-]);
+]).overriding(&[EXPIRIES]).exclusive(CONTRADICTIONS);
+
+/// A master converts only the last of these to `PXAT`, so it may send different ones together.
+pub const EXPIRIES: &[&str] = &["EX", "PX", "EXAT", "PXAT"];
+const CONTRADICTIONS: &[&[&str]] =
+    &[&["NX", "XX"], &["KEEPTTL", "EX"], &["KEEPTTL", "PX"], &["KEEPTTL", "EXAT"], &["KEEPTTL", "PXAT"]];
 
 const CONDITIONS: [&str; 4] = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"];
 
@@ -154,8 +162,9 @@ fn set_keepttl(set: &Command, to: &mut Rewriting<'_>) {
 /// Returns the command that has to follow `SET key value KEEPTTL` for the effect of `set`, whose conditions held on the master.
 pub fn expiry_after_keepttl(set: &Command) -> Option<Command> {
     let key = set.get(1)?;
+    let last = SET_OPTIONS.find_last(set, EXPIRIES);
     for (option, name) in [("PXAT", "PEXPIREAT"), ("EXAT", "EXPIREAT"), ("PX", "PEXPIRE"), ("EX", "EXPIRE")] {
-        if let Some(place) = SET_OPTIONS.find_last(set, &[option]) {
+        if let Some(place) = last.filter(|place| is_word(set, place.at, option)) {
             return Some(command([name.into(), key.into(), set.get(place.value_at())?.into()]));
         }
     }
