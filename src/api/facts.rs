@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     assessment::{Assessment, Content, Counters, Finding, MemoryEstimate},
     cause_code::CauseCode,
+    data::DataResult,
     routes::{Route, RouteKind},
     settings::NodeSettings,
     upgrade::UpgradeStatus,
@@ -197,6 +198,9 @@ pub struct FullStatus {
     /// The settings of each node, except those with a sidecar before 0.5.
     #[serde(default)]
     pub settings: BTreeMap<PeerName, NodeSettings>,
+    /// What the rollback has done to the data, once it has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<DataResult>,
 }
 
 impl From<UpgradeStatus> for FullStatus {
@@ -208,6 +212,7 @@ impl From<UpgradeStatus> for FullStatus {
             rollback: None,
             is_assessing: false,
             settings: BTreeMap::new(),
+            data: None,
         }
     }
 }

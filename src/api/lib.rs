@@ -13,6 +13,7 @@
 pub mod agreement;
 pub mod cause_code;
 pub mod code;
+pub mod data;
 pub mod facts;
 pub mod legacy;
 pub mod message;

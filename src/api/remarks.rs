@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{cause_code::CauseCode, facts::LineType, routes::Route};
+use crate::{cause_code::CauseCode, data::DataResult, facts::LineType, routes::Route};
 
 /// An API response with extra notes. The notes' fields are serialized alongside the response's own, which extends the JSON
 /// without changing a public Rust type.
@@ -38,6 +38,9 @@ pub struct Remarks {
     /// The types of the newest lines of a report's journal, newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub journal_types: Vec<LineType>,
+    /// What the reported rollback has done to the data, once it has finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<DataResult>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -7,6 +7,7 @@
 use std::{
     fmt::Display,
     io::{self, BufRead, Read, Write},
+    path::PathBuf,
     process::Stdio,
     sync::{
         Arc,
@@ -18,7 +19,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
-use segue_store::upkeep::Activity;
+use segue_store::{failure::StoredData, upkeep::Activity};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
@@ -55,6 +56,9 @@ pub struct Request {
     pub is_rollback: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,
+    /// Whether the sidecar has found no master that could give the server its data again, although it may start as a replica.
+    #[serde(default)]
+    pub is_only_copy: bool,
     /// Whether a server without another copy of its data may lose what the next release can't hold.
     #[serde(default)]
     pub accepts_losses: bool,
@@ -92,7 +96,15 @@ pub enum Task {
     Prepare,
     /// Undoes [`Self::Provide`] after a stop that was refused.
     Withdraw,
+    /// Reports what the server's files hold.
+    ExamineFiles,
+    /// Gives those files second names, because they may have writes that the master lacks.
+    KeepFiles,
+    /// Kills a server that has failed, and that a stop would wait for.
+    Kill,
     Stop,
+    /// Makes the config files of a stopped master start it as a replica of nobody.
+    Depose,
     SetAside,
     Install,
     Start,
@@ -120,6 +132,9 @@ pub enum Event {
     Read(Box<Reading>),
     /// A certificate, its key and the CA, in PEM.
     Keys([String; 3]),
+    StoredData(StoredData),
+    /// The directory with the files that were kept.
+    KeptFiles(PathBuf),
     Done,
     Failed(String),
 }
@@ -135,6 +150,7 @@ impl Request {
             to,
             is_rollback: false,
             master: None,
+            is_only_copy: false,
             accepts_losses: false,
             needs_room: false,
             waives_proof: false,
@@ -265,6 +281,14 @@ impl Reporter {
 
     pub fn reading(&self, reading: Reading) {
         (self.send)(&Event::Read(Box::new(reading)));
+    }
+
+    pub fn stored_data(&self, data: StoredData) {
+        (self.send)(&Event::StoredData(data));
+    }
+
+    pub fn kept_files(&self, directory: PathBuf) {
+        (self.send)(&Event::KeptFiles(directory));
     }
 
     pub fn keys(&self, files: [String; 3]) {

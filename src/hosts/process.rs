@@ -99,6 +99,15 @@ impl Process {
         kill_process(pid, Signal::TERM).with_context(|| format!("cannot stop process {}", self.pid))
     }
 
+    /// Sends SIGKILL.
+    ///
+    /// # Errors
+    /// The process belongs to another user.
+    pub fn kill(self) -> Result<()> {
+        let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.runs()) else { return Ok(()) };
+        kill_process(pid, Signal::KILL).with_context(|| format!("cannot kill process {}", self.pid))
+    }
+
     fn path(self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.pid).into()
     }

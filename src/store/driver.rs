@@ -399,6 +399,15 @@ pub trait ClusterDriver: Send + Sync {
     /// [`DriverError::NotYet`] while this node's server is not a replica.
     async fn replicate(&self, master: &StoreAddress) -> Result<(), DriverError>;
 
+    /// Has the local server, a replica, take over from a master that has been stopped.
+    ///
+    /// # Errors
+    /// The server refuses, or the driver doesn't support this.
+    #[doc(hidden)]
+    async fn take_over(&self) -> Result<(), DriverError> {
+        Err(DriverError::Failed("this driver can't replace a master that is down".to_owned()))
+    }
+
     /// Requests a cluster failover from the local server to its replica `to`. `control` is consulted immediately beforehand.
     async fn fail_over(
         &self,

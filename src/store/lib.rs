@@ -11,6 +11,7 @@ pub mod dataset;
 pub mod directory;
 pub mod driver;
 pub mod exec;
+pub mod failure;
 pub mod family;
 pub mod finding;
 #[doc(hidden)]

@@ -49,6 +49,8 @@ pub struct Verdict {
     pub epoch: u64,
     /// True if the managers are, or may be, in the middle of a failover.
     pub is_busy: bool,
+    /// True if they are busy only in that they consider the master down. They may then find no replica that they would promote.
+    pub is_waiting: bool,
 }
 
 /// A fenced connection to a server. Its commands run in order, and stop taking effect once another session is opened on that

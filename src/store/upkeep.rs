@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cause::{DriverError, StepError},
+    failure::FailureControl,
     finding::Finding,
 };
 
@@ -27,7 +28,7 @@ pub type Settings = BTreeMap<String, Vec<u8>>;
 pub type Tolerance = Box<dyn Send + Sync>;
 
 #[async_trait]
-pub trait Upkeep: Send + Sync {
+pub trait Upkeep: FailureControl {
     async fn settings(&self) -> Result<Settings, DriverError>;
 
     /// Restores the settings that the server had `before` its restart, except for the `ignored` ones.

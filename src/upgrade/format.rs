@@ -17,6 +17,7 @@
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
 //! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
 //! | 12 | 0.6.0 (`39676a02`) | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); corrected roles ([`AddedEntry::Promoted`], [`AddedEntry::Demoted`]) |
+//! | 13 | 0.7.0 | failed servers, and a rollback that restores a master from the newest copy ([`AddedEntry::Server`]) |
 //!
 //! A release adds at most one level.
 //!
@@ -34,7 +35,7 @@ use super::{
 /// The level assumed for a state that doesn't specify one.
 pub const FIRST: u32 = 1;
 /// The highest format level that this sidecar supports.
-pub const NEWEST: u32 = 12;
+pub const NEWEST: u32 = 13;
 
 /// First level at which [`Entry::Observe`] replaces [`Entry::Seen`].
 pub const OBSERVE: u32 = 2;
@@ -125,6 +126,9 @@ pub const LIGHT_PROBES: u32 = 12;
 
 /// First level at which a message can have typed parts.
 pub const MESSAGES: u32 = 12;
+
+/// First level at which a transaction has [`Repairs`](crate::rollback::repairs::Repairs).
+pub const REPAIRS: u32 = 13;
 
 const SUFFIX: &str = "+format.";
 

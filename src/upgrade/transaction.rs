@@ -182,10 +182,10 @@ impl NodeProgress {
         Self { to, done: 0, attempts: 0, waits_since: None, away_since: None }
     }
 
-    /// Returns the progress of an upgrade that has installed the new release.
-    pub(super) fn installed() -> Self {
-        let start = Step::sequence(Generation::New).iter().position(|step| *step == Step::Start);
-        Self { done: start.unwrap_or_default(), ..Self::new(Generation::New) }
+    /// Returns the progress of a change to `to` that continues with the step `next`.
+    pub(super) fn at(to: Generation, next: Step) -> Self {
+        let done = Step::sequence(to).iter().position(|step| *step == next);
+        Self { done: done.unwrap_or_default(), ..Self::new(to) }
     }
 
     pub(super) fn next(&self) -> Option<Step> {
@@ -320,17 +320,17 @@ impl Transaction {
 
     /// Returns whether the upgrade has stopped a node's server and that server has not yet caught up with its master.
     pub fn keeps_down(&self, node: &PeerName) -> bool {
-        let progress = self.nodes.get(node).and_then(|node| node.progress);
-        progress.and_then(|progress| progress.next()).is_some_and(Step::begins_without_store)
+        self.next_step_of(node).is_some_and(Step::begins_without_store)
+    }
+
+    pub(super) fn next_step_of(&self, node: &PeerName) -> Option<Step> {
+        self.nodes.get(node)?.progress?.next()
     }
 
     #[cfg(any(test, feature = "fixtures"))]
     #[allow(clippy::unwrap_used, reason = "only tests call it")]
     pub fn keep_down(&mut self, node: &PeerName) {
-        let steps = Step::sequence(Generation::New);
-        let done = steps.iter().position(|step| *step == Step::Install).unwrap();
-        self.nodes.get_mut(node).unwrap().progress =
-            Some(NodeProgress { done, ..NodeProgress::new(Generation::New) });
+        self.nodes.get_mut(node).unwrap().progress = Some(NodeProgress::at(Generation::New, Step::Install));
     }
 
     pub(super) fn is_pending_on(&self, node: &PeerName) -> bool {

@@ -1,8 +1,8 @@
 //! Segue's guarantees, checked after every event.
 //!
 //! Segue must never let a second server accept writes, and never lose an acknowledged write. Losses that the same faults would
-//! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover, or a
-//! config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
+//! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover to a server that
+//! Segue hasn't emptied, or a config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
 use segue_upgrade::{roles::TIMERS, transaction::Phase};
 
@@ -82,10 +82,23 @@ pub enum Seen {
     PromotedByHand,
     /// A step that has ended made a node the agreed master whose server wasn't one.
     ReplicaAgreed,
+    /// A rollback has chosen a copy whose server restarts with the old release.
+    RevivedByRestart,
+    /// It has chosen a running replica, which is promoted as it is.
+    RevivedInPlace,
+    RevivedWithConsent,
+    /// A step has killed a server that had failed.
+    Killed,
+    FilesKept,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 31] = [
+    pub const REQUIRED: [Self; 36] = [
+        Self::RevivedByRestart,
+        Self::RevivedInPlace,
+        Self::RevivedWithConsent,
+        Self::Killed,
+        Self::FilesKept,
         Self::EventDelivered,
         Self::BalancerMoved,
         Self::Probed,
@@ -182,6 +195,10 @@ impl Ledger {
         self.shards[shard].master
     }
 
+    pub fn kept(&self, shard: usize) -> Data {
+        self.shards[shard].kept
+    }
+
     pub fn is_master(&self, server: usize) -> bool {
         self.shards.iter().any(|shard| shard.master == server)
     }
@@ -206,7 +223,7 @@ impl Ledger {
     }
 
     /// Returns the number of acknowledged writes that are missing from `data`.
-    fn missing(&self, shard: usize, data: Data) -> u64 {
+    pub fn missing(&self, shard: usize, data: Data) -> u64 {
         let kept = self.shards[shard].kept;
         kept.offset - self.common(kept, data).offset
     }
@@ -270,7 +287,9 @@ impl World {
             server.is_stray = other != at && server.role == Role::Master;
         }
         self.ledger.set_master(shard, at);
-        self.forgive(at, self.servers[at].data);
+        if !self.servers[at].is_emptied {
+            self.forgive(at, self.servers[at].data);
+        }
     }
 
     /// Returns whether Sentinel started a failover after a command was sent, or so shortly before that no lease could have
@@ -385,6 +404,8 @@ impl World {
     }
 
     pub fn check(&mut self) {
+        self.stamp_files();
+        self.check_choices();
         for at in 0..self.servers.len() {
             let server = &self.servers[at];
             if !server.is_master() || server.paused_until == Ms::MAX {
@@ -465,9 +486,17 @@ impl World {
 
     /// Checks that the upgrade stops no more servers at once than the strategy allows.
     pub fn check_stop(&mut self, at: usize) {
+        let is_repair = self.transaction().is_some_and(|transaction| {
+            transaction.restarts_out_of_turn(&self.names[at]) || self.is_revived(at)
+        });
+        self.servers[at].had_failed |= is_repair;
+        if is_repair {
+            return;
+        }
         let strategy = &self.setup.strategy;
         let is_down = |other: &usize| {
-            *other != at && !self.servers[*other].is_running && !self.servers[*other].is_crashed
+            let server = &self.servers[*other];
+            *other != at && !server.is_running && !server.is_crashed && !server.had_failed
         };
         let down: Vec<_> = (0..self.servers.len()).filter(is_down).collect();
         let shares_shard = |other: &usize| {
@@ -502,6 +531,7 @@ impl World {
 
     /// Records the upgrade's outcome, which [`Self::check_claim`] has already verified against the servers.
     pub fn note_end(&mut self) {
+        self.check_kept_files();
         self.seen.insert(match self.transaction().unwrap().phase {
             Phase::Done => Seen::Done,
             Phase::RolledBack { .. } => Seen::RolledBack,

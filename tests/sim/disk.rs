@@ -83,7 +83,7 @@ impl World {
         self.seen.extend(is_successor_down.then_some(Seen::DeposedBootedFirst));
     }
 
-    fn data_on_disk(&self, at: usize) -> Data {
+    pub fn data_on_disk(&self, at: usize) -> Data {
         if self.setup.is_durable { self.servers[at].data } else { self.servers[at].saved.0 }
     }
 }

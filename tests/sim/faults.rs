@@ -40,7 +40,7 @@ impl Operation {
             Command::Pause(_) => Self::Pause,
             Command::Park | Command::ParkAndPostpone => Self::Park,
             Command::Hold => Self::Hold,
-            Command::Promote | Command::FailOver => Self::Promote,
+            Command::Promote | Command::FailOver | Command::TakeOver => Self::Promote,
             Command::Release | Command::EndPostponement | Command::Disconnect => Self::Release,
             Command::Follow(_) | Command::FollowPostponed(_) => Self::Follow,
             Command::Announce => Self::Announce,
@@ -283,7 +283,8 @@ impl World {
         }
         match kind {
             Kind::FreezeServer | Kind::Suspend if node < self.servers.len() => {
-                self.servers[node].frozen_until = until
+                let hangs = self.servers[node].frozen_until == Ms::MAX;
+                self.servers[node].frozen_until = if hangs { Ms::MAX } else { until };
             }
             Kind::KillServer | Kind::Reboot => self.crash(node, time),
             Kind::PowerLoss => self.cut_power(node, time),
@@ -305,7 +306,7 @@ impl World {
     pub fn kill_sidecar(&mut self, node: usize, until: Ms) {
         let sidecar = &mut self.sidecars[node];
         sidecar.kills += 1;
-        sidecar.accepts_losses = false;
+        (sidecar.accepts_losses, sidecar.last_known) = (false, None);
         sidecar.down_until = sidecar.down_until.max(until + self.rng.u64(..1000));
         self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
     }

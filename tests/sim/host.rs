@@ -62,7 +62,7 @@ impl Host for Handle {
     }
 
     fn adapter(&self, _: &Hook) -> Adapter {
-        if self.lock().setup.is_single() { Adapter::SampleHook } else { Adapter::OtherHook }
+        if self.lock().setup.has_sample_hooks { Adapter::SampleHook } else { Adapter::OtherHook }
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {

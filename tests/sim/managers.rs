@@ -12,7 +12,7 @@ use segue_store::{
 
 use crate::{
     checks::Seen,
-    server::{Role, address},
+    server::{Role, Server, address},
     world::{Handle, Ms, TICK, World, note},
 };
 
@@ -24,6 +24,7 @@ const HELLO_AGE_MAX: Ms = 7000;
 const WRONG_ROLE_TIME_MAX: Ms = 20_000;
 /// Time after which Sentinel corrects a replica's role.
 const CORRECTED_AFTER: Ms = 8000;
+const RECONNECT_TIME: Ms = 1000;
 const NODE_TIMEOUT: Ms = 3000;
 
 /// Models a majority of the Sentinels, which can reach every server that isn't isolated.
@@ -106,6 +107,13 @@ impl World {
     }
 
     pub fn tick_managers(&mut self) {
+        for at in 0..self.servers.len() {
+            let server = &self.servers[at];
+            // Only a working sidecar can bar a server that its hook has started.
+            let is_unattended =
+                server.is_running && !server.is_barred && !(self.is_awake(at) && server.answers(self.now));
+            self.servers[at].is_emptied &= !is_unattended;
+        }
         if let Some(mut sentinels) = self.sentinels.take() {
             self.watch(&mut sentinels);
             self.sentinels = Some(sentinels);
@@ -187,6 +195,9 @@ impl World {
     fn best_replica(&self, master: usize) -> Option<usize> {
         let is_replica = |at: &usize| *at != master && self.servers[*at].shard == self.servers[master].shard;
         let able = (0..self.servers.len()).filter(is_replica).filter(|at| self.responds(*at));
+        // A manager needs a moment to reconnect to a server that has just started.
+        let is_unseen = |server: &Server| server.is_emptied && self.now < server.ready_at + RECONNECT_TIME;
+        let able = able.filter(|at| !self.servers[*at].is_barred && !is_unseen(&self.servers[*at]));
         able.max_by_key(|at| self.servers[*at].data.offset)
     }
 
@@ -231,7 +242,13 @@ impl Handle {
         let world = self.lock();
         let sentinels = world.sentinels.as_ref()?;
         let (master, is_own) = (Some(address(sentinels.master)), sentinels.master == self.node);
-        Some(Verdict { master, run_id: None, is_own, epoch: sentinels.epoch, is_busy: sentinels.is_busy() })
+        Some(Verdict {
+            master,
+            is_own,
+            epoch: sentinels.epoch,
+            is_busy: sentinels.is_busy(),
+            ..Verdict::default()
+        })
     }
 }
 

@@ -107,6 +107,12 @@ impl World {
             Some(_) => {}
         }
         self.update_members();
+        // Only the time in the mesh counts towards the deadline for reporting a new release.
+        for at in 0..self.servers.len() {
+            if !self.is_in_mesh(at) {
+                self.servers[at].changed_at += TICK;
+            }
+        }
     }
 
     /// Updates each member's view of the mesh. A frozen sidecar keeps its stale state, and may still believe that it is the leader.
@@ -137,7 +143,12 @@ impl World {
             }
             return;
         }
-        let response = self.agree(entry);
+        let response = match entry {
+            Entry::RaiseFormat { .. } | Entry::RequireFormat { .. } => {
+                EntryResponse::Rejected("the run's level is that of its oldest sidecar".to_owned())
+            }
+            entry => self.agree(entry),
+        };
         for other in 0..self.names.len() {
             if other == node || self.is_in_mesh(other) && self.rng.u8(..8) > 0 {
                 self.mesh.update(other);

@@ -64,11 +64,16 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let is_stalled = matches!(phase, Phase::RollingBack { .. })
         && world.newer_write.is_some()
         && !world.operator.accepts_losses;
+    let awaits_choice = world.transaction().unwrap().awaits_choice_of_copy();
+    let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
+    let has_noticed = world.has_noticed_bad_release();
     world.repair(at, pause.is_some());
     let command = match (&phase, pause) {
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
-        (_, Some(_)) if is_stalled => {
+        // Any other failure passes, and the rollback then continues by itself.
+        _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
+        (_, Some(_)) if is_stalled || awaits_choice => {
             world.operator.accepts_losses = true;
             return roll_back(leader, handle, &world);
         }
@@ -76,6 +81,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
             world.fail(format!("the upgrade needs the operator: {}", pause.why));
             return Next::End;
         }
+        _ if has_noticed == Some(true) && !is_rolling_back => return roll_back(leader, handle, &world),
         _ if whim == 0 => return roll_back(leader, handle, &world),
         _ if whim == 1 => Command::Pause,
         _ if whim == 2 && world.transaction().unwrap().may_withdraw() => return withdraw(leader, handle),
@@ -86,6 +92,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
             return roll_back(leader, handle, &world);
         }
         (_, Some(_)) if world.rng.u8(..4) == 0 => Command::Resume,
+        (Phase::Upgraded { .. }, None) if has_noticed == Some(false) => return Next::Wait,
         (Phase::Upgraded { .. }, None) if rolls_back && !world.seen.contains(&Seen::NoReturn) => {
             return roll_back(leader, handle, &world);
         }
@@ -129,8 +136,8 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
     else {
         return Next::Wait;
     };
-    // The command would raise the format level, because all sidecars here know the newest.
-    if world.setup.format < format::NEWEST {
+    // Sidecars of these levels start an upgrade without options.
+    if world.setup.format < format::OBSERVED {
         let (from, to, strategy) = (OLD.parse().unwrap(), NEW.parse().unwrap(), world.setup.strategy.clone());
         world.agree(Entry::Start { at, who: WHO.to_owned(), from, to, strategy, topology });
         return Next::Wait;
@@ -187,7 +194,9 @@ impl World {
     /// Returns whether an assessment can't miss the newer content.
     fn is_newer_content_evident(&self) -> bool {
         let is_calm = self.faults.healed_at == 0 || self.now > self.faults.healed_at + SETTLED_AFTER;
-        is_calm && (0..self.servers.len()).all(|at| self.has_newer_content(at))
+        is_calm
+            && self.setup.bad_release.is_none()
+            && (0..self.servers.len()).all(|at| self.has_newer_content(at))
     }
 
     fn check_rollback(&mut self, response: Result<EntryResponse, CommandError>, must_be_refused: bool) {

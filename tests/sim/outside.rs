@@ -108,11 +108,7 @@ impl World {
         }
         self.stop(at);
         (self.servers[at].is_crashed, self.servers[at].is_tampered) = (true, true);
-        self.after(down_for, move |world| {
-            if world.servers[at].is_crashed && !world.is_gone(at) {
-                world.start(at);
-            }
-        });
+        self.restart_after(at, down_for);
     }
 
     fn wipe(&mut self, at: usize) {
@@ -124,6 +120,7 @@ impl World {
     fn destroy_sidecar(&mut self, at: usize, until: Ms) {
         let sidecar = &mut self.sidecars[at];
         (sidecar.kills, sidecar.down_until, sidecar.has_lost_state) = (sidecar.kills + 1, until, true);
+        sidecar.last_known = None;
         self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(at));
     }
 
@@ -159,6 +156,7 @@ impl World {
         let lacks_master = is_still_agreed || self.now > self.ledger.written_at + PROMOTES_AFTER;
         if is_unmanaged && is_calm && lacks_master {
             note!(self, "the operator promotes a replica");
+            self.servers.iter_mut().for_each(|server| server.allow_any_promotion());
             self.fail_over(node);
             self.faults.healed_at = self.now;
         }

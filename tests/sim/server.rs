@@ -8,6 +8,7 @@ use segue_upgrade::steps::Generation;
 
 use crate::{
     checks::{Data, Seen},
+    failure::FileTimes,
     world::{Ms, World, note},
 };
 
@@ -42,6 +43,8 @@ pub enum Command {
     RewriteConfig,
     /// Lets a replica of a shard swap roles with its master.
     FailOver,
+    /// Lets a replica of a shard replace its master, unless that is serving.
+    TakeOver,
 }
 
 #[derive(Clone, Debug)]
@@ -95,6 +98,17 @@ pub struct Server {
     pub deposed_by: Option<usize>,
     /// True after a start from an append-only file, which has no offset, until the server syncs or is promoted.
     pub lacks_offset: bool,
+    pub file_times: FileTimes,
+    /// The last time at which this process had a link.
+    pub linked_at: Option<Ms>,
+    /// The data in the files that a rollback has kept.
+    pub kept_files: Vec<Data>,
+    /// True while no manager may promote the server.
+    pub is_barred: bool,
+    /// True from the step that has discarded its data until it syncs, or its sidecar misses the chance to bar it.
+    pub is_emptied: bool,
+    /// True if the server had failed when a step stopped it, so that the stop has cost no redundancy.
+    pub had_failed: bool,
 }
 
 impl Server {
@@ -132,6 +146,12 @@ impl Server {
             has_parked: false,
             deposed_by: None,
             lacks_offset: false,
+            file_times: FileTimes::NEW,
+            linked_at: None,
+            kept_files: Vec::new(),
+            is_barred: false,
+            is_emptied: false,
+            had_failed: false,
         }
     }
 
@@ -145,6 +165,11 @@ impl Server {
 
     pub fn is_writable(&self, now: Ms) -> bool {
         self.is_master() && self.answers(now) && self.paused_until <= now
+    }
+
+    /// Leaves the consequences of a promotion to the operator who makes it by hand.
+    pub const fn allow_any_promotion(&mut self) {
+        (self.is_barred, self.is_emptied) = (false, false);
     }
 
     const fn end_postponement(&mut self) {
@@ -172,6 +197,10 @@ pub fn address(server: usize) -> StoreAddress {
     socket(server).into()
 }
 
+pub fn label(number: u32) -> String {
+    char::from_u32(u32::from('0') + number).unwrap().to_string()
+}
+
 pub fn at_port(port: u16) -> usize {
     usize::from(port - FIRST_PORT)
 }
@@ -179,7 +208,6 @@ pub fn at_port(port: u16) -> usize {
 impl World {
     pub fn status(&self, at: usize) -> StoreStatus {
         let server = &self.servers[at];
-        let label = |number: u32| char::from_u32(u32::from('0') + number).unwrap().to_string();
         StoreStatus {
             store: "redis".to_owned(),
             version: if server.runs == Generation::Old { "6.0.16" } else { "8.0.6" }.to_owned(),
@@ -251,6 +279,8 @@ impl World {
             Command::RewriteConfig => self.save_role(at, self.servers[at].role),
             Command::Announce => self.announce(at, sent_at),
             Command::FailOver => self.swap_with_master(at),
+            Command::TakeOver if self.servers[self.ledger.master(self.servers[at].shard)].is_master() => {}
+            Command::TakeOver => self.set_role(at, Role::Master),
         }
         if !was_open && self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX {
             self.opened_by_segue(at, sender, sent_at);
@@ -299,7 +329,12 @@ impl World {
             let has_stream = is_translated
                 && source.answers(self.now)
                 && (source.is_master() || source.is_linked && source.role != Role::ReplicaOf(at));
-            let is_linked = has_stream && replica.answers(self.now) && self.connects(at, master);
+            let can_resume = replica.is_linked
+                || !replica.lacks_offset && replica.data != Data::EMPTY && replica.history == source.history;
+            let is_linked = has_stream
+                && replica.answers(self.now)
+                && self.connects(at, master)
+                && (can_resume || self.can_save(master));
             let applies = replica.paused_until <= self.now && (!replica.is_linked || self.rng.u8(..4) > 0);
             if is_linked && applies {
                 let (data, history) = (source.data, source.history);
@@ -318,7 +353,7 @@ impl World {
                     self.forgive(at, data);
                 }
                 self.seen.extend((is_misled && is_replaced).then_some(Seen::SyncedFromHeld));
-                self.servers[at].lacks_offset = false;
+                (self.servers[at].lacks_offset, self.servers[at].is_emptied) = (false, false);
                 if is_replaced {
                     self.check_full_sync(at, master);
                     (self.servers[at].saved, self.servers[at].branch_offset) = ((data, history), None);
@@ -337,7 +372,8 @@ impl World {
             if server.is_writable_replica && server.role != Role::Master && server.paused_until <= self.now {
                 self.fail(format!("{} accepts writes as a replica", self.names[at]));
             }
-            if self.servers[at].is_running && self.rng.u8(..16) == 0 && self.setup.saves_often {
+            let saves = self.servers[at].is_running && self.rng.u8(..16) == 0 && self.setup.saves_often;
+            if saves && self.servers[at].frozen_until != Ms::MAX {
                 self.servers[at].save();
             }
         }
@@ -367,8 +403,13 @@ impl World {
         }
         self.stop(at);
         self.servers[at].is_crashed = true;
+        self.restart_after(at, down_for);
+    }
+
+    /// Lets a supervisor start a crashed server, unless a step stops it first.
+    pub fn restart_after(&mut self, at: usize, down_for: Ms) {
         self.after(down_for, move |world| {
-            if world.servers[at].is_crashed && !world.is_gone(at) {
+            if world.servers[at].is_crashed && !world.is_gone(at) && world.can_start(at) {
                 world.start(at);
             }
         });
@@ -386,7 +427,11 @@ impl World {
         note!(self, "{} starts as {role:?}", self.names[at]);
         self.set_role(at, role);
         self.note_restart(at);
+        let is_revived = self.is_revived(at) && !self.servers[at].is_crashed;
         let server = &mut self.servers[at];
+        // Nobody bars a server that a supervisor has started.
+        server.is_emptied &= !server.is_crashed;
+        (server.is_barred, server.had_failed, server.linked_at) = (false, false, None);
         server.lacks_offset = self.setup.loses_offsets() && server.is_crashed && role != Role::Master;
         (server.is_running, server.is_crashed, server.run) = (true, false, server.run + 1);
         if std::mem::replace(&mut server.runs, server.installed) != server.installed {
@@ -400,7 +445,9 @@ impl World {
             self.seen.insert(Seen::StrayMaster);
         } else if role == Role::Master && !self.setup.is_durable {
             self.servers[at].branch(self.ledger.new_history());
-            self.forgive(at, self.servers[at].data);
+            if !is_revived {
+                self.forgive(at, self.servers[at].data);
+            }
         } else if role == Role::Parked && self.ledger.is_master(at) && !self.setup.is_durable {
             // It is restored with its last snapshot, just as it would restart without a switchover.
             self.forgive(at, self.servers[at].data);

@@ -13,6 +13,7 @@ use segue_upgrade::{
 };
 
 use crate::{
+    bad_release::{BadRelease, Symptom},
     disk::ConfigWriter,
     faults::Fault,
     hooks::{HOOKS, MASTER_MOVED},
@@ -57,6 +58,9 @@ pub struct Setup {
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
     pub replicas_min: usize,
     pub rolls_back: bool,
+    pub bad_release: Option<BadRelease>,
+    /// Whether `set_aside` converts the files like the sample hook, instead of discarding them.
+    pub has_sample_hooks: bool,
     /// True if a client stores content that only the new release can hold, once all servers run that.
     pub writes_newer_content: bool,
     /// True if the driver can see clients, and so their routes.
@@ -95,6 +99,8 @@ impl Setup {
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
             rolls_back: false,
+            bad_release: None,
+            has_sample_hooks: false,
             writes_newer_content: false,
             has_application: false,
             waives_probe: false,
@@ -125,11 +131,7 @@ impl Setup {
             seed,
             shape,
             // Earlier levels are those of a mesh with older sidecars.
-            format: if rng.u8(..8) == 0 {
-                format::FENCING - u32::from(!seed.is_multiple_of(3))
-            } else {
-                format::NEWEST
-            },
+            format: if rng.u8(..5) == 0 { rng.u32(format::ETCD_LOG..format::NEWEST) } else { format::NEWEST },
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
             failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,
@@ -145,6 +147,8 @@ impl Setup {
             },
             replicas_min: usize::from(shards == 1 && servers > strategy.batch + 1),
             rolls_back: rng.u8(..8) == 0,
+            bad_release: None,
+            has_sample_hooks: false,
             writes_newer_content: false,
             has_application: false,
             waives_probe: false,
@@ -158,15 +162,27 @@ impl Setup {
         };
         let allows_outsider = setup.format >= format::OBSERVED && setup.strategy.master_restart.is_none();
         if allows_outsider && rng.u8(..3) == 0 {
-            setup.with_outsider(&mut rng)
-        } else {
-            setup.with_clients(&mut rng)
+            return setup.with_outsider(&mut rng);
         }
+        let setup = setup.with_clients(&mut rng);
+        let is_one_way = setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
+        if setup.format >= format::REPAIRS && !is_one_way && rng.u8(..4) == 0 {
+            let faults = setup.faults[..rng.usize(..=setup.faults.len().min(2))].to_vec();
+            return Self { faults, ..setup }.with_bad_release(BadRelease::random(&mut rng, shape));
+        }
+        setup
     }
 
-    /// Adds what depends on the newest format level to some setups: a single server, applications, and newer content.
+    pub fn with_bad_release(mut self, bad_release: BadRelease) -> Self {
+        self.strategy.finalize = Finalize::Manual;
+        // Without a log, nothing gets the data out of a server that can't save.
+        self.is_durable |= bad_release.symptom == Symptom::CantSave;
+        Self { bad_release: Some(bad_release), has_sample_hooks: true, rolls_back: true, ..self }
+    }
+
+    /// Adds what depends on recent format levels to some setups: a single server, applications, and newer content.
     fn with_clients(mut self, rng: &mut Rng) -> Self {
-        if self.format < format::NEWEST || self.shape.shards > 1 {
+        if self.format < format::VERDICTS || self.shape.shards > 1 {
             return self;
         }
         if rng.u8(..8) == 0 {
@@ -191,6 +207,7 @@ impl Setup {
         self.strategy.master_restart =
             Some(MasterRestart { time_max: Duration::from_secs(60), is_one_way: false });
         self.strategy.canary = 0;
+        self.has_sample_hooks = true;
         Self { shape: Shape { servers: 1, shards: 1 }, down_after: None, replicas_min: 0, ..self }
     }
 
@@ -209,7 +226,10 @@ impl Setup {
     /// Returns whether a fault may leave the upgrade paused until the operator resumes it.
     pub fn may_pause(&self) -> bool {
         let is_sensitive = self.has_application || self.is_single() || self.writes_newer_content;
-        self.is_troubled || self.has_outsider || is_sensitive && !self.faults.is_empty()
+        self.is_troubled
+            || self.has_outsider
+            || self.bad_release.is_some()
+            || is_sensitive && !self.faults.is_empty()
     }
 
     fn with_outsider(mut self, rng: &mut Rng) -> Self {

@@ -7,9 +7,11 @@
 
 mod agreed;
 mod application;
+mod bad_release;
 mod checks;
 mod content;
 mod disk;
+mod failure;
 mod faults;
 mod hooks;
 mod host;

@@ -320,7 +320,11 @@ impl Fencing for Handle {
 #[async_trait]
 impl Store for Handle {
     async fn status(&self) -> Result<StoreStatus, DriverError> {
-        self.read(self.node, |world| world.status(self.node)).await
+        let read = |world: &mut World| {
+            world.remember(self.node);
+            world.status(self.node)
+        };
+        self.read(self.node, read).await
     }
 
     async fn status_of(&self, store: &StoreAddress) -> Result<StoreStatus, DriverError> {
@@ -500,6 +504,10 @@ impl ClusterDriver for Handle {
 
     async fn replicate(&self, _: &StoreAddress) -> Result<(), DriverError> {
         if Store::status(self).await?.is_master { not_yet("it is master") } else { Ok(()) }
+    }
+
+    async fn take_over(&self) -> Result<(), DriverError> {
+        self.connect(self.node).await?.send(Command::TakeOver).await.map(drop)
     }
 
     async fn fail_over(

@@ -139,6 +139,9 @@ impl Upkeep for Handle {
             {
                 return Err(StepError::fails(CauseCode::CONTENT, "the old release can't hold all content"));
             }
+            if !world.can_save(self.node) {
+                return Err(StepError::fails(CauseCode::ONLY_COPY, "the server can't save"));
+            }
             world.seen.insert(Seen::OnlyCopySaved);
             world.servers[self.node].paused_until = world.now + time_max.as_millis() as Ms;
             world.servers[self.node].save();

@@ -14,10 +14,12 @@ use parking_lot::{Mutex, MutexGuard};
 use segue_agent::environment::clock::Clock;
 use segue_config::Config;
 use segue_core::PeerName;
+use segue_store::failure::LastKnown;
 use segue_upgrade::{steps::Timestamp, transaction::Transaction};
 
 use crate::{
     application::Application,
+    bad_release::Breakage,
     checks::{Data, Ledger, Seen},
     faults::Faults,
     managers::Sentinels,
@@ -55,6 +57,7 @@ pub struct World {
     pub mesh: Mesh,
     pub sentinels: Option<Sentinels>,
     pub faults: Faults,
+    pub breakage: Breakage,
     pub loss: Option<Loss>,
     pub ledger: Ledger,
     pub operator: Operator,
@@ -81,6 +84,8 @@ pub struct Sidecar {
     pub clock_ahead_ms: i64,
     /// Number of times that a `master_moved` hook on its host would have been stopped.
     pub hook_stops: u32,
+    /// What its driver remembers of the server.
+    pub last_known: Option<LastKnown>,
     /// The settings of its relay.
     pub is_pinned: bool,
     pub accepts_losses: bool,
@@ -105,6 +110,7 @@ impl World {
             mesh: Mesh::new(&names, setup.format),
             sentinels: setup.down_after.map(|down_after| Sentinels::new(down_after, nodes)),
             faults: Faults::new(&setup.faults),
+            breakage: Breakage::default(),
             loss: None,
             ledger: Ledger::new(setup.shape.shards),
             operator: Operator::default(),
@@ -144,6 +150,7 @@ impl World {
 
     pub fn tick(&mut self) {
         self.tick_faults();
+        self.tick_bad_release();
         self.tick_mesh();
         self.tick_managers();
         self.serve();

@@ -8,7 +8,7 @@ use segue_store::{
     finding::{Finding, Occasion, decide},
     upkeep::{Restart, Upkeep},
 };
-use segue_upgrade::{steps::Generation, transaction::Transaction};
+use segue_upgrade::{rollback::revival::RevivalPart, steps::Generation, transaction::Transaction};
 
 use crate::{
     environment::host::Host,
@@ -49,8 +49,12 @@ pub(crate) fn restart<'a>(
     transaction: &'a Transaction,
     generation: Generation,
 ) -> Option<(&'a dyn Upkeep, Restart<'a>)> {
-    // In a sharded cluster, only a master without data keeps its role.
-    if !node.restarts_in_place(transaction) || transaction.topology.has_shards() {
+    let has_only_copy = match transaction.part_in_revival(&node.name) {
+        Some(part) => part == RevivalPart::Chosen,
+        // In a sharded cluster, only a master without data keeps its role.
+        None => node.restarts_in_place(transaction) && !transaction.topology.has_shards(),
+    };
+    if !has_only_copy {
         return None;
     }
     let restart = Restart {

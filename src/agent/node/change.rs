@@ -1,8 +1,9 @@
 //! What a transaction means for this node's server.
 
 use segue_api::{cause_code::CauseCode, code::Code};
-use segue_core::Release;
+use segue_core::{Protocol, Release};
 use segue_hosts::helper::{Request, Task};
+use segue_store::control::{DataPlan, Store};
 use segue_upgrade::{
     steps::Generation,
     transaction::{Phase, Transaction},
@@ -34,6 +35,7 @@ impl Node {
             to: Some(transaction.to.to_string()),
             is_rollback: generation == Generation::Old,
             master: self.upstream(transaction).map(|dial| dial.to_string()),
+            is_only_copy: false,
             needs_room: false,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
@@ -59,4 +61,49 @@ pub const fn release_of(transaction: &Transaction, generation: Generation) -> &R
 
 pub const fn is_rolling_back(transaction: &Transaction) -> bool {
     matches!(transaction.phase, Phase::RollingBack { .. })
+}
+
+/// Returns whether the server's data files are kept or moved aside when it switches to the `target` release.
+pub fn data_plan(
+    driver: &dyn Store,
+    protocol: &dyn Protocol,
+    transaction: &Transaction,
+    target: Generation,
+) -> DataPlan {
+    let reader = release_of(transaction, target);
+    let writer = if target == Generation::New { &transaction.from } else { &transaction.to };
+    driver.data_plan(protocol, writer, reader)
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_redis::Redis;
+    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
+
+    use super::*;
+
+    #[test]
+    fn data_that_the_other_release_can_read_is_kept() {
+        for (from, to, upgrade, rollback) in [
+            ("redis-6.0", "redis-8.0", DataPlan::Keep, DataPlan::SetAside),
+            ("redis-7.0", "valkey-8.1", DataPlan::Keep, DataPlan::SetAside),
+            ("redis-8.0", "valkey-9.1", DataPlan::SetAside, DataPlan::SetAside),
+            ("valkey-9.1", "redis-8.0", DataPlan::SetAside, DataPlan::SetAside),
+            ("redis-8.0", "redis-99.0", DataPlan::Keep, DataPlan::SetAside),
+        ] {
+            let releases = (from.parse().unwrap(), to.parse().unwrap());
+            let transaction = Transaction::begin(
+                1,
+                releases,
+                UpgradeStrategy::default(),
+                Topology::of_nodes(2),
+                Timestamp(0),
+            )
+            .unwrap()
+            .0;
+            let actions = [Generation::New, Generation::Old]
+                .map(|to| data_plan(&segue_store::no_driver::NoDriver, &Redis, &transaction, to));
+            assert_eq!(actions, [upgrade, rollback], "{from} to {to}");
+        }
+    }
 }

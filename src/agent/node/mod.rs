@@ -2,6 +2,7 @@
 
 pub mod change;
 mod shards;
+pub mod sightings;
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,6 +23,7 @@ use segue_upgrade::{roles::TIMERS, transaction::Transaction};
 use tokio::sync::Notify;
 
 use shards::KnownShards;
+use sightings::Sightings;
 
 use crate::environment::{Environment, clock::Clock, host::Host, relay::Relay};
 
@@ -33,6 +35,7 @@ pub(crate) struct Node {
     pub relay: Arc<dyn Relay>,
     pub host: Arc<dyn Host>,
     pub shards: KnownShards,
+    pub sightings: Mutex<Sightings>,
     /// Wakes the task that polls this node's server.
     pub poll_now: Notify,
     /// The latest progress that the host's helper has reported.
@@ -50,6 +53,7 @@ impl Node {
             relay: environment.relay.clone(),
             host: environment.host.clone(),
             shards: KnownShards::default(),
+            sightings: Mutex::default(),
             poll_now: Notify::new(),
             host_activity: Mutex::default(),
             additions: environment.additions.clone(),

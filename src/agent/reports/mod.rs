@@ -40,7 +40,7 @@ use crate::{
         supplement::{Supplement, Supplemented},
     },
     metrics::Metrics,
-    node::Node,
+    node::{Node, sightings::Expectation},
     roles::{Roles, master_moved::MasterMoved},
     routes::{Routes, outside_replicas::OutsideReplicas},
 };
@@ -292,6 +292,7 @@ impl Reporter {
         }
         let own = self.node.clock.timeout(TIMERS.probe, driver.status()).await;
         servers.insert(self.node.name.clone(), own.clone().and_then(Result::ok));
+        self.note_sighting(state, own.as_ref().and_then(|own| own.as_ref().ok()), master.as_ref());
         self.sources.roles.note_poll(driver, state, at, servers);
         match own {
             None => {
@@ -319,6 +320,21 @@ impl Reporter {
                 (report, Some(status))
             }
         }
+    }
+
+    fn note_sighting(&self, state: &State, own: Option<&StoreStatus>, master: Option<&StoreStatus>) {
+        let name = &self.node.name;
+        let expected = state.running().map(|running| Expectation {
+            is_master: running.topology.is_master(name),
+            is_held: running.is_held(name),
+            is_restarting: running.is_changing(name) && running.keeps_role(name) || running.keeps_down(name),
+        });
+        self.node.sightings.lock().observe(
+            own,
+            master,
+            expected.unwrap_or_default(),
+            self.node.clock.uptime(),
+        );
     }
 
     /// Returns the master that this node's server should replicate from: the one in the running transaction, or otherwise the

@@ -67,6 +67,11 @@ impl RoleFile {
         }
     }
 
+    /// Has the next agreed role saved, because something else has written the files.
+    pub fn forget(&self) {
+        *self.last.lock() = None;
+    }
+
     fn last(&self, transaction: &Transaction) -> Option<SavedRole> {
         self.last.lock().clone().filter(|last| last.transaction == transaction.id)
     }
@@ -167,7 +172,7 @@ impl RoleFile {
             return;
         }
         // Whichever role is agreed next has to be saved.
-        *self.last.lock() = None;
+        self.forget();
         let parking = parking_address();
         // Clients are waiting.
         let write = self.write_role(driver, StartRole::Current(Some(&parking)));

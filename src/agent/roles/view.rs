@@ -14,6 +14,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     roles::{Manager, Server, TIMERS, View},
+    rollback::revival::RevivalPart,
     state::State,
 };
 
@@ -89,12 +90,17 @@ impl Roles {
             branch_offset: None,
             run: status.run_id.clone(),
         };
-        let manager = verdict.as_ref().map(|&Verdict { ref master, ref run_id, is_own, epoch, is_busy }| {
-            let has_run = |status: &StoreStatus| run_id.is_some() && status.run_id == *run_id;
-            let by_run = answers.iter().find(|(_, status)| status.as_ref().is_some_and(has_run));
-            let node = by_run.map(|(node, _)| node).or(is_own.then_some(&self.node.name)).cloned();
-            Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
-        });
+        let manager = verdict.as_ref().map(
+            |&Verdict { ref master, ref run_id, is_own, epoch, is_busy, is_waiting }| {
+                let has_run = |status: &StoreStatus| run_id.is_some() && status.run_id == *run_id;
+                let by_run = answers.iter().find(|(_, status)| status.as_ref().is_some_and(has_run));
+                let node = by_run.map(|(node, _)| node).or(is_own.then_some(&self.node.name)).cloned();
+                // Managers that are left without a candidate may not try again for minutes.
+                let is_revived = transaction.part_in_revival(&self.node.name) == Some(RevivalPart::Chosen);
+                let is_busy = is_busy && !(is_waiting && is_revived);
+                Manager { master: node.or_else(|| node_at(&config, master.as_ref()?)), epoch, is_busy }
+            },
+        );
         let servers = answers
             .iter()
             .map(|(node, answer)| (node.clone(), answer.as_ref().map(|status| server(node, status))));

@@ -46,6 +46,12 @@ pub struct StepRun<'a> {
     pub is_undoable: bool,
     /// The run ID of the server process that is being stopped, used to detect a restart.
     pub stopped_run: Option<String>,
+    /// Whether the step has found that no master could give the server its data again.
+    pub is_only_copy: bool,
+    /// Whether the server that is being stopped may have writes that its master lacks.
+    pub may_be_ahead: bool,
+    /// The directory in which this attempt has kept the server's files, which is `Some(None)` if there were none.
+    pub kept_files: Option<Option<String>>,
     /// Set once the restarted server's settings have been restored.
     pub has_settings: bool,
     pub is_settled: bool,
@@ -71,6 +77,9 @@ impl<'a> StepRun<'a> {
             stop_prepared: false,
             is_undoable: false,
             stopped_run: None,
+            is_only_copy: false,
+            may_be_ahead: false,
+            kept_files: None,
             has_settings: false,
             is_settled: false,
             silent_since: None,
@@ -99,6 +108,9 @@ pub struct StepContext<'a> {
 
 impl StepContext<'_> {
     pub(super) async fn do_step(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        if matches!(run.step, Step::SetAside | Step::Start | Step::CatchUp) {
+            self.keep_newer_files(run).await?;
+        }
         match run.step {
             Step::Preflight => self.preflight(run).await,
             Step::GateBefore | Step::GateAfter => self.check_gate(run).await,

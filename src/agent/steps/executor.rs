@@ -2,6 +2,7 @@
 
 use std::{
     pin::pin,
+    sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
 
@@ -43,12 +44,15 @@ impl Steps {
             }
             was_moving = is_moving;
             if let Some(action) = self.pending(&state) {
+                let is_running = self.failures.step.lock().await;
                 select(
                     pin!(self.execute(action.clone())),
                     pin!(progress::watch(&self.node, &self.mesh, &action)),
                 )
                 .await;
+                drop(is_running);
                 self.node.clock.sleep(STATE_LAG).await;
+                self.failures.is_stopping.store(false, Relaxed);
             } else if !self.mesh.next_round(&mut states).await {
                 return;
             }

@@ -8,22 +8,18 @@ use segue_config::{
     StoreAddress, Upgrade,
     hook::{Hook, Placeholder},
 };
-use segue_core::Protocol;
 use segue_hosts::{
     helper::{Event, Request, Task},
     hooks::CONVERT,
 };
 use segue_store::{
     cause::{Cause, StepError},
-    control::{DataPlan, Store},
+    control::DataPlan,
 };
-use segue_upgrade::{
-    steps::{Action, Generation, Step},
-    transaction::Transaction,
-};
+use segue_upgrade::steps::{Action, Generation, Step};
 
 use super::{StepContext, StepRun, placeholders::ReleaseValues};
-use crate::node::change::release_of;
+use crate::node::change::{data_plan, release_of};
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -75,7 +71,11 @@ impl StepContext<'_> {
             };
             return self.run_task(task, generation, run).await;
         }
-        let value = |placeholder| self.placeholder_value(placeholder, generation);
+        let converts = self.converts_by_hook(generation, run);
+        let value = |placeholder| match placeholder {
+            Placeholder::Data if converts => CONVERT.to_owned(),
+            _ => self.placeholder_value(placeholder, generation),
+        };
         let (output, ended) =
             self.node.relay.run_hook("hook", hook, &value, &self.hook_limit(run.action)).await;
         *self.steps.hook_ended_at.lock() = Some(self.node.clock.now());
@@ -107,13 +107,15 @@ impl StepContext<'_> {
         }
         let request = Request {
             needs_room: self.needs_room_in_place(),
+            is_only_copy: run.is_only_copy,
             ..self.node.host_request(task, generation, transaction)
         };
         let limit = self.hook_limit(run.action);
         let mut report = |event| match event {
             Event::Note(note) => run.output.push(note),
             Event::Activity(activity) => *self.node.host_activity.lock() = Some(activity),
-            Event::Read(_) | Event::Keys(_) | Event::Done | Event::Failed(_) => {}
+            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::KeptFiles(_) => {}
+            Event::Done | Event::Failed(_) => {}
         };
         let ended = self.node.clock.within(&limit, self.node.host.run_task(host, request, &mut report)).await;
         *self.steps.hook_ended_at.lock() = Some(self.node.clock.now());
@@ -142,9 +144,6 @@ impl StepContext<'_> {
     }
 
     fn placeholder_value(&self, placeholder: Placeholder, generation: Generation) -> String {
-        if placeholder == Placeholder::Data && self.converts_by_hook(generation) {
-            return CONVERT.to_owned();
-        }
         let transaction = &self.transaction;
         let releases = ReleaseValues {
             release: &self.exact_release(generation),
@@ -167,51 +166,6 @@ impl StepContext<'_> {
     }
 
     pub(super) fn data_plan(&self, generation: Generation) -> DataPlan {
-        data_action(self.driver, self.node.relay.protocol(), &self.transaction, generation)
-    }
-}
-
-/// Returns whether the server's data files are kept or moved aside when it switches to the `target` release.
-fn data_action(
-    driver: &dyn Store,
-    protocol: &dyn Protocol,
-    transaction: &Transaction,
-    target: Generation,
-) -> DataPlan {
-    let reader = release_of(transaction, target);
-    let writer = if target == Generation::New { &transaction.from } else { &transaction.to };
-    driver.data_plan(protocol, writer, reader)
-}
-
-#[cfg(test)]
-mod tests {
-    use segue_redis::Redis;
-    use segue_upgrade::{steps::Timestamp, strategy::UpgradeStrategy, topology::Topology};
-
-    use super::*;
-
-    #[test]
-    fn data_that_the_other_release_can_read_is_kept() {
-        for (from, to, upgrade, rollback) in [
-            ("redis-6.0", "redis-8.0", DataPlan::Keep, DataPlan::SetAside),
-            ("redis-7.0", "valkey-8.1", DataPlan::Keep, DataPlan::SetAside),
-            ("redis-8.0", "valkey-9.1", DataPlan::SetAside, DataPlan::SetAside),
-            ("valkey-9.1", "redis-8.0", DataPlan::SetAside, DataPlan::SetAside),
-            ("redis-8.0", "redis-99.0", DataPlan::Keep, DataPlan::SetAside),
-        ] {
-            let releases = (from.parse().unwrap(), to.parse().unwrap());
-            let transaction = Transaction::begin(
-                1,
-                releases,
-                UpgradeStrategy::default(),
-                Topology::of_nodes(2),
-                Timestamp(0),
-            )
-            .unwrap()
-            .0;
-            let actions = [Generation::New, Generation::Old]
-                .map(|to| data_action(&segue_store::no_driver::NoDriver, &Redis, &transaction, to));
-            assert_eq!(actions, [upgrade, rollback], "{from} to {to}");
-        }
+        data_plan(self.driver, self.node.relay.protocol(), &self.transaction, generation)
     }
 }

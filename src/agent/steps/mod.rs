@@ -11,6 +11,7 @@
 //! | `converge` | repeats earlier steps whose effect has been undone |
 //! | `hooks`, [`placeholders`] | run a hook, or a task of the host's helper |
 //! | `start_check`, `room`, `only_copy` | verify before a stop that the next release starts, has room, and gets every write |
+//! | `failed` | stops a server that has failed, and gives up no copy while there is no master |
 //! | `old_store` | records the server before its upgrade, for comparison afterwards |
 //! | `shards` | what differs in a sharded cluster |
 //! | `progress`, `absence` | measure saves, loads and syncs, and the time for which the server is away |
@@ -20,6 +21,7 @@ mod absence;
 mod context;
 mod converge;
 mod executor;
+mod failed;
 mod finalize;
 pub(crate) mod gates;
 mod hooks;
@@ -43,6 +45,7 @@ use segue_upgrade::steps::Step;
 
 use crate::{
     evidence::Recorder,
+    failures::Failures,
     mesh::Mesh,
     node::Node,
     roles::{Roles, master_moved::MasterMoved},
@@ -66,6 +69,7 @@ pub(crate) struct Steps {
     /// The step that this process completed most recently. Cleared when the next step starts.
     last_step: Mutex<Option<Step>>,
     absence: Absence,
+    pub failures: Failures,
 }
 
 impl Steps {
@@ -90,6 +94,7 @@ impl Steps {
             hook_ended_at: Mutex::default(),
             last_step: Mutex::default(),
             absence: Absence::default(),
+            failures: Failures::new(node, mesh),
         }
     }
 

@@ -35,7 +35,7 @@ pub struct OldStore {
     /// The server's settings when it was last stopped. Settings that exist only in the old release keep their earlier recorded
     /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
-    settings: Settings,
+    pub(crate) settings: Settings,
     /// Identifies the rollback that has begun to stop this server in place, after checking its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stopped_in: Option<u64>,

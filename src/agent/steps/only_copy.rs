@@ -3,6 +3,8 @@
 //! The built-in stop obtains that proof on the host. A `stop` hook may do anything, so it runs while the driver keeps writes
 //! paused.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use segue_api::cause_code::CauseCode;
 use segue_base::process::Fault;
 use segue_hosts::helper::Task;
@@ -46,9 +48,10 @@ impl StepContext<'_> {
     }
 
     /// Returns whether the `set_aside` hook is to be told to [convert](hooks::CONVERT) the files.
-    pub(super) fn converts_by_hook(&self, generation: Generation) -> bool {
+    pub(super) fn converts_by_hook(&self, generation: Generation, run: &StepRun<'_>) -> bool {
         let only_copy = only_copy::restart(self.node, &self.upgrade, &self.transaction, generation);
-        only_copy.is_some_and(|(_, restart)| restart.adapter == Adapter::SampleHook)
+        (only_copy.is_some() || run.is_only_copy)
+            && self.node.host.adapter(&self.upgrade.hooks.set_aside) == Adapter::SampleHook
             && self.data_plan(generation) == DataPlan::SetAside
     }
 
@@ -64,6 +67,7 @@ impl StepContext<'_> {
 
     /// Runs the built-in stop or the `stop` hook.
     pub(super) async fn run_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        self.steps.failures.is_stopping.store(true, Relaxed);
         let paused = self.paused_stop();
         let time_max = self.hook_limit(run.action)();
         let stop = async {

@@ -90,7 +90,10 @@ impl StepContext<'_> {
         let transaction = &self.transaction;
         let has_served =
             transaction.nodes.get(&self.node.name).is_some_and(|node| node.generation == Generation::New);
-        has_served && self.keeps_role() && is_rolling_back(transaction) && !accepts_overflow(self)
+        has_served
+            && (self.keeps_role() || self.is_chosen())
+            && is_rolling_back(transaction)
+            && !accepts_overflow(self)
     }
 
     /// Checks a master that is about to be rolled back in place, because it would evict as soon as it has started.

@@ -32,6 +32,12 @@ impl StepContext<'_> {
         if matches!(step, Step::Stop | Step::GateAfter) {
             nodes.retain(|(name, _)| *name == self.node.name || !transaction.is_changing(name));
         }
+        // A rollback doesn't wait for a server that it is going to replace.
+        let is_replaced = |name: &PeerName| {
+            let is_changed = transaction.nodes.get(name).is_some_and(|node| node.touched);
+            self.repairs_servers() && is_changed && transaction.outage_of(name).is_some()
+        };
+        nodes.retain(|(name, _)| *name == self.node.name || !is_replaced(name));
         let limits =
             ClusterLimits { nodes: all, away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
         let nodes = to_ask(nodes, &self.node.name, &transaction.topology);

@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
+use futures_util::future::OptionFuture;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_core::Release;
 use segue_hosts::helper::Task;
@@ -30,8 +31,11 @@ const MANAGER_TIME_MAX: Duration = Duration::from_secs(20);
 
 impl StepContext<'_> {
     pub(super) async fn set_aside(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
-        if !run.hook_done && self.driver.status().await.is_ok() {
-            return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())));
+        if !run.hook_done {
+            if self.driver.status().await.is_ok() {
+                return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())));
+            }
+            self.observe_other_copy(run).await?;
         }
         self.run_once(&self.upgrade.hooks.set_aside, run).await
     }
@@ -44,6 +48,9 @@ impl StepContext<'_> {
                 && !self.keeps_role()
                 && self.driver.status().await.is_ok();
         }
+        if !run.hook_done {
+            self.clear_start(run).await?;
+        }
         self.run_once(&self.upgrade.hooks.start, run).await.map_err(|error| match error {
             StepError::Failed(Cause::Hook { fault, why }) => {
                 StepError::Failed(Cause::Hook { fault, why: why + &self.log_tail() })
@@ -51,6 +58,7 @@ impl StepContext<'_> {
             other => other,
         })?;
         let own = self.check_started(run).await?;
+        self.bar_promotion(&own, run).await;
         self.settle_host(run).await?;
         self.check_replica(&own).await?;
         let generation = self.node.target_generation(&self.transaction);
@@ -118,6 +126,9 @@ impl StepContext<'_> {
                 _ => Ok(()),
             };
         }
+        if self.is_chosen() {
+            return Err(StepError::waits(CauseCode::ROLES_UNSETTLED, "the server is not master yet"));
+        }
         self.check_replica(&own).await?;
         if own.loading {
             return Err(StepError::NotYet(Cause::Loading));
@@ -128,7 +139,10 @@ impl StepContext<'_> {
         if own.is_master || !own.link_up || !is_direct && self.driver.managers().known().is_empty() {
             return Err(StepError::NotYet(Cause::Unlinked { is_starting: true }));
         }
-        self.check_lag(&own).await
+        self.check_lag(&own).await?;
+        Ok(OptionFuture::from(self.node.upkeep().map(|upkeep| upkeep.allow_promotion()))
+            .await
+            .unwrap_or(Ok(()))?)
     }
 
     /// Checks that this node's server is at most `lag_bytes_max` behind its master.
@@ -231,6 +245,7 @@ impl StepContext<'_> {
                 let silence = self.node.clock.since(*run.silent_since.get_or_insert(self.node.clock.now()));
                 let time_left = self.mesh.time_left(run.action).unwrap_or_default();
                 if is_restart_due(silence, time_left) && self.mesh.claim(run.action).await {
+                    self.clear_start(run).await?;
                     run.output.push("the server does not answer, so it is started again".to_owned());
                     let started = self.run_hook(&self.upgrade.hooks.start, run).await;
                     run.silent_since = Some(self.node.clock.now());
@@ -245,6 +260,7 @@ impl StepContext<'_> {
     /// Waits until the server is a replica, unless it is the agreed master. The demotion itself is done by the role loop.
     async fn check_replica(&self, own: &StoreStatus) -> Result<(), StepError> {
         match self.transaction.topology.master_of(&self.node.name) {
+            _ if self.is_chosen() => Ok(()),
             None => Err(StepError::waits(
                 CauseCode::ROLES_UNSETTLED,
                 "the sidecars have not agreed on a master yet",

@@ -65,7 +65,7 @@ impl StepContext<'_> {
         let is_foreign = self.transaction.changed_outside(&self.node.name).is_some();
         if self.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
             self.try_on_host(Task::Examine, generation, run).await?;
-            if self.node.upstream(&self.transaction).is_none() {
+            if self.node.upstream(&self.transaction).is_none() || run.is_only_copy {
                 self.node.while_saving(self.try_on_host(Task::ExamineContent, generation, run)).await?;
             }
             self.touch(run).await?;

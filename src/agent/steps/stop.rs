@@ -12,6 +12,7 @@ use segue_store::{
 use segue_upgrade::{
     journal::Measurement,
     state::{EntryResponse, added::AddedEntry},
+    steps::Step,
     transaction::{Phase, Transaction},
 };
 
@@ -35,6 +36,9 @@ impl StepContext<'_> {
 
     async fn try_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let first_tried_at = *run.stop_tried_at.get_or_insert(self.node.clock.now());
+        if let Some(revival) = self.transaction.revival_of(&self.node.name) {
+            return self.stop_for_revival(revival, run).await;
+        }
         self.mesh.yield_leadership().await;
         if !run.hook_done {
             self.check_role_has_moved()?;
@@ -52,7 +56,7 @@ impl StepContext<'_> {
                 Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())))
             }
             Ok(_) => Err(StepError::NotYet(Cause::StillRuns)),
-            Err(_) => Ok(()),
+            Err(_) => self.keep_newer_files(run).await,
         }
     }
 
@@ -98,6 +102,8 @@ impl StepContext<'_> {
         run: &mut StepRun<'_>,
     ) -> Result<Vec<Cause>, StepError> {
         run.silent_since = None;
+        self.check_still_failed(&own, run)?;
+        run.may_be_ahead = self.may_be_ahead(Some(&own)).await;
         if self.has_begun_stop(run) {
             self.record_stop(None);
         }
@@ -149,7 +155,12 @@ impl StepContext<'_> {
         self.check_only_copy().await.map_err(StepError::NotYet)?;
         self.check_abandoned_files().map_err(StepError::Failed)?;
         self.touch(run).await?;
-        if is_lasting {
+        let has_failed = self.repairs_servers() && self.transaction.outage_of(&self.node.name).is_some();
+        if has_failed || run.action.step == Step::Stop && !self.has_begun_stop(run) {
+            run.may_be_ahead = self.may_be_ahead(None).await;
+        }
+        self.kill_if_hung(run).await?;
+        if is_lasting || has_failed {
             return Ok(Vec::new());
         }
         let observed_at = self.node.clock.uptime();

@@ -80,6 +80,11 @@ impl Keeper<'_> {
         self.rate.sample(&report, self.node.clock.now());
         let Some(transaction) = &state.transaction else { return };
         let Some(store) = report.store.as_ref().filter(|store| store.error.is_none()) else { return };
+        // During a restart, the report may be of the previous process, so the step that catches up does this.
+        let is_synced = (store.link_up || store.is_master) && !transaction.is_changing(&self.node.name);
+        if is_synced || transaction.phase.is_over() {
+            let _retried_at_the_next_poll = self.upkeep.allow_promotion().await;
+        }
         if self.upkeep.end_tolerance().await == Ok(true) && transaction.phase.is_over() {
             self.correct_files().await;
         }

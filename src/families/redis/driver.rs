@@ -35,7 +35,7 @@ use super::{
     connection::{Connection, StoreError, connect, not_yet, status},
     sentinels::{OldPriority, SentinelWatch},
     switchover::{self, PauseBackoff, RedisSession, Shared, Tools, links::CallOffs},
-    upkeep::FullSyncs,
+    upkeep::{FullSyncs, PersistenceWatch},
 };
 use crate::{
     connection::pool,
@@ -76,6 +76,7 @@ pub struct RedisDriver {
     cluster: RedisCluster,
     pub(crate) foreign_orders: ForeignOrders,
     pub(crate) full_syncs: FullSyncs,
+    pub(crate) persistence: parking_lot::Mutex<PersistenceWatch>,
     pub(crate) tools: Tools,
     /// Held during a switchover, so that no other task restores the temporary settings while they are in use.
     switching: Mutex<()>,
@@ -95,6 +96,7 @@ impl RedisDriver {
             sentinels: SentinelWatch::default(),
             foreign_orders: ForeignOrders::default(),
             full_syncs: FullSyncs::default(),
+            persistence: parking_lot::Mutex::default(),
             tools: Tools {
                 settings: TemporarySettings::new(state_dir),
                 program,
@@ -170,6 +172,7 @@ impl Store for RedisDriver {
         let options = self.directory.own_options().await?;
         let info = read_info(&options).await?;
         self.cluster.record_mode(info.is_of_cluster());
+        self.persistence.lock().observe(&info);
         let mut own = status(&info, &options)?;
         if let Some(master) = own.follows.take() {
             own.follows = Some(self.directory.as_configured(master).await);

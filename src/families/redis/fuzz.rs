@@ -17,7 +17,7 @@ pub fn fuzz_answer(text: &str) {
     {
         assert_eq!(split(&join(&words)), Some(words));
     }
-    drop(header::in_head(text.as_bytes()));
+    drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
     drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));

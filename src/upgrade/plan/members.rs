@@ -77,6 +77,7 @@ impl Transaction {
         self.snapshot.take_if(|saved| saved.node == *name);
         self.snapshots.remove(name);
         self.note_code(name, None);
+        self.forget_repairs(name);
         if let Some(authority) = &mut self.authority {
             authority.target.take_if(|target| target == name);
             if authority.held.remove(name).is_some() {

@@ -257,6 +257,10 @@ impl Transaction {
             Command::Rollback { accept_losses } => {
                 self.check_rollback(accept_losses)?;
                 self.roll_back("the operator asked for it".to_owned());
+                // Whatever state a failed release has left behind, this one command is the answer.
+                if self.repairs().is_some() && self.paused.is_some() && !self.is_paused_by_operator() {
+                    self.resume()?;
+                }
             }
             Command::Finalize => match self.phase {
                 Phase::Upgraded { .. } => self.phase = Phase::Finalizing,
@@ -294,7 +298,7 @@ impl Transaction {
         if let Some(master) = self.kept_on_new_release().cloned()
             && let Some(node) = self.nodes.get_mut(&master)
         {
-            node.progress = Some(NodeProgress::installed());
+            node.progress = Some(NodeProgress::at(Generation::New, Step::Start));
         }
         for node in self.nodes.values_mut() {
             node.blocked = None;
@@ -382,6 +386,10 @@ impl Transaction {
             self.next_term();
         }
         self.drop_checkpoint(action.step);
+        self.note_fence(action);
+        if action.step == Step::Start {
+            self.clear_outage(&action.node);
+        }
         let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
         match (action.step, action.generation, &action.new_master) {
@@ -411,6 +419,9 @@ impl Transaction {
 
     fn on_action_failed(&mut self, action: &Action, why: String) {
         let why = format!("{} of {} failed: {why}", action.step.label(), action.node);
+        if self.work_around_failure(action, &why) {
+            return;
+        }
         match self.phase {
             Phase::Preflight => {
                 self.pending.clear();

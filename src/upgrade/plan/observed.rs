@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{hand_over::HandOver, index::Index};
 use crate::{
     journal::Line,
-    rollback::consent::Checkpoint,
+    rollback::{consent::Checkpoint, repairs::Repairs},
     state::NodeRecord,
     steps::{Action, Generation, Step, Timestamp},
     topology::Topology,
@@ -42,6 +42,9 @@ pub(crate) struct Observed {
     /// Present from format level 11 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     facts: Option<Facts>,
+    /// Present from format level 13 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repairs: Option<Repairs>,
     /// Whether a node counts as changed only once it has announced that, rather than when it is told to stop. True from format
     /// level 12 on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -209,7 +212,9 @@ impl Transaction {
     }
 
     /// Returns which release, old or new, the node ran when the transaction began. A rollback restores that release.
-    pub(crate) fn original(&self, node: &PeerName) -> Generation {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn original(&self, node: &PeerName) -> Generation {
         self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
     }
 
@@ -251,15 +256,25 @@ impl Transaction {
             .then_some(master)
     }
 
-    /// Adds a journal line for each master change in the `new` topology that no step requested.
+    /// Adds a line about a node to the journal.
+    pub(crate) fn notice(&mut self, node: &PeerName, text: String) {
+        if let Some(observed) = &mut self.observed {
+            observed.news.push((node.clone(), News::Notice(text)));
+        }
+    }
+
+    /// Adds a journal line for each master change in the `new` topology that neither a step nor a revival requested.
     pub(crate) fn note_failovers(&mut self, new: &Topology) {
+        let revivals = self.repairs().into_iter().flat_map(|repairs| &repairs.revivals);
+        let revived: BTreeSet<_> =
+            revivals.filter_map(|revival| Some(revival.chosen.as_ref()?.node.clone())).collect();
         let Some(observed) = &mut self.observed else { return };
         let before = self.topology.masters();
         for (shard, master) in new.masters() {
             let (Some(master), Some(Some(old))) = (master, before.get(&shard)) else { continue };
             let is_planned =
                 self.pending.iter().any(|pending| pending.action.new_master.as_ref() == Some(master));
-            if master == *old || is_planned {
+            if master == *old || is_planned || revived.contains(master) {
                 continue;
             }
             let hand_over = observed.hand_over.take_if(|hand_over| hand_over.from == **old);
@@ -340,9 +355,7 @@ impl Transaction {
         let generation = if runs == Runs::Known(Generation::New) { Generation::New } else { Generation::Old };
         let touched = matches!(runs, Runs::Known(Generation::New) | Runs::Other);
         self.add_node(name, NodeState { generation, touched, ..NodeState::default() });
-        if let Some(observed) = &mut self.observed {
-            observed.news.push((name.clone(), News::Notice(format!("it has joined with {release}"))));
-        }
+        self.notice(name, format!("it has joined with {release}"));
         let is_late =
             matches!(self.phase, Phase::Soaking { .. } | Phase::Upgraded { .. } | Phase::Finalizing);
         if generation == Generation::Old && is_late {

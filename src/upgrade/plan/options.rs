@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{index::Index, schedule::NextStep};
 use crate::{
     roles::TIMERS,
+    rollback::revival::RevivalPart,
     steps::{Action, ActionId, Timestamp},
     transaction::Transaction,
 };
@@ -68,6 +69,7 @@ impl Transaction {
     #[must_use]
     pub fn keeps_role(&self, node: &PeerName) -> bool {
         self.strategy.master_restart.is_some()
+            || matches!(self.part_in_revival(node), Some(RevivalPart::Chosen | RevivalPart::Replaced))
             || self.options().is_some_and(|options| options.empty_masters.contains(node))
     }
 

@@ -6,6 +6,7 @@ use segue_core::PeerName;
 
 use super::index::Index;
 use crate::{
+    rollback::revival::RevivalPart,
     state::EntryResponse,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     transaction::{NodeProgress, NodeState, Pending, Phase, Transaction},
@@ -75,6 +76,10 @@ impl Transaction {
     /// should call again. `None` means that the node has nothing to do right now.
     fn next_step(&mut self, name: &PeerName, index: &Index, now: Timestamp) -> Option<Option<NextStep>> {
         let next = self.nodes.get(name)?.progress?.next();
+        let part = self.part_in_revival(name);
+        if part == Some(RevivalPart::Waiting) {
+            return None;
+        }
         let is_rolling_back = matches!(self.phase, Phase::RollingBack { .. });
         let is_paused = self.paused.is_some();
         let is_master = self.topology.is_master(name);
@@ -86,7 +91,8 @@ impl Transaction {
             None
         };
         let has_shard = self.topology.shard_of(name).is_some();
-        let must_wait = self.must_wait(name, index);
+        let is_repair = part.is_some() || self.restarts_out_of_turn(name);
+        let must_wait = !is_repair && self.must_wait(name, index);
         let is_hurt = must_wait && next == Some(Step::Stop) && self.down_in_shard_of(name, index).is_some();
         let is_stranded = self.is_stranded(name);
         let must_stop = moves_role && self.must_stop(name);
@@ -113,7 +119,8 @@ impl Transaction {
             progress.return_to_move();
             return Some(None);
         }
-        if is_stranded && step == Step::GateBefore {
+        // The last gate would wait for other servers that have failed.
+        if is_stranded && step == Step::GateBefore || is_repair && step == Step::GateAfter {
             progress.done += 1;
             return Some(None);
         }

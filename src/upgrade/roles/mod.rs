@@ -344,6 +344,9 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let is_promoted =
         |node: &PeerName| !view.is_fenced || *node == view.node && memory.origin == Origin::Promoted;
     match (serving.next(), serving.next(), master) {
+        (None, ..) if transaction.revival_of(agreed).is_some_and(|revival| revival.chosen.is_some()) => {
+            (Situation::NoMaster(None), promote_chosen(view))
+        }
         (Some(_), Some(_), _) => (Situation::TwoMasters, None),
         (Some(only), ..)
             if master.is_some() || !transaction.topology.answers(agreed) && is_promoted(only) =>
@@ -369,6 +372,16 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             }
         }
     }
+}
+
+/// Promotes this node's server if a rollback has chosen its copy, and it has loaded that.
+fn promote_chosen(view: &View) -> Option<(Action, Duration)> {
+    let Transaction { topology, .. } = &view.transaction;
+    let is_ready = view.transaction.is_due_for_promotion(&view.node) && !view.own()?.is_loading;
+    // A manager needs a moment to reconnect to a server that has just started.
+    let may_miss_manager = view.manager.is_none() && topology.members.values().any(|node| node.hosts_manager);
+    let wait = if may_miss_manager { TIMERS.grace } else { Duration::ZERO };
+    (is_ready && view.allows_revival()).then(|| (Action::Promote(view.node.clone()), wait))
 }
 
 /// Diagnoses a cluster with no running upgrade. The operator is in charge of the roles then, so this only cleans up after a
@@ -399,10 +412,24 @@ fn follow(master: &PeerName) -> Option<(Action, Duration)> {
 }
 
 impl View {
-    /// Returns whether this node's server is a master, a parked former master, or the agreed master.
+    /// Returns whether this node's server may become the master of a revival. No other server may be accepting writes, and that
+    /// includes one that a manager has promoted behind a partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allows_revival(&self) -> bool {
+        let Some(revival) = self.transaction.revival_of(&self.node) else { return false };
+        let is_accounted_for =
+            |named: &PeerName| revival.copies.contains_key(named) || self.server(named).is_some();
+        let is_manager_calm =
+            self.manager.is_none() || !self.is_busy() && self.named().is_some_and(is_accounted_for);
+        is_manager_calm && self.serving().all(|node| *node == self.node)
+    }
+
+    /// Returns whether this node's server is a master, a parked former master, the agreed master, or about to be promoted.
     #[must_use]
     pub fn is_involved(&self) -> bool {
         self.transaction.topology.is_master(&self.node)
+            || self.transaction.is_due_for_promotion(&self.node)
             || self.own().is_some_and(|server| server.is_master || server.is_parked)
     }
 

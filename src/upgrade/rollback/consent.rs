@@ -157,6 +157,10 @@ impl Transaction {
             facts.consent = None;
             facts.waived.remove(&CauseCode::ROLLBACK_MEMORY);
         }
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.revivals.clear();
+            repairs.restarting.clear();
+        }
         self.paused = paused;
         // An automatic finalize may have become due meanwhile.
         if phase != (Phase::Upgraded { finalize_at: None }) {

@@ -29,7 +29,7 @@ pub fn evidence(need_mib: u64, lost_keys: Option<u64>) -> Evidence {
     }
 }
 
-fn upgraded() -> Transaction {
+pub fn upgraded() -> Transaction {
     let releases = ("redis-7.0".parse().unwrap(), "redis-8.0".parse().unwrap());
     let strategy =
         UpgradeStrategy { soak: std::time::Duration::ZERO, canary: 0, ..UpgradeStrategy::default() };

@@ -8,6 +8,7 @@ use std::{
 use segue_api::facts::{Evidence, Inquiry};
 use segue_core::PeerName;
 
+use super::repairs::ServerOutage;
 use crate::{
     state::EntryResponse,
     steps::{Generation, Timestamp},
@@ -82,7 +83,14 @@ impl Transaction {
             holds_until_ms: holds.then_some(now.after(HOLD_TIME).0),
             ..Inquiry::default()
         };
-        for (shard, nodes) in self.returning_shards() {
+        for (shard, mut nodes) in self.returning_shards() {
+            // Restoring a master can't wait for a snapshot.
+            let is_out =
+                |node: &&PeerName| self.outage_of(node).is_some_and(|outage| outage != ServerOutage::Failing);
+            if precedes_rollback && nodes.iter().any(|node| is_out(node) && self.topology.is_master(node)) {
+                continue;
+            }
+            nodes.retain(|node| !is_out(node));
             if !proven.contains(&shard) {
                 inquiry.readers.extend(self.reader_among(&nodes).cloned());
             }

@@ -1,11 +1,19 @@
 //! Rolls back an upgrade. Every node that has changed, whether through Segue or not, returns to its original release, with at
-//! most one node per shard at a time.
+//! most one node per shard at a time. Shards without a master are [revived](revival) first, and failed replicas are
+//! [restarted out of turn](outages).
 
 pub(crate) mod assessment;
 #[doc(hidden)]
 pub mod consent;
+mod copies;
 pub(crate) mod format_11;
 pub(crate) mod inquiry;
+#[doc(hidden)]
+pub mod outages;
+#[doc(hidden)]
+pub mod repairs;
+#[doc(hidden)]
+pub mod revival;
 
 use segue_core::PeerName;
 
@@ -55,8 +63,14 @@ impl Transaction {
         actions: &mut Vec<Action>,
     ) {
         self.advance(index, now, actions);
+        if self.repairs().is_some() {
+            self.revive_shards(index, now);
+            self.restart_failed_replicas(index);
+            self.advance(index, now, actions);
+        }
         self.follow_releases(index);
-        let is_busy = self.is_any_in_progress(index) || !self.pending.is_empty();
+        let is_reviving = self.repairs().is_some_and(|repairs| !repairs.revivals.is_empty());
+        let is_busy = self.is_any_in_progress(index) || !self.pending.is_empty() || is_reviving;
         if self.paused.is_some() || is_busy {
             return;
         }

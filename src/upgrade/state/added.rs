@@ -18,7 +18,10 @@ use super::{Entry, EntryResponse, State};
 use crate::{
     journal::{Line, Measurement},
     plan::hand_over::Stage,
-    rollback::consent::{Terms, Verdict},
+    rollback::{
+        consent::{Terms, Verdict},
+        outages::ServerReport,
+    },
     steps::{ActionId, Outcome, Timestamp},
 };
 
@@ -71,6 +74,8 @@ pub enum AddedEntry {
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     /// Requires format level 12.
     Demoted { node: PeerName, writes: Option<u64> },
+    /// Records what a node has found out about its own server. Requires format level 13.
+    Server { transaction: u64, node: PeerName, report: ServerReport },
 }
 
 impl AddedEntry {
@@ -103,13 +108,16 @@ impl AddedEntry {
             Self::Inquire { precedes_rollback } => {
                 state.change(at, |running| running.inquire(precedes_rollback, at))
             }
-            Self::Evidence { transaction, .. }
+            Self::Evidence { transaction, .. } | Self::Server { transaction, .. }
                 if state.running().is_none_or(|running| running.id != transaction) =>
             {
                 EntryResponse::Stale
             }
             Self::Evidence { node, answers, evidence, .. } => {
                 state.change(at, |running| running.note_evidence(node, answers, *evidence, at))
+            }
+            Self::Server { node, report, .. } => {
+                state.change(at, |running| running.note_server(node, report, at))
             }
             Self::RollBack { who, terms, verdict } => state.roll_back(&who, &terms, verdict, at),
             Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),

@@ -115,6 +115,10 @@ impl Transaction {
             RoleChange::Appoint(master) => {
                 let mut topology = self.topology.clone();
                 topology.set_master(&master);
+                // A revival lasts until its server has been seen to serve.
+                if let (Some(view), Some(_)) = (topology.members.get_mut(&master), self.revival_of(&master)) {
+                    view.in_sync = false;
+                }
                 self.on_topology(topology);
             }
             RoleChange::Release(node) => {

@@ -36,6 +36,7 @@ use crate::{
     rollback::{
         consent::{Terms, Verdict},
         format_11,
+        repairs::Repairs,
     },
 };
 use added::AddedEntry;
@@ -375,6 +376,7 @@ impl State {
                 if let Some(observed) = &mut transaction.observed {
                     observed.awaits_touch = self.format >= format::REFUSALS;
                     observed.retries_returns = self.format >= format::RETURNS;
+                    observed.repairs = (self.format >= format::REPAIRS).then(Repairs::default);
                 }
                 // A server stays held after its transaction.
                 let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());

@@ -29,7 +29,7 @@ use super::{
     topology::{Role, Topology},
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
-use crate::plan::members::start_or_forget;
+use crate::{plan::members::start_or_forget, rollback::repairs::CopySource};
 use forecast::{ForecastEvent, ForecastItem, forecast, forecast_by};
 
 /// Builds the upgrade status from `node`'s copy of the agreed state.
@@ -333,6 +333,9 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
             transaction.to
         );
     }
+    if transaction.awaits_choice_of_copy() {
+        return advice_on_copies(pause, transaction);
+    }
     let code = transaction.codes.as_ref().and_then(|codes| codes.halt);
     let silent = transaction.silent_node().filter(|_| code == Some(Code::GateNode));
     let is_dropped = |node: &PeerName| !transaction.nodes.contains_key(node);
@@ -356,6 +359,20 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
         }
         _ => pause.cause.advice().to_owned(),
     }
+}
+
+fn advice_on_copies(pause: &Pause, transaction: &Transaction) -> String {
+    let revival = pause.node.as_ref().and_then(|master| transaction.revival_of(master));
+    let mut copies = revival.into_iter().flat_map(|revival| revival.copies.values());
+    let advice = if revival.is_some_and(|revival| !revival.copies.contains_key(&revival.master)) {
+        "start that sidecar; the rollback then continues by itself"
+    } else if copies.any(|copy| copy.obstacle.is_none() && copy.source != CopySource::Nothing) {
+        "to continue from the best copy, run segue upgrade rollback --accept-losses, which keeps the files of the others. If the \
+         shard gets a master in another way, the rollback continues by itself"
+    } else {
+        "start the master with its files yourself, if necessary with segue rescue; the rollback then continues by itself"
+    };
+    advice.to_owned()
 }
 
 fn pending_status(pending: &Pending, state: &State) -> PendingStatus {

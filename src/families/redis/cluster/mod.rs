@@ -6,6 +6,7 @@
 mod client;
 mod failover;
 mod health;
+mod takeover;
 mod view;
 
 use std::{
@@ -129,6 +130,10 @@ impl ClusterDriver for RedisCluster {
         let mut own = connect(&options).await?;
         own.ask::<()>(redis::cmd("CLUSTER").arg("REPLICATE").arg(id)).await.map_err(not_yet(&options))?;
         wait("it is connecting to its shard's master")
+    }
+
+    async fn take_over(&self) -> Result<(), DriverError> {
+        takeover::take_over(&self.directory.own_options().await?).await
     }
 
     async fn fail_over(

@@ -28,6 +28,8 @@ pub struct NodeLine {
     pub follows: Option<String>,
     /// The flag or link state that marks the node as unhealthy, such as `fail?`.
     pub problem: Option<String>,
+    /// Whether it has not answered within the node timeout.
+    pub is_failing: bool,
     /// The lowest slot that the node serves, if any.
     pub first_slot: Option<u32>,
     /// Whether the node is migrating or importing a slot. `CLUSTER NODES` reports this only for the queried node.
@@ -94,6 +96,7 @@ impl NodeLine {
             is_master: has_flag("master"),
             follows: (master != "-").then(|| master.to_owned()),
             problem: problem.map(str::to_owned),
+            is_failing: has_flag("fail") || has_flag("fail?"),
             first_slot: firsts.min(),
             moves_slots: slots.iter().any(|slots| slots.starts_with('[')),
         })

@@ -12,7 +12,8 @@
 //! | `module_files` | finds the versions of those modules |
 //! | [`decide`] | chooses what to convert, as a pure function |
 //! | `refit` | carries that out on a host |
-//! | `header` | detects which release wrote a snapshot |
+//! | `remains` | examines and keeps the files of a server that has failed |
+//! | `header` | detects which release wrote a snapshot, and when |
 
 pub mod access;
 mod config;
@@ -26,6 +27,7 @@ pub mod judge;
 mod module_files;
 pub mod modules;
 mod refit;
+mod remains;
 pub(crate) mod role_file;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};

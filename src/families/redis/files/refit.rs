@@ -44,8 +44,8 @@ pub enum Fitted {
 }
 
 impl Refit<'_> {
-    /// Prepares a server that can resync. Loadable files are kept, the snapshot is converted if that is lossless, and all other
-    /// files are set aside. With `uses_snapshot`, the server starts from an up-to-date snapshot even if AOF is enabled.
+    /// Prepares a server that can resync. Its master may fail first, so the files that it will load are converted if that is
+    /// lossless. All other files that it can't load are set aside. With `uses_snapshot`, the server starts from an up-to-date snapshot even if AOF is enabled.
     ///
     /// # Errors
     /// Fails if a file can't be moved or the step is cancelled.
@@ -54,6 +54,10 @@ impl Refit<'_> {
         let log = files.append_only(dir);
         let needs_log = files.appends && !(uses_snapshot && files.has_fresh_snapshot(dir));
         let keeps_log = !log.is_empty() && self.finds_log(needs_log) && is_idle(&self.plan_log()?);
+        if needs_log && !keeps_log && !log.is_empty() && self.for_only_copy(false, None).is_ok() {
+            return self.convert_or_drop_snapshot().map(|_| Fitted::Readable);
+        }
+        self.reporter.check()?;
         let mut fitted = Fitted::Readable;
         if !keeps_log && !log.is_empty() {
             files.set_aside(dir, &log)?;

@@ -11,6 +11,7 @@
 //! | `assessment` | tries the next build, and reads the server's data for it |
 //! | `room` | checks the disk space and memory that saving needs |
 //! | `stop`, `restart` | stop the server; snapshot and start it |
+//! | `failed` | examines, kills and deposes a server that has failed |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
 //! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
@@ -23,6 +24,7 @@
 mod assessment;
 mod builds;
 mod carry;
+mod failed;
 mod install;
 mod left_files;
 pub mod migrate;
@@ -135,6 +137,10 @@ pub async fn run(
             node.provide().await
         }
         Task::Withdraw => node.withdraw().await,
+        Task::ExamineFiles => node.examine_files().await,
+        Task::KeepFiles => node.keep_files().await,
+        Task::Kill => node.keeping_down(node.kill()).await,
+        Task::Depose => node.depose().await,
         Task::Stop => node.keeping_down(node.stop()).await,
         Task::SetAside => node.keeping_down(node.set_aside()).await,
         Task::Install => node.keeping_down(node.install()).await,
@@ -264,9 +270,9 @@ impl Node<'_> {
         self.upgrade.hooks.install.is_built_in() && self.upgrade.hooks.start.is_built_in()
     }
 
-    /// Returns whether the server will restart as a master, and so can't recover its data from another node.
+    /// Returns whether the server can't recover its data from another node, as when it restarts as a master.
     const fn has_only_copy(&self, record: &Record) -> bool {
-        self.request.master.is_none() && !record.is_of_cluster
+        self.request.is_only_copy || self.request.master.is_none() && !record.is_of_cluster
     }
 
     fn save(&self, record: &Record) -> Result<()> {
@@ -559,7 +565,7 @@ impl Node<'_> {
     /// the new release, so that clients have service while the rollback is paused. No restart is needed during an upgrade,
     /// because the agent then restores the old release.
     async fn serve_again(&self, record: Record, why: anyhow::Error) -> Result<()> {
-        if !self.has_only_copy(&record) || !self.request.is_rollback {
+        if !self.has_only_copy(&record) || self.request.master.is_some() || !self.request.is_rollback {
             return Err(why);
         }
         let writer = record.writer()?;

@@ -163,7 +163,8 @@ impl Node<'_> {
     /// AOF, stores the replication offset needed for a partial resync.
     pub(super) fn may_start_from_snapshot(&self, record: &Record) -> bool {
         let is_built_in = self.upgrade.hooks.start.is_built_in();
-        is_built_in && record.data.appends && record.config_command.is_some() && self.request.master.is_some()
+        let can_resync = self.request.master.is_some() && !self.request.is_only_copy;
+        is_built_in && record.data.appends && record.config_command.is_some() && can_resync
     }
 
     pub(super) async fn start(&self) -> Result<()> {

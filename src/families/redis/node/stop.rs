@@ -232,7 +232,14 @@ impl Node<'_> {
                 continue;
             }
             let info = async { Connection::open(&self.options).await?.info().await }.await;
-            if info.is_ok_and(|info| !info.is_saving()) {
+            if let Some(status) = info.ok().and_then(|info| info.status()).filter(|status| !status.is_saving)
+            {
+                // A release that can't save refuses to exit, and the link shows that the master has the data too.
+                if self.request.is_rollback && status.link_up {
+                    self.reporter
+                        .note(format!("killing the replica, which refuses to stop{}", server.log_tail("")));
+                    process.map(Process::kill).transpose()?;
+                }
                 ensure!(requests < STOP_REQUESTS_MAX, "the server refuses to stop{}", server.log_tail(""));
                 requests += 1;
             }

@@ -42,12 +42,15 @@ impl SentinelWatch {
         let newest = answers.iter().filter(|master| !is_failing_over(master)).max_by_key(epoch);
         let newest = newest.filter(|master| epoch(master) >= heard.hello.config_epoch);
         let is_as_heard = newest.is_none_or(|master| epoch(&master) == heard.hello.config_epoch);
+        let is_down = answers.iter().any(|master| master.has_flag("o_down"));
+        let has_failover = answers.iter().any(is_failing_over);
         Some(Verdict {
             master: newest.map_or_else(|| Some(heard.hello.master.clone()), Instance::address),
             run_id: newest.map(|master| master.field("runid").to_owned()),
             epoch: newest.map_or(heard.hello.config_epoch, |master| epoch(&master)),
             is_own: is_as_heard && heard.names_own_store,
-            is_busy: answers.iter().any(|master| is_failing_over(master) || master.has_flag("o_down")),
+            is_busy: has_failover || is_down,
+            is_waiting: is_down && !has_failover,
         })
     }
 }

@@ -2,6 +2,7 @@
 //! `[upgrade.host]` do the restart.
 
 mod failed_saves;
+mod failure;
 mod hooked_stop;
 mod outside_replicas;
 mod readiness;
@@ -38,6 +39,7 @@ use crate::{
     switchover::disconnect_from,
 };
 use failed_saves::STOPS_WRITES;
+pub use failure::PersistenceWatch;
 pub use outside_replicas::FullSyncs;
 
 const FILE: &str = "upkeep.json";
@@ -65,6 +67,9 @@ struct Unsaved {
     /// Whether `stop-writes-on-bgsave-error` has been turned off.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     tolerates_failed_save: bool,
+    /// The setting that has been changed so that no manager promotes the server, with its original value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    before_bar: Option<(String, Vec<u8>)>,
 }
 
 impl RedisDriver {
@@ -132,7 +137,8 @@ impl Upkeep for RedisDriver {
             read_settings(&mut own, &config).await
         };
         let mut settings = self.on_own(read).await?.0;
-        let Unsaved { backlog_bytes, tolerates_failed_save, .. } = self.unsaved();
+        let Unsaved { backlog_bytes, tolerates_failed_save, before_bar, .. } = self.unsaved();
+        settings.extend(before_bar);
         settings.extend(backlog_bytes.map(|bytes| (BACKLOG.to_owned(), bytes.to_string().into())));
         settings.extend(tolerates_failed_save.then(|| (STOPS_WRITES.to_owned(), "yes".into())));
         Ok(settings)
@@ -336,6 +342,13 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
         && files.value(STOPS_WRITES).is_some_and(|saved| saved == b"no")
     {
         files.set_value(STOPS_WRITES, b"yes");
+    }
+    for (name, barred) in failure::BARS {
+        if let Some(value) = settings.get(name).filter(|value| *value != barred.as_bytes())
+            && files.value(name).is_some_and(|saved| saved == barred.as_bytes())
+        {
+            files.set_value(name, value);
+        }
     }
     // The old release may fit only since the operator has raised the limit, and would evict after its next restart.
     let saved_limit = files.value("maxmemory").and_then(|saved| bytes_of(&saved)).filter(|saved| *saved > 0);

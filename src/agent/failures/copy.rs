@@ -1,0 +1,141 @@
+//! Describes this node's copy of the data for a revival.
+
+use std::time::Duration;
+
+use segue_api::cause_code::CauseCode;
+use segue_store::{
+    control::DataPlan,
+    driver::StoreStatus,
+    failure::{LastKnown, Presence, StoredData},
+    upkeep::Adapter,
+};
+use segue_upgrade::rollback::repairs::{CopySource, DataCopy, Revival, ServerOutage};
+
+use super::{Round, files};
+use crate::node::{change::data_plan, is_release};
+
+/// Depending on the release, a replica that has never synced reports 0 or 1.
+const EMPTY_OFFSET_MAX: u64 = 1;
+
+impl Round<'_> {
+    /// Returns `None` while it isn't known whether the data is in the server or only in its files.
+    pub(super) async fn describe_copy(&self, revival: &Revival) -> Option<DataCopy> {
+        let name = &self.node.name;
+        let own = self.node.query_status(self.driver, name).await;
+        let copy = match own {
+            Some(own) if !own.loading => self.copy_in_memory(&own, revival).await?,
+            _ if self.transaction.outage_of(name).is_some() => self.copy_in_files().await,
+            None if self.upkeep.presence().await == Presence::Gone => self.copy_in_files().await,
+            _ => return None,
+        };
+        let sightings = self.node.sightings.lock().clone();
+        Some(DataCopy {
+            seen_at_ms: sightings.last.map(|(_, at)| self.agreed_ms(at)),
+            led_at_ms: sightings.led_at.map(|at| self.agreed_ms(at)),
+            ..copy
+        })
+    }
+
+    async fn copy_in_memory(&self, own: &StoreStatus, revival: &Revival) -> Option<DataCopy> {
+        let known = self.upkeep.last_known()?;
+        let is_failed_master = revival.master == self.node.name;
+        if own.is_master && !self.transaction.is_held(&self.node.name) {
+            // Any other master that serves ends the revival.
+            return (is_failed_master && revival.outage == ServerOutage::Failing).then(|| DataCopy {
+                source: CopySource::Memory,
+                written_at_ms: Some(self.mesh.now().0),
+                is_current: true,
+                restarts: true,
+                ..DataCopy::default()
+            });
+        }
+        let has_position = own.offset > EMPTY_OFFSET_MAX;
+        if known.keys == 0 && !has_position {
+            return Some(DataCopy { source: CopySource::Nothing, ..DataCopy::default() });
+        }
+        let written_at_ms = match known.unlinked_for {
+            Some(unlinked_for) => Some(self.ms_before(unlinked_for)),
+            // It has only what it loaded at its start.
+            None => self.copy_in_files().await.written_at_ms,
+        };
+        let in_sync_at_ms = self.node.sightings.lock().in_sync_at().map(|at| self.agreed_ms(at));
+        // The new release might crash as a master too. But while this server restarts, a manager would promote an older copy.
+        let has_manager = self.transaction.topology.has_shards()
+            || self.node.has_managers()
+            || self.transaction.topology.members.values().any(|node| node.hosts_manager);
+        let runs_new = self.node.release_of(own).is_some_and(|own| !is_release(&own, &self.transaction.from));
+        Some(DataCopy {
+            source: CopySource::Memory,
+            position: has_position.then(|| (own.replication_id.clone(), own.offset)),
+            written_at_ms,
+            complete_until_ms: in_sync_at_ms.min(written_at_ms),
+            is_current: known.has_current_log,
+            restarts: runs_new && self.is_changed() && !has_manager && self.obstacle().is_none(),
+            ..DataCopy::default()
+        })
+    }
+
+    async fn copy_in_files(&self) -> DataCopy {
+        let known = self.upkeep.last_known().unwrap_or_default();
+        let sightings = self.node.sightings.lock().clone();
+        let in_sync_at_ms = sightings.in_sync_at().map(|at| self.agreed_ms(at));
+        let seen_at_ms = sightings.last.map(|(_, at)| self.agreed_ms(at));
+        let base = DataCopy { restarts: true, obstacle: self.obstacle(), ..DataCopy::default() };
+        match files::examine(self.node, self.upkeep, self.transaction, self.old_store()).await {
+            Ok(StoredData::Nothing) => {
+                DataCopy { source: CopySource::Nothing, unsaved_changes: known.keys, obstacle: None, ..base }
+            }
+            Ok(StoredData::Log { age }) => {
+                let written_at_ms = Some(self.ms_before(age));
+                let complete_until_ms =
+                    if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
+                let is_current = known.has_current_log;
+                DataCopy { source: CopySource::Log, written_at_ms, complete_until_ms, is_current, ..base }
+            }
+            Ok(StoredData::Snapshot { age, position }) => {
+                let saved_at_ms = self.ms_before(age);
+                DataCopy {
+                    source: CopySource::Snapshot,
+                    position,
+                    written_at_ms: Some(saved_at_ms),
+                    complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)),
+                    unsaved_changes: unsaved_changes(&known, saved_at_ms, seen_at_ms),
+                    ..base
+                }
+            }
+            Err(error) => {
+                tracing::warn!(error, "the files of the failed server can't be examined");
+                let source = if known.has_current_log { CopySource::Log } else { CopySource::Unknown };
+                DataCopy { source, is_current: known.has_current_log, ..base }
+            }
+        }
+    }
+
+    /// Returns why this node can't restart on its own files.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let set_aside = &self.node.config().upgrade.clone()?.hooks.set_aside;
+        let is_at_risk = self.node.host.adapter(set_aside) == Adapter::OtherHook
+            && self.is_changed()
+            && data_plan(self.driver, self.node.relay.protocol(), self.transaction, self.goal())
+                == DataPlan::SetAside;
+        (is_at_risk && !self.transaction.waives(CauseCode::ONLY_COPY)).then(|| {
+            "the hook set_aside may discard it; if it converts the files, waive only-copy".to_owned()
+        })
+    }
+
+    /// Converts one of the host's uptimes to the upgrade's clock.
+    fn agreed_ms(&self, uptime: Duration) -> u64 {
+        self.ms_before(self.node.clock.uptime().saturating_sub(uptime))
+    }
+
+    fn ms_before(&self, age: Duration) -> u64 {
+        self.mesh.now().0.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+}
+
+/// Returns the number of changes that a snapshot is known to lack. The server may have saved again since it was last seen.
+fn unsaved_changes(known: &LastKnown, saved_at_ms: u64, seen_at_ms: Option<u64>) -> u64 {
+    // A snapshot records its time in whole seconds.
+    let is_older = seen_at_ms.is_some_and(|seen_at_ms| saved_at_ms.saturating_add(1000) < seen_at_ms);
+    if is_older { known.unsaved_changes } else { 0 }
+}

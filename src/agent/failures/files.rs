@@ -1,0 +1,69 @@
+//! Reaches a failed server's files and process, through the host's helper if there is one, because that may have more rights.
+
+use segue_hosts::helper::{Event, Task};
+use segue_store::{failure::StoredData, upkeep::Upkeep};
+use segue_upgrade::transaction::Transaction;
+
+use crate::{node::Node, steps::old_store::OldStore};
+
+const NO_RECORD: &str = "the sidecar has no record of the server's settings";
+
+pub async fn examine(
+    node: &Node,
+    upkeep: &dyn Upkeep,
+    transaction: &Transaction,
+    old: Option<OldStore>,
+) -> Result<StoredData, String> {
+    let mut found = None;
+    let mut note = |event| {
+        if let Event::StoredData(data) = event {
+            found = Some(data);
+        }
+    };
+    match on_host(node, Task::ExamineFiles, transaction, &mut note).await {
+        Some(examined) => examined.and(found.ok_or_else(|| "segue host has reported nothing".to_owned())),
+        None => {
+            upkeep.examine_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Returns the directory in which the files are kept, if there are any.
+pub async fn keep(
+    node: &Node,
+    upkeep: &dyn Upkeep,
+    transaction: &Transaction,
+    old: Option<OldStore>,
+) -> Result<Option<String>, String> {
+    let mut directory = None;
+    let mut note = |event| {
+        if let Event::KeptFiles(kept) = event {
+            directory = Some(kept);
+        }
+    };
+    let kept = match on_host(node, Task::KeepFiles, transaction, &mut note).await {
+        Some(kept) => kept.map(|()| directory),
+        None => upkeep.keep_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string()),
+    };
+    Ok(kept?.map(|directory| directory.display().to_string()))
+}
+
+pub async fn kill(node: &Node, upkeep: &dyn Upkeep, transaction: &Transaction) -> Result<(), String> {
+    match on_host(node, Task::Kill, transaction, &mut drop).await {
+        Some(killed) => killed,
+        None => upkeep.kill().await.map_err(|error| error.to_string()),
+    }
+}
+
+/// Returns `None` if the node has no helper.
+async fn on_host(
+    node: &Node,
+    task: Task,
+    transaction: &Transaction,
+    report: &mut (dyn FnMut(Event) + Send),
+) -> Option<Result<(), String>> {
+    let config = node.config();
+    let helper = config.upgrade.as_ref()?.host.as_ref()?;
+    let request = node.host_request(task, transaction.original(&node.name), transaction);
+    Some(node.host.run_task(helper, request, report).await)
+}

@@ -1,0 +1,244 @@
+//! Reports that this node's server has failed, and describes its copy of the data when a rollback has to restore a master.
+//!
+//! No other sidecar can tell a server that has crashed from one that is cut off, so a master is replaced only on this report.
+
+mod copy;
+pub(crate) mod files;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use segue_store::{control::Store, failure::Presence, upkeep::Upkeep};
+use segue_upgrade::{
+    roles::TIMERS,
+    rollback::{
+        outages::ServerReport,
+        repairs::{DataCopy, Revival, ServerOutage},
+    },
+    state::{Entry, EntryResponse, added::AddedEntry},
+    steps::{Action, Generation, Step},
+    transaction::{Phase, Transaction},
+};
+
+use crate::{
+    mesh::Mesh,
+    node::{Node, change::is_rolling_back},
+    steps::old_store::OldStore,
+};
+
+/// How long a server must have been down to count as failed. A service manager restarts a crashed one sooner.
+const DOWN_AFTER: Duration = Duration::from_secs(3);
+/// How long a process must have been silent to count as hung, rather than busy.
+pub const HUNG_AFTER: Duration = Duration::from_secs(10);
+/// How long the agreed master may be a replica. Any election among the running servers is over by then.
+const DEMOTED_AFTER: Duration = Duration::from_secs(15);
+/// How long a replica waits for its first sync before its master's failing saves are taken for the cause.
+const STALLED_AFTER: Duration = Duration::from_secs(20);
+/// Interval between two requests to a sharded cluster for this node's promotion, each of which is valid for that long.
+const TAKEOVER_PERIOD: Duration = Duration::from_secs(5);
+
+pub(crate) struct Failures {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
+    /// Held while a step runs, which may be changing the server or its files.
+    pub step: tokio::sync::Mutex<()>,
+    /// Set from the moment at which a step begins to stop the server until that step ends.
+    pub is_stopping: AtomicBool,
+}
+
+/// One round of the task, with the transaction as it was when the round began.
+struct Round<'a> {
+    failures: &'a Failures,
+    node: &'a Node,
+    mesh: &'a Mesh,
+    driver: &'a dyn Store,
+    upkeep: &'a dyn Upkeep,
+    transaction: &'a Transaction,
+}
+
+impl Failures {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>) -> Self {
+        Self {
+            node: node.clone(),
+            mesh: mesh.clone(),
+            step: tokio::sync::Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+        }
+    }
+
+    pub async fn run(&self) {
+        let Self { node, mesh, .. } = self;
+        let (Some(driver), Some(upkeep)) = (node.driver.as_deref(), node.upkeep()) else { return };
+        let mut states = mesh.states();
+        let mut takeover_at = None;
+        let mut judged_restart = None;
+        while mesh.next_round(&mut states).await {
+            let state = mesh.state();
+            let is_open =
+                |running: &&Transaction| running.repairs().is_some() && running.phase != Phase::Finalizing;
+            let Some(transaction) = state.running().filter(is_open).filter(|_| mesh.is_current()) else {
+                judged_restart = node.sightings.lock().last_restart();
+                continue;
+            };
+            let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
+            round.report_restart(&mut judged_restart).await;
+            round.report_outage().await;
+            if let Some(revival) =
+                transaction.revival_of(&node.name).filter(|revival| revival.chosen.is_none())
+            {
+                round.report_copy(revival).await;
+            }
+            round.take_over(&mut takeover_at).await;
+        }
+    }
+}
+
+impl Round<'_> {
+    async fn report(&self, report: ServerReport) -> bool {
+        report_server(self.node, self.mesh, self.transaction, report).await
+    }
+
+    /// Reports a restart of the master that may have lost writes, unless it is the one that was `judged` last.
+    async fn report_restart(&self, judged: &mut Option<Duration>) {
+        let restart = self.node.sightings.lock().last_restart();
+        let has_log = self.upkeep.last_known().is_some_and(|known| known.has_current_log);
+        let is_known =
+            self.transaction.repairs().is_some_and(|all| all.restarted_masters.contains(&self.node.name));
+        if restart <= *judged || has_log || is_known || self.report(ServerReport::Restarted).await {
+            *judged = restart;
+        }
+    }
+
+    async fn report_outage(&self) {
+        if self.is_own_restart() {
+            return;
+        }
+        let outage = self.outage().await;
+        let is_news = outage != self.transaction.outage_of(&self.node.name);
+        if is_news && !self.is_own_restart() {
+            self.report(ServerReport::Outage(outage)).await;
+        }
+    }
+
+    /// Returns whether the server may be down because of this node's own steps, which then also bring it back.
+    fn is_own_restart(&self) -> bool {
+        let state = self.mesh.state();
+        let Some(running) = state.running() else { return true };
+        let name = &self.node.name;
+        // A server that a manager has promoted in the middle of its restart is nobody's to bring back.
+        let is_elected = running.topology.is_master(name) && !running.keeps_role(name);
+        self.failures.is_stopping.load(Relaxed) || running.keeps_down(name) && !is_elected
+    }
+
+    async fn outage(&self) -> Option<ServerOutage> {
+        let sightings = self.node.sightings.lock().clone();
+        let now = self.node.clock.uptime();
+        let lasted =
+            |since: Option<Duration>| since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        let is_master = self.transaction.topology.is_master(&self.node.name);
+        if lasted(sightings.absent_since) >= DOWN_AFTER {
+            return match self.upkeep.presence().await {
+                Presence::Gone => Some(ServerOutage::Down),
+                Presence::Hangs if lasted(sightings.absent_since) >= HUNG_AFTER => Some(ServerOutage::Hung),
+                Presence::Answers => {
+                    // A replica also loads in a full sync.
+                    let own = self.node.query_status(self.driver, &self.node.name).await?;
+                    (own.loading && (own.is_master || sightings.is_other_process(&own)))
+                        .then_some(ServerOutage::Down)
+                }
+                Presence::Hangs | Presence::Unknown => None,
+            };
+        }
+        if lasted(sightings.demoted_since) >= DEMOTED_AFTER {
+            return is_master.then_some(ServerOutage::Demoted);
+        }
+        let is_failing = sightings.keeps_restarting(now) || self.blocks_rollback();
+        let runs_new = self.node.has_served(self.transaction) && self.is_changed();
+        let is_curable = || self.obstacle().is_none();
+        (is_master && runs_new && is_failing && is_curable()).then_some(ServerOutage::Failing)
+    }
+
+    fn is_changed(&self) -> bool {
+        self.transaction.nodes.get(&self.node.name).is_some_and(|node| node.touched)
+    }
+
+    /// Returns whether this master's failing saves hold up a sync or its own stop, and its log would allow a restart without one.
+    fn blocks_rollback(&self) -> bool {
+        let Transaction { topology, pending, .. } = self.transaction;
+        let is_stalled = pending.iter().any(|pending| {
+            let Action { node, step, id, .. } = &pending.action;
+            match step {
+                Step::CatchUp if topology.master_of(node) == Some(&self.node.name) => {
+                    pending.asked_at.after(STALLED_AFTER) <= self.mesh.now()
+                }
+                Step::Stop => *node == self.node.name && id.attempt > 1,
+                _ => false,
+            }
+        });
+        // The revival withdraws that replica's step.
+        let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
+        let is_paused = self.transaction.paused.is_some();
+        let cannot_save =
+            self.upkeep.last_known().is_some_and(|known| known.fails_to_save && known.has_current_log);
+        is_rolling_back(self.transaction) && cannot_save && (is_stalled || is_reported || is_paused)
+    }
+
+    async fn report_copy(&self, revival: &Revival) {
+        let Ok(_no_step) = self.failures.step.try_lock() else { return };
+        let Some(copy) = self.describe_copy(revival).await else { return };
+        // The times are derived from ages, so they vary a little.
+        let essence = |copy: &DataCopy| (copy.source, copy.position.clone(), copy.is_current);
+        if revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
+            self.report(ServerReport::Copy { revival: revival.number, copy: Box::new(copy) }).await;
+        }
+    }
+
+    /// Has a sharded cluster promote this node's server once it serves the chosen copy. Elsewhere, the role loop does that.
+    async fn take_over(&self, requested_at: &mut Option<Duration>) {
+        let Self { node, mesh, driver, transaction, .. } = self;
+        let is_due = transaction.topology.has_shards() && transaction.is_due_for_promotion(&node.name);
+        let observed_at = node.clock.uptime();
+        let Some(cluster) = driver.cluster().filter(|_| is_due) else { return };
+        if requested_at.is_some_and(|at| observed_at.saturating_sub(at) < TAKEOVER_PERIOD) {
+            return;
+        }
+        let Some(own) = node.query_status(*driver, &node.name).await else { return };
+        // A link means that the shard has a master again.
+        if own.is_master || own.link_up || own.loading {
+            return;
+        }
+        let is_confirmed = mesh.propose(Entry::Tick { at: mesh.now() }).await.is_ok()
+            && mesh.state().running().is_some_and(|running| running.is_due_for_promotion(&node.name));
+        if is_confirmed && node.is_within_lease(observed_at) {
+            *requested_at = Some(observed_at);
+            if let Some(Err(error)) = node.clock.timeout(TIMERS.lease, cluster.take_over()).await {
+                tracing::warn!(%error, "the server can't take over from its failed master yet");
+            }
+        }
+    }
+
+    fn old_store(&self) -> Option<OldStore> {
+        OldStore::read(&self.node.config().state.dir, self.transaction.id)
+    }
+
+    /// Returns the release that this node returns to.
+    fn goal(&self) -> Generation {
+        self.transaction.original(&self.node.name)
+    }
+}
+
+/// Returns whether the mesh has recorded the report.
+pub(crate) async fn report_server(
+    node: &Node,
+    mesh: &Mesh,
+    transaction: &Transaction,
+    report: ServerReport,
+) -> bool {
+    let entry = AddedEntry::Server { transaction: transaction.id, node: node.name.clone(), report };
+    mesh.add(entry).await == Ok(EntryResponse::Done)
+}

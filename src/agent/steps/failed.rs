@@ -1,0 +1,279 @@
+//! What the steps do differently when servers have failed. A copy of the data is given up only while a master is seen to serve.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_hosts::helper::{Task, WARNING};
+use segue_store::{
+    cause::{Cause, StepError},
+    control::DataPlan,
+    driver::StoreStatus,
+    failure::Presence,
+    upkeep::{Adapter, Upkeep},
+};
+use segue_upgrade::{
+    rollback::{
+        outages::ServerReport,
+        repairs::{CopySource, Revival, ServerOutage},
+        revival::RevivalPart,
+    },
+    steps::Step,
+};
+
+use super::{StepContext, StepRun};
+use crate::{
+    failures::{self, HUNG_AFTER, files},
+    node::change::is_rolling_back,
+};
+
+fn recovering() -> StepError {
+    StepError::waits(CauseCode::ROLES_UNSETTLED, "the server has come back by itself")
+}
+
+impl StepContext<'_> {
+    pub(super) fn is_chosen(&self) -> bool {
+        self.transaction.part_in_revival(&self.node.name) == Some(RevivalPart::Chosen)
+    }
+
+    /// Returns whether this is a rollback that repairs failed servers.
+    pub(super) fn repairs_servers(&self) -> bool {
+        is_rolling_back(&self.transaction) && self.transaction.repairs().is_some()
+    }
+
+    /// Returns the status of this node's master if that is another server, and accepts writes.
+    async fn serving_master(&self) -> Option<StoreStatus> {
+        let Self { node, transaction, .. } = self;
+        let master = transaction.topology.master_of(&node.name).filter(|master| **master != node.name)?;
+        let status = node.query_status(self.driver, master).await?;
+        (status.is_master && !status.loading && !transaction.is_held(master)).then_some(status)
+    }
+
+    /// Stops the failed master of a revival, or the server with the chosen copy.
+    pub(super) async fn stop_for_revival(
+        &self,
+        revival: &Revival,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let Some(upkeep) = self.node.upkeep() else {
+            return Err(StepError::failed("the driver can't do that"));
+        };
+        run.is_only_copy = self.is_chosen();
+        if !run.hook_done {
+            let needs_kill = self.prepare_revival_stop(revival, upkeep, run).await?;
+            self.touch(run).await?;
+            if needs_kill {
+                self.kill(upkeep, run).await?;
+            }
+            self.run_stop(run).await?;
+        }
+        match upkeep.presence().await {
+            Presence::Gone => {}
+            Presence::Answers => return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone()))),
+            Presence::Hangs | Presence::Unknown => return Err(StepError::NotYet(Cause::StillRuns)),
+        }
+        if !self.is_chosen() {
+            self.steps.roles.file.forget();
+            self.run_task(Task::Depose, self.node.target_generation(&self.transaction), run).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that stopping the server loses nothing beyond what the revival has accepted. Returns whether it has to be killed.
+    async fn prepare_revival_stop(
+        &self,
+        revival: &Revival,
+        upkeep: &dyn Upkeep,
+        run: &mut StepRun<'_>,
+    ) -> Result<bool, StepError> {
+        let is_failed_master = revival.master == self.node.name;
+        let has_log = upkeep.last_known().is_some_and(|known| known.has_current_log);
+        let chosen = revival.chosen.as_ref().filter(|_| self.is_chosen());
+        let needs_memory = chosen.is_some_and(|chosen| chosen.copy.source == CopySource::Memory)
+            && !has_log
+            && run.action.step == Step::Stop;
+        let own = match upkeep.presence().await {
+            Presence::Answers => self.driver.status().await?,
+            _ if needs_memory => {
+                return Err(StepError::fails(Code::StoreSilent, "the server has failed meanwhile"));
+            }
+            Presence::Gone => return Ok(false),
+            Presence::Hangs if has_log || !is_failed_master || revival.outage == ServerOutage::Hung => {
+                return Ok(true);
+            }
+            Presence::Hangs | Presence::Unknown => {
+                return Err(StepError::waits(Code::StoreSilent, "the server is running, but doesn't answer"));
+            }
+        };
+        // It has acknowledged nothing, and hasn't changed its files.
+        if own.loading {
+            return Ok(true);
+        }
+        let is_failing = is_failed_master && revival.outage == ServerOutage::Failing;
+        if own.is_master && !is_failing && run.action.step == Step::Stop {
+            return Err(recovering());
+        }
+        if !self.is_chosen() || has_log && is_failing {
+            return Ok(is_failing);
+        }
+        self.check_only_copy().await.map_err(StepError::Failed)?;
+        run.stopped_run.clone_from(&own.run_id);
+        self.prepare_stop(&own, run).await?;
+        Ok(false)
+    }
+
+    async fn kill(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        self.steps.failures.is_stopping.store(true, Relaxed);
+        files::kill(self.node, upkeep, &self.transaction).await.map_err(|why| {
+            StepError::fails(
+                Code::StoreSilent,
+                format!("the server has failed, and can't be killed: {why}; kill it yourself"),
+            )
+        })?;
+        run.output.push("killed the server, which had failed".to_owned());
+        Ok(())
+    }
+
+    /// Waits for the withdrawal of a restart out of turn, if the server has come back since it failed.
+    pub(super) fn check_still_failed(&self, own: &StoreStatus, run: &StepRun<'_>) -> Result<(), StepError> {
+        let is_out_of_turn = self.transaction.restarts_out_of_turn(&self.node.name);
+        if is_out_of_turn && run.action.step == Step::Stop && !own.loading {
+            Err(recovering())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Kills a replica that hangs, because a stop would wait for it. Its master must be serving.
+    pub(super) async fn kill_if_hung(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers() && !self.keeps_role()) else {
+            return Ok(());
+        };
+        if upkeep.presence().await != Presence::Hangs {
+            return Ok(());
+        }
+        let absent_since = self.node.sightings.lock().absent_since;
+        let is_hung =
+            absent_since.is_some_and(|since| self.node.clock.uptime().saturating_sub(since) >= HUNG_AFTER);
+        if !is_hung || self.serving_master().await.is_none() {
+            return Err(StepError::waits(Code::StoreSilent, "the server is running, but doesn't answer"));
+        }
+        self.kill(upkeep, run).await
+    }
+
+    /// Returns whether the replica that is to be stopped may have writes that its master lacks. `own` is its status if it answers.
+    pub(super) async fn may_be_ahead(&self, own: Option<&StoreStatus>) -> bool {
+        let (Some(repairs), Some(master)) =
+            (self.transaction.repairs(), self.transaction.topology.master_of(&self.node.name))
+        else {
+            return false;
+        };
+        let is_suspect = own.is_none_or(|own| !own.link_up && repairs.restarted_masters.contains(master));
+        // A revival has compared the copies, and has listed those that may be newer.
+        if !self.repairs_servers()
+            || !is_suspect
+            || *master == self.node.name
+            || repairs.revived.contains_key(master)
+        {
+            return false;
+        }
+        let master = self.serving_master().await;
+        master.is_some_and(|master| !self.node.sightings.lock().is_included_in(&master))
+    }
+
+    /// Keeps this node's files if they may have writes that the master lacks, before a step or a sync replaces them.
+    pub(super) async fn keep_newer_files(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let is_listed =
+            self.transaction.repairs().is_some_and(|all| all.files_to_keep.contains(&self.node.name));
+        let Some(upkeep) = self.node.upkeep().filter(|_| is_listed || run.may_be_ahead) else {
+            return Ok(());
+        };
+        if self.is_chosen() {
+            return Ok(());
+        }
+        if run.kept_files.is_none() {
+            run.kept_files = Some(
+                match files::keep(self.node, upkeep, &self.transaction, self.old_store()).await {
+                    Ok(directory) => directory,
+                    Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) => {
+                        run.output.push(format!("{WARNING}the server's files are not kept: {why}"));
+                        None
+                    }
+                    Err(why) => {
+                        let why = format!(
+                            "the server's files may have writes that the master lacks, and can't be kept: {why}; copy them yourself, \
+                         and run segue upgrade rollback --waive only-copy"
+                        );
+                        return Err(StepError::fails(CauseCode::ONLY_COPY, why));
+                    }
+                },
+            );
+        }
+        let report = ServerReport::KeptFiles(run.kept_files.clone().flatten());
+        if !failures::report_server(self.node, self.mesh, &self.transaction, report).await {
+            return Err(StepError::waits(
+                CauseCode::AWAITING_MESH,
+                "the other sidecars don't know of the kept files yet",
+            ));
+        }
+        run.may_be_ahead = false;
+        Ok(())
+    }
+
+    /// Finds out whether the files that are about to be adapted have the only copy, because no master could replace them.
+    pub(super) async fn observe_other_copy(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        run.is_only_copy = self.is_chosen();
+        if run.is_only_copy || self.keeps_role() || self.node.upkeep().is_none() {
+            return Ok(());
+        }
+        let generation = self.node.target_generation(&self.transaction);
+        if self.data_plan(generation) == DataPlan::Keep || self.serving_master().await.is_some() {
+            return Ok(());
+        }
+        run.is_only_copy = true;
+        let is_waived = self.transaction.waives(CauseCode::ONLY_COPY);
+        if self.node.host.adapter(&self.upgrade.hooks.set_aside) == Adapter::OtherHook && !is_waived {
+            let why =
+                "no master answers, so the hook set_aside might discard the only copy: start the master";
+            return Err(StepError::waits(CauseCode::ONLY_COPY, why));
+        }
+        Ok(())
+    }
+
+    /// Checks that the start of the server makes neither a second master nor an outdated candidate for a failover.
+    pub(super) async fn clear_start(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        run.is_only_copy = self.is_chosen();
+        if self.is_chosen() {
+            // A sharded cluster lets no second master accept writes.
+            let starts_as_master = self.keeps_role() && !self.transaction.topology.has_shards();
+            if starts_as_master && !self.steps.roles.observe(self.driver, None).await?.allows_revival() {
+                return Err(StepError::waits(
+                    CauseCode::ROLES_UNSETTLED,
+                    "another server may be taking over as master",
+                ));
+            }
+            return Ok(());
+        }
+        if !self.repairs_servers() || self.keeps_role() || self.serving_master().await.is_some() {
+            return Ok(());
+        }
+        if !self.transaction.accepts_losses() {
+            let why = "the master doesn't answer, and a failover to this server would lose its newer writes: start the master or \
+                       its sidecar, or run segue upgrade rollback --accept-losses";
+            return Err(StepError::waits(CauseCode::ONLY_COPY, why));
+        }
+        run.is_only_copy = true;
+        Ok(())
+    }
+
+    /// Keeps managers from promoting a replica that may have started without its newest data, until it has synced.
+    pub(super) async fn bar_promotion(&self, own: &StoreStatus, run: &mut StepRun<'_>) {
+        let generation = self.node.target_generation(&self.transaction);
+        let may_be_stale = self.data_plan(generation) == DataPlan::SetAside
+            || self.transaction.restarts_out_of_turn(&self.node.name);
+        let is_due = may_be_stale && !run.is_only_copy && !own.is_master && !own.link_up;
+        let Some(upkeep) = self.node.upkeep().filter(|_| is_due) else { return };
+        if let Err(error) = upkeep.bar_promotion().await {
+            tracing::warn!(%error, "a failover could promote the restarted server before it has synced");
+        }
+    }
+}

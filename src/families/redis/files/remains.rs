@@ -1,0 +1,104 @@
+//! Examines and keeps the data files that a failed server has left.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Context, Result};
+use segue_store::failure::StoredData;
+
+use super::{DataFiles, header, link_or_copy};
+
+impl DataFiles {
+    /// Describes the files in `dir` that have the newest data.
+    ///
+    /// # Errors
+    /// The directory can't be read, so its files are unknown.
+    pub fn examine(&self, dir: &Path) -> Result<StoredData> {
+        for directory in [dir.to_owned(), dir.join(&self.append_dir)] {
+            if directory == dir || directory.exists() {
+                fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
+            }
+        }
+        if self.appends && !self.log_parts(dir).is_empty() {
+            return Ok(StoredData::Log { age: age(self.appended_at(dir)) });
+        }
+        let snapshot = dir.join(&self.snapshot);
+        if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
+            return Ok(StoredData::Nothing);
+        }
+        let file = fs::metadata(&snapshot)?;
+        // The content is from the moment at which the server began to write the file.
+        let saved_at = header::saved_at_s(&snapshot)
+            .map(|at_s| SystemTime::UNIX_EPOCH + Duration::from_secs(at_s.into()));
+        let age = age(saved_at.map_or_else(|| file.modified(), Ok)?);
+        Ok(StoredData::Snapshot { age, position: header::position(&snapshot) })
+    }
+
+    /// Gives all data files, including those that were set aside, second names in a new directory, and returns that. Servers and
+    /// conversions replace a file or append to it, so its content survives there.
+    ///
+    /// # Errors
+    /// A file can be neither linked nor copied.
+    pub fn keep(&self, dir: &Path) -> Result<Option<PathBuf>> {
+        let mut names = self.all(dir);
+        names.retain(|name| *name != self.nodes);
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let mut unused = (1..).map(|number| dir.join(format!("kept-by-rollback-{number}")));
+        let kept = unused.find(|path| !path.exists()).unwrap_or_default();
+        for name in names {
+            let to = kept.join(&name);
+            let parent = to.parent().unwrap_or(&kept);
+            fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+            link_or_copy(&dir.join(name), &to)?;
+            fs::File::open(parent)?.sync_all()?;
+        }
+        fs::File::open(dir)?.sync_all()?;
+        Ok(Some(kept))
+    }
+}
+
+fn age(time: SystemTime) -> Duration {
+    time.elapsed().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_store::upkeep::Settings;
+
+    use super::*;
+
+    #[test]
+    fn a_log_counts_only_if_the_server_would_load_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, mut files) = (dir.path(), DataFiles::of(&Settings::new()));
+        assert_eq!(files.examine(dir).unwrap(), StoredData::Nothing);
+        fs::write(dir.join("appendonly.aof"), "*1\r\n").unwrap();
+        fs::write(dir.join("dump.rdb"), "REDIS0009").unwrap();
+        assert!(matches!(files.examine(dir).unwrap(), StoredData::Snapshot { position: None, .. }));
+        files.appends = true;
+        assert!(matches!(files.examine(dir).unwrap(), StoredData::Log { .. }));
+        assert!(files.examine(&dir.join("missing")).is_err(), "unknown is not empty");
+    }
+
+    #[test]
+    fn kept_files_survive_the_clean_up_and_a_later_rollback() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, files) = (dir.path(), DataFiles::of(&Settings::new()));
+        assert_eq!(files.keep(dir).unwrap(), None);
+        fs::write(dir.join("dump.rdb"), "first").unwrap();
+        let first = files.keep(dir).unwrap().unwrap();
+        files.set_aside(dir, std::slice::from_ref(&files.snapshot)).unwrap();
+        fs::write(dir.join("dump.rdb"), "second").unwrap();
+        let second = files.keep(dir).unwrap().unwrap();
+        files.clear_aside(dir).unwrap();
+
+        let read = |file: PathBuf| fs::read_to_string(file).unwrap();
+        assert_eq!(read(first.join("dump.rdb")), "first");
+        assert_eq!(["dump.rdb", "aside/dump.rdb"].map(|name| read(second.join(name))), ["second", "first"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! The tasks for a server that has failed. They rely on the upgrade's record, and send the server no command.
+
+use anyhow::Result;
+use segue_store::switchover::parking_address;
+
+use super::{Node, server::Server};
+
+impl Node<'_> {
+    pub(super) async fn examine_files(&self) -> Result<()> {
+        let record = self.record().await?;
+        let Server { dir, service, .. } = record.server()?;
+        self.reporter.stored_data(service.account.run(|| record.data.examine(dir))?);
+        Ok(())
+    }
+
+    pub(super) async fn keep_files(&self) -> Result<()> {
+        let record = self.record().await?;
+        let Server { dir, service, .. } = record.server()?;
+        if let Some(kept) = service.account.run(|| record.data.keep(dir))? {
+            self.reporter.kept_files(kept);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn kill(&self) -> Result<()> {
+        let record = self.record().await?;
+        let service = &record.server()?.service;
+        let Some(process) = service.process() else { return Ok(()) };
+        if self.upgrade.hooks.stop.is_built_in() {
+            // Its unit would otherwise start it again.
+            service.expect_stop()?;
+        }
+        process.kill()?;
+        while process.runs() {
+            self.reporter.pause().await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a stopped master from starting as one, because another server is about to replace it. A node of a cluster learns
+    /// that from the others.
+    pub(super) async fn depose(&self) -> Result<()> {
+        let record = self.record().await?;
+        if record.is_of_cluster || !self.upgrade.hooks.start.is_built_in() {
+            return Ok(());
+        }
+        record.server()?.set_role(Some(&parking_address()))
+    }
+}

@@ -1,0 +1,197 @@
+//! Deals with this node's server once it has failed.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::Context;
+use async_trait::async_trait;
+use segue_base::{net::is_own_ip, tls::TlsError};
+use segue_hosts::process::Process;
+use segue_store::{
+    driver::DriverError,
+    failure::{FailureControl, LastKnown, Presence, StoredData},
+    upkeep::Settings,
+};
+use tokio::{net::lookup_host, task::spawn_blocking};
+
+use super::set;
+use crate::{
+    RedisDriver,
+    connection::{Connection, StoreError, pool},
+    files::{DataFiles, path_of},
+    info::Info,
+    server::effective::{config_command, read_settings},
+};
+
+/// The settings that keep Sentinel and a Redis Cluster from promoting a replica, with the values that do so.
+pub const BARS: [(&str, &str); 2] = [("replica-priority", "0"), ("cluster-replica-no-failover", "yes")];
+
+/// Number of full syncs in a row that bring no replica online, from which a master counts as unable to save.
+const FAILED_SYNCS_MAX: u64 = 3;
+
+/// Follows the server's `INFO`, because a server that has failed can no longer be queried.
+#[derive(Default)]
+pub struct PersistenceWatch {
+    run_id: String,
+    known: Option<LastKnown>,
+    /// Whether the process has had a complete log as a master. A later rewrite leaves that intact, even if it fails.
+    has_established_log: bool,
+    online_replicas: usize,
+    /// The number of full syncs when a replica last came online.
+    full_syncs_before: u64,
+}
+
+impl PersistenceWatch {
+    pub fn observe(&mut self, info: &Info) {
+        let Some(status) = info.status().filter(|status| !status.loading) else { return };
+        let full_syncs = info.number("sync_full");
+        let run_id = status.run_id.unwrap_or_default();
+        if run_id != self.run_id {
+            *self = Self { run_id, full_syncs_before: full_syncs, ..Self::default() };
+        }
+        let online_replicas = info.replicas().iter().filter(|replica| replica.online).count();
+        if std::mem::replace(&mut self.online_replicas, online_replicas) < online_replicas {
+            self.full_syncs_before = full_syncs;
+        }
+
+        let appends = info.is_set("aof_enabled");
+        // A log that has just been turned on is empty until its first rewrite has succeeded.
+        let is_rewritten = !info.is_set("aof_rewrite_in_progress")
+            && !info.is_set("aof_rewrite_scheduled")
+            && info.get("aof_last_bgrewrite_status") == Some("ok");
+        let has_log = appends && (is_rewritten || self.has_established_log);
+        self.has_established_log = has_log && status.is_master;
+        let down_for = info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
+        self.known = Some(LastKnown {
+            keys: info.keys(),
+            has_current_log: has_log && info.get("aof_last_write_status") == Some("ok"),
+            unsaved_changes: info.number("rdb_changes_since_last_save"),
+            fails_to_save: info.has_failed_save()
+                || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
+            unlinked_for: match down_for {
+                _ if status.link_up => Some(Duration::ZERO),
+                // A replica that has never had a link reports -1, or the time since the epoch.
+                Some(seconds) if seconds <= info.number("uptime_in_seconds") => {
+                    Some(Duration::from_secs(seconds))
+                }
+                _ => None,
+            },
+        });
+    }
+}
+
+#[async_trait]
+impl FailureControl for RedisDriver {
+    async fn presence(&self) -> Presence {
+        let Ok(options) = self.directory.own_options().await else { return Presence::Unknown };
+        pool::info(&options, "server")
+            .await
+            .map_or_else(|error| presence_after(&error), |_| Presence::Answers)
+    }
+
+    fn last_known(&self) -> Option<LastKnown> {
+        self.persistence.lock().known
+    }
+
+    async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError> {
+        on_files(settings, DataFiles::examine).await
+    }
+
+    async fn keep_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
+        on_files(settings, DataFiles::keep).await
+    }
+
+    async fn kill(&self) -> Result<(), DriverError> {
+        let address = self.directory.own_options().await?.address;
+        let killed = async {
+            let resolved = lookup_host(address.to_string()).await?.map(|address| address.ip());
+            let ips: Vec<_> = resolved.filter(|ip| ip.is_loopback() || is_own_ip(*ip)).collect();
+            let process = if ips.is_empty() { None } else { Process::listening_at(&ips, address.port()) };
+            process.context("its process doesn't belong to the sidecar's user and host")?.kill()
+        };
+        killed.await.map_err(|why| DriverError::Failed(format!("{why:#}")))
+    }
+
+    async fn bar_promotion(&self) -> Result<(), DriverError> {
+        let read = async |mut own: Connection| {
+            let config = config_command(&mut own).await?;
+            Ok((own.info().await?.is_of_cluster(), read_settings(&mut own, &config).await?.0))
+        };
+        let (is_of_cluster, settings) = self.on_own(read).await?;
+        let (name, barred) = BARS[usize::from(is_of_cluster)];
+        let Some(original) = settings.get(name).filter(|value| *value != barred.as_bytes()) else {
+            return Ok(());
+        };
+        self.change_unsaved(|unsaved| unsaved.before_bar = Some((name.to_owned(), original.clone())))?;
+        self.on_own(async |mut own| set(&mut own, name, barred.as_bytes()).await).await
+    }
+
+    async fn allow_promotion(&self) -> Result<(), DriverError> {
+        let Some((name, original)) = self.unsaved().before_bar else { return Ok(()) };
+        self.on_own(async |mut own| set(&mut own, &name, &original).await).await?;
+        self.change_unsaved(|unsaved| unsaved.before_bar = None)
+    }
+}
+
+fn presence_after(error: &StoreError) -> Presence {
+    match error {
+        StoreError::Dial(error) if error.kind() == ErrorKind::ConnectionRefused => Presence::Gone,
+        // The queue of a process that accepts no connections fills up.
+        StoreError::Dial(error) if error.kind() == ErrorKind::TimedOut => Presence::Hangs,
+        StoreError::TimedOut(_) | StoreError::Tls(TlsError::TimedOut(_)) => Presence::Hangs,
+        // A script or a module's command doesn't end.
+        StoreError::Redis(error) if error.code() == Some("BUSY") => Presence::Hangs,
+        _ => Presence::Unknown,
+    }
+}
+
+async fn on_files<T: Send + 'static>(
+    settings: &Settings,
+    work: fn(&DataFiles, &Path) -> anyhow::Result<T>,
+) -> Result<T, DriverError> {
+    let (files, dir) = (DataFiles::of(settings), settings.get("dir").map(|dir| path_of(dir).to_owned()));
+    let done = async {
+        spawn_blocking(move || work(&files, &dir.context("the server's directory is unknown")?)).await?
+    };
+    done.await.map_err(|why| DriverError::Failed(format!("{why:#}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOG: &str = "aof_enabled:1\naof_last_write_status:ok\naof_last_bgrewrite_status:ok\n";
+
+    /// Returns what is known after a master has reported each of these sets of fields.
+    fn known_after(reports: &[&str]) -> LastKnown {
+        let mut watch = PersistenceWatch::default();
+        for fields in reports {
+            let rest =
+                "redis_version:8.0.6\nrole:master\nmaster_replid:h\nmaster_repl_offset:1\nrun_id:first\n";
+            watch.observe(&format!("{fields}\n{rest}").into());
+        }
+        watch.known.unwrap()
+    }
+
+    #[test]
+    fn a_log_is_current_only_once_its_first_rewrite_has_succeeded() {
+        let rewriting = &format!("aof_rewrite_in_progress:1\n{LOG}");
+        let is_current = |reports: &[&str]| known_after(reports).has_current_log;
+        assert!(is_current(&[LOG]) && is_current(&[LOG, rewriting]) && is_current(&[LOG, "loading:1"]));
+        assert!(!is_current(&[rewriting]) && !is_current(&[LOG, "", rewriting]));
+        assert!(!is_current(&[LOG, &format!("run_id:second\n{rewriting}")]));
+        assert!(!is_current(&[LOG, &format!("aof_last_write_status:err\n{LOG}")]));
+    }
+
+    #[test]
+    fn a_master_fails_to_save_once_several_full_syncs_have_brought_no_replica_online() {
+        let syncs = |count: u64| format!("sync_full:{}", 7 + count);
+        assert!(!known_after(&[&syncs(0), &syncs(FAILED_SYNCS_MAX - 1)]).fails_to_save);
+        assert!(known_after(&[&syncs(0), &syncs(FAILED_SYNCS_MAX)]).fails_to_save);
+        let online = format!("{}\nslave0:ip=h,port=1,state=online,offset=1,lag=0", syncs(FAILED_SYNCS_MAX));
+        assert!(!known_after(&[&syncs(0), &online]).fails_to_save);
+    }
+}

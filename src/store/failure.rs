@@ -1,0 +1,70 @@
+//! What a sidecar can find out about its own server once that has failed, and what it can do without the server's help.
+
+use std::{path::PathBuf, time::Duration};
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+use crate::{cause::DriverError, upkeep::Settings};
+
+#[async_trait]
+pub trait FailureControl: Send + Sync {
+    async fn presence(&self) -> Presence;
+
+    /// Returns what the server last reported about its data while it had that loaded, if this process has seen it so.
+    fn last_known(&self) -> Option<LastKnown>;
+
+    /// Describes the files that a server with these `settings` would load.
+    async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError>;
+
+    /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
+    async fn keep_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError>;
+
+    /// Kills the server's process, which saves nothing.
+    async fn kill(&self) -> Result<(), DriverError>;
+
+    /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
+    async fn bar_promotion(&self) -> Result<(), DriverError>;
+
+    async fn allow_promotion(&self) -> Result<(), DriverError>;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Answers,
+    /// It accepts connections, but executes no command.
+    Hangs,
+    /// Nothing listens at its address.
+    Gone,
+    /// The query has failed in a way that says nothing about the server's clients, as when the login is rejected.
+    Unknown,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LastKnown {
+    pub keys: u64,
+    /// Whether the server was appending each write to a log that also had all earlier ones.
+    pub has_current_log: bool,
+    /// Number of changes since its last snapshot.
+    pub unsaved_changes: u64,
+    /// Whether its saves or its replicas' full syncs keep failing.
+    pub fails_to_save: bool,
+    /// For how long a replica had been without its link. `None` if it has had none since it started.
+    pub unlinked_for: Option<Duration>,
+}
+
+/// The files that a server would load.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StoredData {
+    Nothing,
+    /// `age` is the time since the last append.
+    Log {
+        age: Duration,
+    },
+    /// `position` is the replication ID and the offset, if the snapshot records them.
+    Snapshot {
+        age: Duration,
+        position: Option<(String, u64)>,
+    },
+}

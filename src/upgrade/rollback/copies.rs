@@ -1,0 +1,134 @@
+//! Finds the newest copy of a shard's data, and the copies that it isn't known to include.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use segue_core::PeerName;
+
+use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage};
+
+/// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
+const TIME_MARGIN_MS: u64 = 5000;
+
+type Copies = BTreeMap<PeerName, DataCopy>;
+
+pub(super) struct Selection {
+    /// `None` if the old release can't be started on any copy that has data.
+    pub chosen: Option<ChosenCopy>,
+    /// The other nodes that may have newer writes.
+    pub doubts: Vec<PeerName>,
+}
+
+/// Selects the copy to start from. `shard` has all nodes, including those that have not answered.
+pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
+    let Revival { master, copies, .. } = revival;
+    if let Some(copy) = complete_copy(revival) {
+        let chosen = ChosenCopy { node: master.clone(), copy: copy.clone(), assurance: Assurance::Complete };
+        return Selection { chosen: Some(chosen), doubts: Vec::new() };
+    }
+    let Some((node, copy)) = likely_newest(master, copies) else {
+        return Selection { chosen: None, doubts: Vec::new() };
+    };
+    let may_be_newer = |other: &&PeerName| copies.get(*other).is_none_or(|other| !includes(copy, other));
+    let doubts: Vec<_> = shard.iter().filter(|other| *other != node).filter(may_be_newer).cloned().collect();
+    let is_proven = doubts.is_empty() && !has_writes_in_memory(revival);
+    let assurance = if is_proven { Assurance::Newest } else { Assurance::Accepted };
+    Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
+}
+
+/// Returns the failed master's copy if that has all of its writes, and no other server has been written to since.
+fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
+    let own = revival.copies.get(&revival.master).filter(|own| own.is_current && own.obstacle.is_none())?;
+    let failed_at_ms = own.seen_at_ms?;
+    let may_have_led = |other: &DataCopy| {
+        let has_appended = other.source == CopySource::Log
+            && other.written_at_ms > Some(failed_at_ms.saturating_add(TIME_MARGIN_MS));
+        has_appended || other.led_at_ms > Some(failed_at_ms)
+    };
+    let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);
+    (!others.any(|(_, other)| may_have_led(other))).then_some(own)
+}
+
+/// Returns whether the failed master may hold writes that no file has, which killing it would destroy.
+fn has_writes_in_memory(revival: &Revival) -> bool {
+    let is_saved = revival.copies.get(&revival.master).is_some_and(|own| own.is_current);
+    revival.outage == ServerOutage::Hung && !is_saved
+}
+
+/// Returns whether `copy` is known to be at least as new as `other`.
+fn includes(copy: &DataCopy, other: &DataCopy) -> bool {
+    if other.source == CopySource::Nothing {
+        return true;
+    }
+    if let (Some((history, offset)), Some((other_history, other_offset))) = (&copy.position, &other.position)
+        && history == other_history
+    {
+        return offset >= other_offset;
+    }
+    let times = copy.complete_until_ms.zip(other.written_at_ms);
+    times.is_some_and(|(complete_until_ms, other_ms)| {
+        other_ms.saturating_add(TIME_MARGIN_MS) <= complete_until_ms
+    })
+}
+
+fn likely_newest<'a>(master: &PeerName, copies: &'a Copies) -> Option<(&'a PeerName, &'a DataCopy)> {
+    let has_data = copies.values().any(|copy| copy.source != CopySource::Nothing);
+    let is_usable =
+        |copy: &DataCopy| copy.obstacle.is_none() && !(has_data && copy.source == CopySource::Nothing);
+    let usable = || copies.iter().filter(|(_, copy)| is_usable(copy));
+    let is_outdated =
+        |copy: &DataCopy| usable().any(|(_, other)| includes(other, copy) && !includes(copy, other));
+    usable().max_by_key(|(node, copy)| {
+        let includes_all =
+            copies.iter().all(|(other_node, other)| other_node == *node || includes(copy, other));
+        let is_running = copy.source == CopySource::Memory;
+        // Among equal copies, the one that serves soonest wins.
+        let preference = includes_all.then_some((is_running && !copy.restarts, *node == master));
+        (
+            preference,
+            !is_outdated(copy),
+            estimated_time_ms(copy, *node == master),
+            is_running,
+            *node == master,
+        )
+    })
+}
+
+/// A master appends a write before its replicas do, so its log is the newer one unless another copy is clearly later.
+fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
+    let lead_ms = if is_of_master && copy.source == CopySource::Log { TIME_MARGIN_MS } else { 0 };
+    copy.complete_until_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
+}
+
+/// Explains why a revival needs the operator, with every node's copy. The text is part of the agreed state.
+pub(super) fn describe_doubt(revival: &Revival, shard: &[PeerName], chosen: Option<&ChosenCopy>) -> String {
+    let describe = |node: &PeerName| match revival.copies.get(node) {
+        Some(copy) => describe_copy(node, copy, revival.began_at_ms),
+        None => format!("nothing is known of {node}, whose sidecar has not answered"),
+    };
+    let candidates: Vec<_> = shard.iter().map(describe).collect();
+    let problem = match chosen {
+        None => "the old release can't be started on any copy of its data".to_owned(),
+        Some(chosen) if has_writes_in_memory(revival) => {
+            format!("it may hold writes that the best other copy, on {}, lacks", chosen.node)
+        }
+        Some(chosen) => format!("the copy on {} can't be shown to be the newest", chosen.node),
+    };
+    let Revival { master, outage, .. } = revival;
+    format!("the master {master} {}, and {problem}. The copies: {}", outage.describe(), candidates.join("; "))
+}
+
+pub(super) fn describe_copy(node: &PeerName, copy: &DataCopy, now_ms: u64) -> String {
+    let mut text = format!("{} of {node}", copy.source.describe());
+    if let Some(at_ms) = copy.written_at_ms {
+        let age = Duration::from_secs(now_ms.saturating_sub(at_ms) / 1000);
+        text += &format!(", {} old", humantime::format_duration(age));
+    }
+    if let Some(obstacle) = &copy.obstacle {
+        text += &format!(" ({obstacle})");
+    }
+    text
+}
+
+#[cfg(test)]
+#[path = "copies_tests.rs"]
+pub(super) mod tests;

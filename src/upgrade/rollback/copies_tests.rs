@@ -1,0 +1,112 @@
+use super::*;
+
+const FAILED_AT_S: u64 = 100;
+
+pub fn memory(offset: u64) -> DataCopy {
+    let position = Some(("history".to_owned(), offset));
+    DataCopy { source: CopySource::Memory, position, ..DataCopy::default() }
+}
+
+pub fn snapshot(offset: u64) -> DataCopy {
+    DataCopy { source: CopySource::Snapshot, restarts: true, ..memory(offset) }
+}
+
+/// Returns the append-only files of a server that was in sync until it failed.
+pub fn log(failed_at_s: u64) -> DataCopy {
+    let at_ms = Some(failed_at_s * 1000);
+    DataCopy {
+        source: CopySource::Log,
+        written_at_ms: at_ms,
+        complete_until_ms: at_ms,
+        seen_at_ms: at_ms,
+        is_current: true,
+        restarts: true,
+        ..DataCopy::default()
+    }
+}
+
+fn shard() -> [PeerName; 3] {
+    ["n1".into(), "n2".into(), "n3".into()]
+}
+
+/// Returns a revival for n1. The nodes after the last of the `copies` have not answered.
+fn revival(outage: ServerOutage, copies: &[DataCopy]) -> Revival {
+    Revival {
+        number: 1,
+        master: "n1".into(),
+        outage,
+        began_at_ms: (FAILED_AT_S + 60) * 1000,
+        copies: shard().into_iter().zip(copies.iter().cloned()).collect(),
+        chosen: None,
+        is_fenced: false,
+    }
+}
+
+/// Returns the chosen node with its assurance, and the nodes that may have newer writes.
+fn choice(outage: ServerOutage, copies: &[DataCopy]) -> String {
+    let Selection { chosen, doubts } = select(&revival(outage, copies), &shard());
+    chosen.map_or_else(String::new, |chosen| format!("{} {:?} {doubts:?}", chosen.node, chosen.assurance))
+}
+
+#[test]
+fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writes_since() {
+    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
+    assert_eq!(down(&[log(FAILED_AT_S), log(FAILED_AT_S), memory(7)]), "n1 Complete []");
+    assert_eq!(down(&[log(FAILED_AT_S)]), "n1 Complete []");
+    assert_eq!(down(&[log(FAILED_AT_S), log(FAILED_AT_S + 30), log(FAILED_AT_S)]), "n2 Newest []");
+    let promoted = DataCopy { led_at_ms: Some(FAILED_AT_S * 1000 + 1), ..log(FAILED_AT_S) };
+    assert!(down(&[log(FAILED_AT_S), promoted, log(0)]).contains("Accepted"));
+}
+
+#[test]
+fn the_highest_offset_of_one_history_is_the_newest_copy() {
+    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
+    assert_eq!(down(&[snapshot(5), memory(9), memory(8)]), "n2 Newest []");
+    assert_eq!(down(&[snapshot(5), memory(8), snapshot(9)]), "n3 Newest []");
+    assert_eq!(down(&[snapshot(9), snapshot(9), memory(9)]), "n3 Newest []", "it serves soonest");
+}
+
+#[test]
+fn a_copy_that_cannot_be_compared_needs_consent() {
+    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
+    assert_eq!(down(&[snapshot(5), memory(9)]), r#"n2 Accepted ["n3"]"#);
+    assert_eq!(down(&[DataCopy::default(), memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
+    let of_other_history = DataCopy { position: Some(("other".to_owned(), 1)), ..snapshot(1) };
+    assert_eq!(down(&[snapshot(5), memory(9), of_other_history]), r#"n2 Accepted ["n3"]"#);
+    let unusable = DataCopy { obstacle: Some(String::new()), ..snapshot(10) };
+    assert_eq!(down(&[unusable, memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
+}
+
+#[test]
+fn times_show_the_newer_copy_only_beyond_the_margin() {
+    let saved = |at_ms| DataCopy { written_at_ms: Some(at_ms), position: None, ..snapshot(0) };
+    let until_ms = FAILED_AT_S * 1000;
+    assert!(includes(&log(FAILED_AT_S), &saved(until_ms - TIME_MARGIN_MS)));
+    assert!(!includes(&log(FAILED_AT_S), &saved(until_ms - TIME_MARGIN_MS + 1)));
+}
+
+#[test]
+fn a_master_that_hangs_is_killed_unasked_only_if_its_log_has_its_writes() {
+    let hung = |copies: &[DataCopy]| choice(ServerOutage::Hung, copies);
+    assert_eq!(hung(&[log(FAILED_AT_S), memory(9), memory(9)]), "n1 Complete []");
+    assert_eq!(hung(&[snapshot(5), memory(9), memory(8)]), "n2 Accepted []");
+}
+
+#[test]
+fn an_empty_server_is_never_preferred_to_one_with_data() {
+    let empty = DataCopy { source: CopySource::Nothing, ..DataCopy::default() };
+    assert_eq!(choice(ServerOutage::Down, &[empty.clone(), empty.clone(), snapshot(1)]), "n3 Newest []");
+    let unusable = DataCopy { obstacle: Some(String::new()), ..snapshot(1) };
+    assert_eq!(choice(ServerOutage::Down, &[empty.clone(), empty, unusable]), "");
+}
+
+#[test]
+fn a_doubt_lists_every_copy_with_its_age() {
+    let revival = revival(ServerOutage::Down, &[DataCopy::default(), log(FAILED_AT_S)]);
+    let chosen = select(&revival, &shard()).chosen;
+    assert_eq!(
+        describe_doubt(&revival, &shard(), chosen.as_ref()),
+        "the master n1 is down, and the copy on n2 can't be shown to be the newest. The copies: the unexamined files of n1; \
+         the append-only files of n2, 1m old; nothing is known of n3, whose sidecar has not answered"
+    );
+}

@@ -1,0 +1,126 @@
+//! Records what the nodes report about their failed servers, and has a rollback restart the failed replicas out of turn.
+
+use segue_core::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::repairs::{DataCopy, Repairs, ServerOutage};
+use crate::{
+    plan::{Event, index::Index},
+    state::EntryResponse,
+    steps::{Step, Timestamp},
+    transaction::{PauseCause, Transaction},
+};
+
+/// What only a node's own sidecar can find out about its server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServerReport {
+    /// The server has failed, or has recovered if this is `None`.
+    Outage(Option<ServerOutage>),
+    /// Answers the revival with that number.
+    Copy { revival: u64, copy: Box<DataCopy> },
+    /// The master has come back from a crash without a log of its writes.
+    Restarted,
+    /// The files that may have newer writes are kept in this directory. `None` if there is none.
+    KeptFiles(Option<String>),
+}
+
+impl Transaction {
+    /// Returns `None` for a transaction that began below format level 13.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repairs(&self) -> Option<&Repairs> {
+        self.observed.as_ref()?.repairs.as_ref()
+    }
+
+    pub(crate) fn repairs_mut(&mut self) -> Option<&mut Repairs> {
+        self.observed.as_mut()?.repairs.as_mut()
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outage_of(&self, node: &PeerName) -> Option<ServerOutage> {
+        self.repairs()?.outages.get(node).copied()
+    }
+
+    /// Returns whether the rollback is restarting a failed replica out of turn.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restarts_out_of_turn(&self, node: &PeerName) -> bool {
+        self.repairs().is_some_and(|repairs| repairs.restarting.contains(node))
+    }
+
+    pub(crate) fn note_server(
+        &mut self,
+        node: PeerName,
+        report: ServerReport,
+        now: Timestamp,
+    ) -> EntryResponse {
+        let is_member = self.nodes.contains_key(&node);
+        let Some(repairs) = self.repairs_mut().filter(|_| is_member) else { return EntryResponse::Stale };
+        match report {
+            ServerReport::Outage(Some(outage)) => drop(repairs.outages.insert(node, outage)),
+            ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
+            ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
+            ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
+            ServerReport::KeptFiles(directory) => {
+                repairs.files_to_keep.remove(&node);
+                if let Some(directory) = directory {
+                    repairs.kept_files.entry(node.clone()).or_default().insert(directory.clone());
+                    self.notice(&node, format!("files that may have newer writes are kept in {directory}"));
+                }
+            }
+        }
+        self.handle(Event::Tick, now);
+        EntryResponse::Done
+    }
+
+    /// Begins the rollback of every failed replica whose master works. Restarting it costs no redundancy, and the steps of other
+    /// nodes may be waiting for it.
+    pub(super) fn restart_failed_replicas(&mut self, index: &mut Index) {
+        let Some(repairs) = self.repairs() else { return };
+        let has_recovered =
+            |node: &&PeerName| self.next_step_of(node) == Some(Step::Stop) && self.outage_of(node).is_none();
+        let recovered: Vec<_> = repairs.restarting.iter().filter(has_recovered).cloned().collect();
+        let is_due = |node: &&PeerName| {
+            let has_master = self.topology.master_of(node).is_some_and(|master| {
+                master != *node && self.topology.answers(master) && self.revival_of(node).is_none()
+            });
+            let is_changed = self.nodes.get(*node).is_some_and(|node| node.touched);
+            has_master && is_changed && !self.is_changing(node) && !self.is_paused_by_operator()
+        };
+        let due: Vec<_> = repairs.outages.keys().filter(is_due).cloned().collect();
+
+        recovered.iter().for_each(|node| self.cancel_restart(node));
+        due.iter().for_each(|node| self.begin_restart(node));
+        let mut restarting = self.repairs().map(|repairs| repairs.restarting.clone()).unwrap_or_default();
+        restarting.retain(|node| self.is_changing(node));
+        restarting.extend(due.iter().cloned());
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.restarting = restarting;
+        }
+        if !due.is_empty() || !recovered.is_empty() {
+            *index = Index::new(self);
+        }
+    }
+
+    /// Drops the outage of a server that has just been restarted. Its sidecar reports none during its own steps.
+    pub(crate) fn clear_outage(&mut self, node: &PeerName) {
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.outages.remove(node);
+        }
+    }
+
+    /// Removes a node that is gone for good from the repairs, along with any revival that depends on it.
+    pub(crate) fn forget_repairs(&mut self, node: &PeerName) {
+        let Some(repairs) = self.repairs_mut() else { return };
+        repairs.outages.remove(node);
+        repairs.restarting.remove(node);
+        repairs.files_to_keep.remove(node);
+        repairs.revivals.retain(|revival| revival.master != *node && !revival.copies.contains_key(node));
+    }
+
+    pub(crate) fn is_paused_by_operator(&self) -> bool {
+        self.paused.as_ref().is_some_and(|pause| pause.cause == PauseCause::Operator)
+    }
+}

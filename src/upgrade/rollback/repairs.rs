@@ -1,0 +1,159 @@
+//! What is recorded about servers that fail during an upgrade, from format level 13 on. Times are on the upgrade's clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use segue_core::PeerName;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repairs {
+    /// The servers that have failed, according to their own sidecars.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub outages: BTreeMap<PeerName, ServerOutage>,
+    /// The failed replicas that the rollback is restarting out of turn.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarting: BTreeSet<PeerName>,
+    /// The shards for which the rollback is restoring a master.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revivals: Vec<Revival>,
+    /// Number of revivals that have begun.
+    pub revivals_begun: u64,
+    /// The failing masters that couldn't be stopped without a loss, and therefore keep serving.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub spared: BTreeSet<PeerName>,
+    /// The masters that the rollback has restored. One that was restored repeatedly has its least assured result.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub revived: BTreeMap<PeerName, ChosenCopy>,
+    /// The masters that have crashed without an append-only file, and that something else has started again.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarted_masters: BTreeSet<PeerName>,
+    /// The nodes whose files may have writes that their master lacks, and have yet to be kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub files_to_keep: BTreeSet<PeerName>,
+    /// The directories in which each node keeps such files. Segue never deletes them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_files: BTreeMap<PeerName, BTreeSet<String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServerOutage {
+    /// The process has exited, and no later one has loaded the data.
+    Down,
+    /// The process exists, but doesn't answer.
+    Hung,
+    /// A master serves at times, but keeps crashing or can't save a snapshot for its replicas.
+    Failing,
+    /// The agreed master has been a replica for longer than the sidecars need for an election.
+    Demoted,
+}
+
+/// The search for the newest copy of a shard's data, and its start as the master.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revival {
+    /// Tells the nodes' answers from those to an earlier revival.
+    pub number: u64,
+    /// The master that has failed.
+    pub master: PeerName,
+    /// How it has failed.
+    pub outage: ServerOutage,
+    /// When the revival began.
+    pub began_at_ms: u64,
+    /// What each node of the shard has, as far as it has answered.
+    pub copies: BTreeMap<PeerName, DataCopy>,
+    /// The copy that becomes the master.
+    pub chosen: Option<ChosenCopy>,
+    /// Whether the failed master can no longer accept writes beside the chosen one.
+    pub is_fenced: bool,
+}
+
+/// A node's copy of its shard's data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataCopy {
+    /// Where the data is.
+    pub source: CopySource,
+    /// The replication ID and the offset of its last write. Append-only files have none.
+    pub position: Option<(String, u64)>,
+    /// It has no write from after this time.
+    pub written_at_ms: Option<u64>,
+    /// It has its master's writes up to this time, except for the replication lag.
+    pub complete_until_ms: Option<u64>,
+    /// Whether it has every write that this server has executed.
+    pub is_current: bool,
+    /// Number of changes that this server had made, and that the copy is known to lack.
+    pub unsaved_changes: u64,
+    /// When the sidecar last saw the server with its data loaded.
+    pub seen_at_ms: Option<u64>,
+    /// When it last saw the server accept writes.
+    pub led_at_ms: Option<u64>,
+    /// Whether the server has to restart in order to serve the copy, or had better do so.
+    pub restarts: bool,
+    /// Why the old release can't be started on the copy.
+    pub obstacle: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopySource {
+    /// A running server.
+    Memory,
+    /// Append-only files.
+    Log,
+    /// A snapshot.
+    Snapshot,
+    /// The server has no data.
+    Nothing,
+    /// The server is down, and its sidecar can't read its files.
+    #[default]
+    Unknown,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChosenCopy {
+    /// The node that has it.
+    pub node: PeerName,
+    /// The copy, as that node described it.
+    pub copy: DataCopy,
+    /// What is known about the writes that it lacks.
+    pub assurance: Assurance,
+}
+
+/// Ordered from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Assurance {
+    /// The copy has every write that the failed master acknowledged.
+    Complete,
+    /// No other copy is newer, but the failed master may have had further writes.
+    Newest,
+    /// Another copy may be newer, and the operator has accepted that.
+    Accepted,
+}
+
+impl ServerOutage {
+    /// Completes a sentence about the server.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Down => "is down",
+            Self::Hung => "hangs",
+            Self::Failing => "keeps failing",
+            Self::Demoted => "has become a replica",
+        }
+    }
+}
+
+impl CopySource {
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Memory => "the running server",
+            Self::Log => "the append-only files",
+            Self::Snapshot => "the snapshot",
+            Self::Nothing => "the empty data set",
+            Self::Unknown => "the unexamined files",
+        }
+    }
+}

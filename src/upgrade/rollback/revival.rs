@@ -1,0 +1,364 @@
+//! Restores a master for a shard whose own has failed, so that a rollback needs nothing from the new release.
+//!
+//! 1. The master's own sidecar reports the failure. A master that is only cut off is therefore never replaced.
+//! 2. Every node of the shard describes its copy of the data, and runs no step meanwhile.
+//! 3. The newest copy is chosen. If that can't be proven, the rollback pauses for the operator's consent.
+//! 4. If the copy is on another node, the failed master is stopped.
+//! 5. The chosen node restarts with the old release as the only copy, unless it can serve as it is, and is promoted.
+//!
+//! A revival ends early if the shard gets a master in another way.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use segue_api::cause_code::CauseCode;
+use segue_core::PeerName;
+
+use super::{
+    copies::{self, Selection},
+    repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Repairs, Revival, ServerOutage},
+};
+use crate::{
+    plan::index::Index,
+    steps::{Action, Step, Timestamp},
+    transaction::{NodeProgress, PauseCause, Phase, Transaction},
+};
+
+/// How long a revival waits for a node to describe its copy.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A node's part in the revival of its shard.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RevivalPart {
+    /// Its copy becomes the master.
+    Chosen,
+    /// It is the failed master, and has to be stopped for another node.
+    Replaced,
+    Waiting,
+}
+
+/// What a revival has come to.
+enum Progress {
+    Continues,
+    AwaitsOperator(String),
+    Revived,
+    /// A failover or an operator has made another server the master.
+    Overtaken,
+    /// The master has returned, or what was known of the servers is outdated.
+    Obsolete,
+}
+
+impl Transaction {
+    /// Returns the revival of a node's shard.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revival_of(&self, node: &PeerName) -> Option<&Revival> {
+        let shard = self.topology.shard_of(node);
+        self.repairs()?.revivals.iter().find(|revival| self.topology.shard_of(&revival.master) == shard)
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn part_in_revival(&self, node: &PeerName) -> Option<RevivalPart> {
+        let revival = self.revival_of(node)?;
+        Some(match &revival.chosen {
+            Some(chosen) if chosen.node == *node && revival.is_fenced => RevivalPart::Chosen,
+            Some(_) if revival.master == *node && !revival.is_fenced => RevivalPart::Replaced,
+            _ => RevivalPart::Waiting,
+        })
+    }
+
+    /// Returns whether a node is to be promoted as soon as its server has loaded the chosen copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_due_for_promotion(&self, node: &PeerName) -> bool {
+        self.part_in_revival(node) == Some(RevivalPart::Chosen)
+            && matches!(self.next_step_of(node), None | Some(Step::CatchUp | Step::Notify))
+    }
+
+    /// Begins, advances and ends the revivals of a rollback.
+    pub(super) fn revive_shards(&mut self, index: &mut Index, now: Timestamp) {
+        let mut awaited = None;
+        for revival in self.repairs().map(|repairs| repairs.revivals.clone()).unwrap_or_default() {
+            match self.advance_revival(&revival, index, now) {
+                Progress::Continues => {}
+                Progress::AwaitsOperator(why) => awaited = awaited.or(Some((revival.master, why))),
+                ended => self.end_revival(revival, &ended),
+            }
+        }
+        for (master, outage) in self.failed_masters() {
+            self.begin_revival(master, outage, index, now);
+        }
+        self.pause_for_operator(awaited);
+    }
+
+    /// Returns the masters that have reported an outage, unless their shards are being revived already.
+    fn failed_masters(&self) -> Vec<(PeerName, ServerOutage)> {
+        let Some(repairs) = self.repairs().filter(|_| !self.is_paused_by_operator()) else {
+            return Vec::new();
+        };
+        let is_due = |(node, outage): &(&PeerName, &ServerOutage)| {
+            let is_spared = **outage == ServerOutage::Failing && repairs.spared.contains(*node);
+            self.topology.is_master(node) && !is_spared && self.revival_of(node).is_none()
+        };
+        repairs.outages.iter().filter(is_due).map(|(node, outage)| (node.clone(), *outage)).collect()
+    }
+
+    fn begin_revival(&mut self, master: PeerName, outage: ServerOutage, index: &Index, now: Timestamp) {
+        if self.revival_of(&master).is_some() {
+            return;
+        }
+        let shard = index.shard_of(&master, &self.topology);
+        // Whatever these steps were waiting for or have failed at, a master comes first.
+        self.pending.retain(|pending| !shard.contains(&pending.action.node));
+        self.paused.take_if(|pause| pause.node.as_ref().is_some_and(|node| shard.contains(node)));
+        for name in shard {
+            let Some(node) = self.nodes.get_mut(name) else { continue };
+            node.blocked = None;
+            if let Some(progress) = &mut node.progress {
+                (progress.attempts, progress.waits_since) = (0, None);
+            }
+        }
+        self.notice(
+            &master,
+            format!("the master {}, so the rollback looks for the newest copy", outage.describe()),
+        );
+        let Some(repairs) = self.repairs_mut() else { return };
+        repairs.revivals_begun += 1;
+        repairs.revivals.push(Revival {
+            number: repairs.revivals_begun,
+            master,
+            outage,
+            began_at_ms: now.0,
+            copies: BTreeMap::new(),
+            chosen: None,
+            is_fenced: false,
+        });
+    }
+
+    fn advance_revival(&mut self, revival: &Revival, index: &mut Index, now: Timestamp) -> Progress {
+        let chosen = revival.chosen.as_ref().map(|chosen| &chosen.node);
+        let is_chosen_master = chosen.is_some_and(|node| self.topology.is_master(node));
+        if !self.topology.is_master(&revival.master) && !is_chosen_master {
+            return Progress::Overtaken;
+        }
+        if let Some(node) = chosen.filter(|node| revival.is_fenced && !self.is_changing(node)) {
+            let is_serving =
+                self.topology.members.get(node).is_some_and(|view| view.reachable && view.in_sync);
+            let was_restarted = revival.chosen.as_ref().is_some_and(|chosen| chosen.copy.restarts);
+            if is_chosen_master && (was_restarted || is_serving) {
+                return Progress::Revived;
+            } else if !self.topology.answers(node) {
+                return Progress::Obsolete;
+            }
+        }
+        if self.has_master_recovered(revival) {
+            return Progress::Obsolete;
+        }
+        if chosen.is_some() || self.is_paused_by_operator() {
+            return Progress::Continues;
+        }
+        self.choose_copy(revival, index, now)
+    }
+
+    /// Returns whether the failed master is no longer as it was, other than through the revival's own steps.
+    fn has_master_recovered(&self, revival: &Revival) -> bool {
+        let outage = self.repairs().and_then(|repairs| repairs.outages.get(&revival.master));
+        match &revival.chosen {
+            _ if !self.topology.is_master(&revival.master) => false,
+            Some(chosen) if chosen.node == revival.master => {
+                self.next_step_of(&revival.master) == Some(Step::Stop) && outage != Some(&revival.outage)
+            }
+            Some(_) if revival.is_fenced => outage.is_none(),
+            _ => outage != Some(&revival.outage),
+        }
+    }
+
+    fn choose_copy(&mut self, revival: &Revival, index: &mut Index, now: Timestamp) -> Progress {
+        let shard = index.shard_of(&revival.master, &self.topology).to_vec();
+        let is_late = Timestamp(revival.began_at_ms).after(ANSWER_TIME_MAX) <= now;
+        if !is_late && !shard.iter().all(|node| revival.copies.contains_key(node)) {
+            return Progress::Continues;
+        }
+        if !revival.copies.contains_key(&revival.master) {
+            let Revival { master, outage, .. } = revival;
+            let why = format!("the master {master} {}, and its sidecar no longer answers", outage.describe());
+            return Progress::AwaitsOperator(why);
+        }
+        let Selection { chosen, doubts } = copies::select(revival, &shard);
+        let why = || copies::describe_doubt(revival, &shard, chosen.as_ref());
+        let is_permitted =
+            |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || self.has_consent_to_losses();
+        let Some(chosen) = chosen.as_ref().filter(is_permitted).cloned() else {
+            return Progress::AwaitsOperator(why());
+        };
+
+        let copy = copies::describe_copy(&chosen.node, &chosen.copy, revival.began_at_ms);
+        self.notice(&chosen.node, format!("the shard's master is restored from {copy}"));
+        let needs_fence = chosen.node != revival.master && revival.outage != ServerOutage::Demoted;
+        if needs_fence {
+            self.begin_restart(&revival.master);
+        }
+        if chosen.copy.restarts {
+            self.begin_restart(&chosen.node);
+        } else {
+            self.cancel_restart(&chosen.node);
+        }
+        // Its clients can't follow the role, or it would not have been restarted in place.
+        if let (Some(options), Some(_)) = (&mut self.options, self.strategy.master_restart) {
+            options.return_to.insert(revival.master.clone());
+        }
+        if let Some(observed) = &mut self.observed {
+            observed.checkpoint = None;
+        }
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.restarting.remove(&chosen.node);
+            repairs.files_to_keep.extend(doubts);
+        }
+        if let Some(open) = self.revival_mut(revival.number) {
+            (open.chosen, open.is_fenced) = (Some(chosen), !needs_fence);
+        }
+        self.next_term();
+        *index = Index::new(self);
+        Progress::Continues
+    }
+
+    fn end_revival(&mut self, revival: Revival, ended: &Progress) {
+        let Revival { number, master, chosen, .. } = revival;
+        // A decision to promote the chosen server may still be under way.
+        self.next_term();
+        if let Some(chosen) = &chosen {
+            for node in [&master, &chosen.node] {
+                if self.next_step_of(node) == Some(Step::Stop) {
+                    self.cancel_restart(node);
+                }
+            }
+        }
+        let Some(repairs) = self.repairs_mut() else { return };
+        repairs.revivals.retain(|open| open.number != number);
+        match (ended, chosen) {
+            (Progress::Revived, Some(chosen)) => record_revived(repairs, chosen),
+            (Progress::Overtaken, Some(chosen)) => repairs.files_to_keep.extend([master, chosen.node]),
+            (Progress::Obsolete, Some(chosen))
+                if chosen.node != master && !repairs.outages.contains_key(&master) =>
+            {
+                repairs.files_to_keep.insert(chosen.node);
+            }
+            _ => {}
+        }
+    }
+
+    /// Pauses the rollback for as long as a revival needs the operator.
+    fn pause_for_operator(&mut self, awaited: Option<(PeerName, String)>) {
+        if self.awaits_choice_of_copy()
+            && let Some(master) = self.paused.take().and_then(|pause| pause.node)
+        {
+            self.note_code(&master, None);
+        }
+        if let Some((master, why)) = awaited {
+            self.note_code(&master, Some(CauseCode::NEWEST_COPY));
+            self.pause(Some(master), PauseCause::Gate, why);
+        }
+    }
+
+    /// Returns whether the rollback is paused because it can't prove which copy is the newest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_choice_of_copy(&self) -> bool {
+        matches!(self.phase, Phase::RollingBack { .. })
+            && self.paused.is_some()
+            && self.facts().is_some_and(|facts| facts.halt == Some(CauseCode::NEWEST_COPY))
+    }
+
+    pub(super) fn note_copy(&mut self, node: PeerName, number: u64, copy: DataCopy) {
+        if let Some(revival) = self.revival_mut(number).filter(|revival| revival.chosen.is_none()) {
+            revival.copies.insert(node, copy);
+        }
+    }
+
+    /// Ends the failed master's part once it is stopped. It is rolled back later, like any replica that is down.
+    pub(crate) fn note_fence(&mut self, action: &Action) {
+        if action.step != Step::Stop || self.part_in_revival(&action.node) != Some(RevivalPart::Replaced) {
+            return;
+        }
+        self.cancel_restart(&action.node);
+        if let Some(revival) = self.revival_mut_of(&action.node) {
+            revival.is_fenced = true;
+        }
+    }
+
+    /// Looks for another way if a step of the chosen node has failed. Returns false if the failure takes its usual course.
+    pub(crate) fn work_around_failure(&mut self, action: &Action, why: &str) -> bool {
+        let name = &action.node;
+        if self.part_in_revival(name) != Some(RevivalPart::Chosen) {
+            return false;
+        }
+        let is_hopeless = action.id.attempt >= self.strategy.attempts_max && self.has_consent_to_losses();
+        let Some(revival) = self.revival_mut_of(name) else { return false };
+        let Some(chosen) = &mut revival.chosen else { return false };
+        match (action.step, chosen.copy.source) {
+            // A running server that can't save is still the newest copy, and serves with the new release.
+            (Step::Stop, CopySource::Memory) => {
+                chosen.copy.restarts = false;
+                if revival.outage == ServerOutage::Failing {
+                    let number = revival.number;
+                    if let Some(repairs) = self.repairs_mut() {
+                        repairs.spared.insert(name.clone());
+                        repairs.revivals.retain(|open| open.number != number);
+                    }
+                }
+            }
+            (Step::SetAside, _) if is_hopeless && revival.copies.len() > 1 => {
+                revival.chosen = None;
+                revival.copies.entry(name.clone()).or_default().obstacle = Some(why.to_owned());
+            }
+            _ => return false,
+        }
+        self.cancel_restart(name);
+        true
+    }
+
+    fn revival_mut(&mut self, number: u64) -> Option<&mut Revival> {
+        self.repairs_mut()?.revivals.iter_mut().find(|revival| revival.number == number)
+    }
+
+    fn revival_mut_of(&mut self, node: &PeerName) -> Option<&mut Revival> {
+        self.revival_mut(self.revival_of(node)?.number)
+    }
+
+    fn has_consent_to_losses(&self) -> bool {
+        self.facts().and_then(|facts| facts.consent.as_ref()).is_some_and(|consent| consent.accepts_losses)
+    }
+
+    /// Has a node's next step be the stop, on its way to the release that it had before the upgrade.
+    pub(super) fn begin_restart(&mut self, name: &PeerName) {
+        let progress = NodeProgress::at(self.original(name), Step::Stop);
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.progress = Some(progress);
+        }
+    }
+
+    /// Withdraws a node's restart, unless that has got as far as the start.
+    pub(super) fn cancel_restart(&mut self, name: &PeerName) {
+        if matches!(self.next_step_of(name), Some(Step::Start | Step::CatchUp | Step::Notify)) {
+            return;
+        }
+        self.pending.retain(|pending| pending.action.node != *name);
+        if let Some(node) = self.nodes.get_mut(name) {
+            (node.progress, node.blocked) = (None, None);
+        }
+    }
+}
+
+fn record_revived(repairs: &mut Repairs, chosen: ChosenCopy) {
+    let harm = |chosen: &ChosenCopy| (chosen.copy.unsaved_changes > 0, chosen.assurance);
+    repairs.outages.remove(&chosen.node);
+    repairs.files_to_keep.remove(&chosen.node);
+    if repairs.revived.get(&chosen.node).is_none_or(|earlier| harm(earlier) < harm(&chosen)) {
+        repairs.revived.insert(chosen.node.clone(), chosen);
+    }
+}
+
+#[cfg(test)]
+#[path = "revival_tests.rs"]
+mod tests;

@@ -1,0 +1,108 @@
+//! Tests of single decisions. Whole revivals, with faults, are covered by `tests/sim`.
+
+use super::*;
+use crate::{
+    plan::Event,
+    rollback::{
+        consent::{Terms, Verdict, tests::upgraded},
+        copies::tests::{log, memory, snapshot},
+        outages::ServerReport,
+    },
+    steps::Outcome,
+};
+
+const NOW: Timestamp = Timestamp(0);
+
+/// An upgrade in its open window, with the master first in `nodes`.
+struct Window {
+    upgrade: Transaction,
+    nodes: Vec<PeerName>,
+}
+
+impl Window {
+    fn new() -> Self {
+        let mut upgrade = upgraded();
+        upgrade.observed.as_mut().unwrap().repairs = Some(Repairs::default());
+        let mut nodes: Vec<_> = upgrade.nodes.keys().cloned().collect();
+        nodes.sort_by_key(|node| !upgrade.topology.is_master(node));
+        Self { upgrade, nodes }
+    }
+
+    fn with_failed_master(copies: &[DataCopy]) -> Self {
+        let mut window = Self::new();
+        window.report(0, ServerReport::Outage(Some(ServerOutage::Down)));
+        window.roll_back(&Terms::default());
+        for (node, copy) in copies.iter().enumerate() {
+            window.report(node, ServerReport::Copy { revival: 1, copy: Box::new(copy.clone()) });
+        }
+        window
+    }
+
+    fn report(&mut self, node: usize, report: ServerReport) {
+        self.upgrade.note_server(self.nodes[node].clone(), report, NOW);
+    }
+
+    fn roll_back(&mut self, terms: &Terms) {
+        self.upgrade.roll_back_on(terms, Verdict::of(&self.upgrade), NOW).unwrap();
+        self.upgrade.handle(Event::Tick, NOW);
+    }
+
+    fn pending(&self) -> Vec<(usize, Step)> {
+        let position = |name: &PeerName| self.nodes.iter().position(|node| node == name).unwrap();
+        let actions = self.upgrade.pending.iter().map(|pending| &pending.action);
+        actions.map(|action| (position(&action.node), action.step)).collect()
+    }
+
+    fn finish_step(&mut self) {
+        self.upgrade.handle(Event::Ended(self.upgrade.pending[0].action.id, Outcome::Done), NOW);
+    }
+}
+
+#[test]
+fn no_server_is_touched_until_the_copies_are_known_and_then_the_master_goes_first() {
+    assert_eq!(Window::with_failed_master(&[log(0), log(0)]).pending(), []);
+    assert_eq!(Window::with_failed_master(&[log(0), log(0), log(0)]).pending(), [(0, Step::Stop)]);
+}
+
+#[test]
+fn a_replica_is_promoted_only_after_the_failed_master_has_been_stopped() {
+    let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
+    assert_eq!(window.pending(), [(0, Step::Stop)]);
+    assert!(!window.upgrade.is_due_for_promotion(&window.nodes[2]));
+    window.finish_step();
+    assert!(window.upgrade.is_due_for_promotion(&window.nodes[2]));
+}
+
+#[test]
+fn without_proof_the_rollback_waits_for_consent_and_keeps_the_doubtful_files() {
+    let mut window = Window::with_failed_master(&[snapshot(1), memory(2)]);
+    window.upgrade.handle(Event::Tick, NOW.after(ANSWER_TIME_MAX));
+    assert!(window.upgrade.awaits_choice_of_copy());
+    assert_eq!(window.pending(), []);
+
+    window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
+    window.upgrade.handle(Event::Tick, NOW.after(ANSWER_TIME_MAX));
+    assert_eq!(window.pending(), [(0, Step::Stop)]);
+    assert_eq!(window.upgrade.repairs().unwrap().files_to_keep, [window.nodes[2].clone()].into());
+}
+
+#[test]
+fn a_master_that_comes_back_ends_the_revival() {
+    let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
+    window.report(0, ServerReport::Outage(None));
+    assert_eq!(window.upgrade.revival_of(&window.nodes[0]), None);
+    assert!(!window.pending().contains(&(0, Step::Stop)));
+}
+
+#[test]
+fn replicas_that_are_down_are_restarted_at_once() {
+    let mut window = Window::new();
+    for replica in [1, 2] {
+        window.report(replica, ServerReport::Outage(Some(ServerOutage::Down)));
+    }
+    assert_eq!(window.pending(), [], "only a rollback repairs");
+    window.roll_back(&Terms::default());
+    let mut pending = window.pending();
+    pending.sort_by_key(|(node, _)| *node);
+    assert_eq!(pending, [(1, Step::Stop), (2, Step::Stop)]);
+}

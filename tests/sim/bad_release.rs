@@ -1,0 +1,228 @@
+//! A new release that fails, and the guarantee that a rollback keeps every write of the newest surviving copy.
+
+use fastrand::Rng;
+use segue_upgrade::{rollback::repairs::Assurance, steps::Generation, transaction::Phase};
+
+use crate::{
+    checks::{Data, Seen},
+    setup::Shape,
+    world::{Ms, World, note},
+};
+
+/// Maximum time between the failures of the first and the last server, so that their disks differ in age.
+const SPREAD_MAX: Ms = 8000;
+
+#[derive(Clone, Copy, Debug)]
+pub struct BadRelease {
+    pub symptom: Symptom,
+    pub scope: Scope,
+    pub onset: Onset,
+    /// Time from the onset to the first failure.
+    pub delay: Ms,
+    /// Time from that failure to the operator's rollback.
+    pub reaction: Ms,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Symptom {
+    /// The server crashes a few seconds after each start, and a supervisor starts it again.
+    Crashes,
+    WontStart,
+    Hangs,
+    /// No snapshot succeeds, so no replica can do a full sync.
+    CantSave,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Scope {
+    Node(usize),
+    Shard(usize),
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Onset {
+    Rolling,
+    Upgraded,
+    RollingBack,
+}
+
+#[derive(Default)]
+pub struct Breakage {
+    /// When the first server fails, once that is known.
+    begins_at: Option<Ms>,
+    /// When each server will next fail, if it runs the new release then.
+    fails_at: Vec<Ms>,
+    /// The numbers of the revivals whose choices have been checked.
+    checked: Vec<u64>,
+    /// Files that were newer than the copy which the operator has accepted, with their nodes.
+    owed_files: Vec<(usize, Data)>,
+}
+
+impl BadRelease {
+    pub fn random(rng: &mut Rng, shape: Shape) -> Self {
+        let scopes =
+            [Scope::Node(rng.usize(..shape.servers)), Scope::Shard(rng.usize(..shape.shards)), Scope::All];
+        let symptoms =
+            [Symptom::Crashes, Symptom::WontStart, Symptom::WontStart, Symptom::Hangs, Symptom::CantSave];
+        Self {
+            symptom: rng.choice(symptoms).unwrap(),
+            scope: rng.choice(scopes).unwrap(),
+            onset: rng
+                .choice([Onset::Rolling, Onset::Upgraded, Onset::Upgraded, Onset::RollingBack])
+                .unwrap(),
+            delay: rng.u64(..12_000),
+            reaction: rng.u64(..25_000),
+        }
+    }
+}
+
+impl World {
+    /// Returns the symptom that the new release has on a server by now.
+    fn symptom(&self, at: usize) -> Option<Symptom> {
+        let bad = self
+            .setup
+            .bad_release
+            .filter(|_| self.breakage.begins_at.is_some_and(|begun| begun <= self.now))?;
+        let is_affected = match bad.scope {
+            Scope::Node(node) => node == at,
+            Scope::Shard(shard) => shard == self.servers[at].shard,
+            Scope::All => true,
+        };
+        is_affected.then_some(bad.symptom)
+    }
+
+    pub fn can_start(&self, at: usize) -> bool {
+        self.servers[at].installed == Generation::Old || self.symptom(at) != Some(Symptom::WontStart)
+    }
+
+    pub fn can_save(&self, at: usize) -> bool {
+        self.servers[at].runs == Generation::Old || self.symptom(at) != Some(Symptom::CantSave)
+    }
+
+    /// Returns whether the operator has noticed the bad release, or `None` if there is none to wait for.
+    pub fn has_noticed_bad_release(&self) -> Option<bool> {
+        let bad = self.setup.bad_release.filter(|bad| bad.onset != Onset::RollingBack)?;
+        Some(self.breakage.begins_at.is_some_and(|begun| begun + bad.reaction <= self.now))
+    }
+
+    pub fn tick_bad_release(&mut self) {
+        let (Some(bad), Some(transaction)) = (self.setup.bad_release, self.transaction()) else { return };
+        let has_onset = match transaction.phase {
+            Phase::Rolling { .. } => bad.onset == Onset::Rolling,
+            Phase::Upgraded { .. } => bad.onset != Onset::RollingBack,
+            Phase::RollingBack { .. } => true,
+            _ => false,
+        };
+        if has_onset && self.breakage.begins_at.is_none() {
+            let begins_at = self.now + bad.delay;
+            let spread = self.rng.choice([1, SPREAD_MAX]).unwrap();
+            self.breakage.begins_at = Some(begins_at);
+            self.breakage.fails_at =
+                self.servers.iter().map(|_| begins_at + self.rng.u64(..spread)).collect();
+            self.faults.healed_at = self.faults.healed_at.max(begins_at + bad.reaction + spread);
+        }
+        for at in 0..self.breakage.fails_at.len() {
+            let server = &self.servers[at];
+            if !server.answers(self.now)
+                || server.runs == Generation::Old
+                || self.now < self.breakage.fails_at[at]
+            {
+                continue;
+            }
+            let Some(symptom @ (Symptom::Crashes | Symptom::WontStart | Symptom::Hangs)) = self.symptom(at)
+            else {
+                continue;
+            };
+            note!(self, "the new release on {} fails: {symptom:?}", self.names[at]);
+            self.faults.armed_at = self.now;
+            let down_for = self.rng.u64(100..4000);
+            self.breakage.fails_at[at] = self.now + down_for + self.rng.u64(1500..6000);
+            if symptom == Symptom::Hangs {
+                self.servers[at].frozen_until = Ms::MAX;
+            } else {
+                self.end_process(at);
+                self.restart_after(at, down_for);
+            }
+        }
+    }
+
+    /// Ends a process without a save. Only the writes that no other copy has are excused.
+    fn end_process(&mut self, at: usize) {
+        let server = &mut self.servers[at];
+        if !self.setup.is_durable {
+            (server.data, server.history) = server.saved;
+        }
+        self.stop(at);
+        self.servers[at].is_crashed = true;
+        let shard = self.servers[at].shard;
+        let copies = self.servers.iter().filter(|server| server.shard == shard).map(|server| server.data);
+        let newest = copies.min_by_key(|data| self.ledger.missing(shard, *data)).unwrap();
+        self.forgive(at, newest);
+    }
+
+    /// Kills a server for Segue, which may destroy a write only with the operator's consent.
+    pub fn kill(&mut self, at: usize) {
+        if !self.servers[at].is_running {
+            return;
+        }
+        note!(self, "{} is killed", self.names[at]);
+        let kept = self.ledger.kept(self.servers[at].shard);
+        self.end_process(at);
+        self.seen.insert(Seen::Killed);
+        if self.ledger.kept(self.servers[at].shard) != kept && !self.operator.accepts_losses {
+            self.fail(format!("{} is killed with writes that only it has", self.names[at]));
+        }
+        // A sidecar that dies now leaves the server to its supervisor.
+        self.restart_after(at, 20_000);
+    }
+
+    /// Returns whether Segue is restoring a master for a server's shard, and so answers for the data that it starts with.
+    pub fn is_revived(&self, at: usize) -> bool {
+        self.transaction().is_some_and(|transaction| transaction.part_in_revival(&self.names[at]).is_some())
+    }
+
+    /// Excuses the writes that a chosen copy lacks if the operator has accepted that, and notes the files that have them.
+    pub fn check_choices(&mut self) {
+        let Some(repairs) = self.transaction().and_then(|transaction| transaction.repairs()) else { return };
+        let unchecked =
+            repairs.revivals.iter().filter(|revival| !self.breakage.checked.contains(&revival.number));
+        let choices: Vec<_> =
+            unchecked.filter_map(|revival| Some((revival.number, revival.chosen.clone()?))).collect();
+        for (number, chosen) in choices {
+            self.breakage.checked.push(number);
+            self.seen.insert(if chosen.copy.restarts {
+                Seen::RevivedByRestart
+            } else {
+                Seen::RevivedInPlace
+            });
+            if chosen.assurance != Assurance::Accepted {
+                continue;
+            }
+            if !self.operator.accepts_losses {
+                self.fail(format!("the copy on {} is chosen without proof or consent", chosen.node));
+            }
+            self.seen.insert(Seen::RevivedWithConsent);
+            let at = self.names.iter().position(|name| *name == chosen.node).unwrap();
+            let (shard, data) = (self.servers[at].shard, self.servers[at].data);
+            for (other, server) in self.servers.iter().enumerate() {
+                let is_newer = self.ledger.missing(shard, server.data) < self.ledger.missing(shard, data);
+                if server.shard == shard && !server.is_running && !self.can_start(other) && is_newer {
+                    self.breakage.owed_files.push((other, server.data));
+                }
+            }
+            self.forgive(at, data);
+        }
+    }
+
+    /// Checks at the end that files with newer writes than the accepted copy still exist.
+    pub fn check_kept_files(&mut self) {
+        for (at, data) in std::mem::take(&mut self.breakage.owed_files) {
+            let server = &self.servers[at];
+            let includes_writes = |copy: &Data| self.ledger.common(*copy, data) == data;
+            if !server.kept_files.iter().chain([&server.data]).any(includes_writes) {
+                self.fail(format!("the newer files of {} are gone", self.names[at]));
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The part of the driver that deals with a server once it has failed.
+
+use std::{path::PathBuf, time::Duration};
+
+use async_trait::async_trait;
+use segue_store::{
+    cause::DriverError,
+    failure::{FailureControl, LastKnown, Presence, StoredData},
+    upkeep::Settings,
+};
+
+use crate::{
+    checks::{Data, Seen},
+    world::{Handle, Ms, World},
+};
+
+/// When a server's files were last written, and what they held then.
+#[derive(Clone, Copy, Debug)]
+pub struct FileTimes {
+    appended: (Data, Ms),
+    saved: (Data, Ms),
+}
+
+impl FileTimes {
+    pub const NEW: Self = Self { appended: (Data::EMPTY, 0), saved: (Data::EMPTY, 0) };
+}
+
+impl World {
+    pub fn stamp_files(&mut self) {
+        for server in &mut self.servers {
+            let FileTimes { appended, saved } = &mut server.file_times;
+            for (stamp, data) in [(appended, server.data), (saved, server.saved.0)] {
+                if stamp.0 != data {
+                    *stamp = (data, self.now);
+                }
+            }
+            if server.is_linked {
+                server.linked_at = Some(self.now);
+            }
+        }
+    }
+
+    /// Lets a sidecar remember what its own server reports.
+    pub fn remember(&mut self, at: usize) {
+        let server = &self.servers[at];
+        self.sidecars[at].last_known = Some(LastKnown {
+            keys: server.data.offset,
+            has_current_log: self.setup.is_durable,
+            unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
+            fails_to_save: !self.can_save(at),
+            unlinked_for: server.linked_at.map(|linked_at| Duration::from_millis(self.now - linked_at)),
+        });
+    }
+}
+
+#[async_trait]
+impl FailureControl for Handle {
+    async fn presence(&self) -> Presence {
+        match self.read(self.node, |_| ()).await {
+            Ok(()) => Presence::Answers,
+            Err(_) if self.lock().servers[self.node].is_running => Presence::Hangs,
+            Err(_) => Presence::Gone,
+        }
+    }
+
+    fn last_known(&self) -> Option<LastKnown> {
+        self.lock().sidecars[self.node].last_known
+    }
+
+    async fn examine_files(&self, _: &Settings) -> Result<StoredData, DriverError> {
+        let mut world = self.lock();
+        world.stamp_files();
+        let server = &world.servers[self.node];
+        let (data, at) =
+            if world.setup.is_durable { server.file_times.appended } else { server.file_times.saved };
+        let age = Duration::from_millis(world.now - at);
+        Ok(match data {
+            Data::EMPTY => StoredData::Nothing,
+            _ if world.setup.is_durable => StoredData::Log { age },
+            _ => StoredData::Snapshot {
+                age,
+                position: Some((crate::server::label(server.saved.1), data.offset)),
+            },
+        })
+    }
+
+    async fn keep_files(&self, _: &Settings) -> Result<Option<PathBuf>, DriverError> {
+        let mut world = self.lock();
+        let data = world.data_on_disk(self.node);
+        world.servers[self.node].kept_files.push(data);
+        world.seen.insert(Seen::FilesKept);
+        Ok(Some("kept".into()))
+    }
+
+    async fn kill(&self) -> Result<(), DriverError> {
+        self.lock().kill(self.node);
+        Ok(())
+    }
+
+    async fn bar_promotion(&self) -> Result<(), DriverError> {
+        self.read(self.node, |world| world.servers[self.node].is_barred = true).await
+    }
+
+    async fn allow_promotion(&self) -> Result<(), DriverError> {
+        if !self.lock().servers[self.node].is_barred {
+            return Ok(());
+        }
+        self.read(self.node, |world| world.servers[self.node].is_barred = false).await
+    }
+}
