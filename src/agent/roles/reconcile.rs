@@ -266,6 +266,12 @@ impl RoleLoop<'_> {
         let agreed = view.transaction.topology.master().map_or("the master", |master| &**master);
         let mut peer = None;
         let why = match situation {
+            Situation::NoMaster(Some(node)) if view.server(node).is_some_and(|server| !server.is_loading) => {
+                format!(
+                    "the append-only files of {agreed} and {node} may each have the newest writes; segue upgrade rollback \
+                     compares them"
+                )
+            }
             Situation::NoMaster(Some(node)) | Situation::Ring(Some(node)) => {
                 format!("the server of {} may have newer data, and is silent", peer.insert(node.to_string()))
             }

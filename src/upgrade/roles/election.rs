@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
 
-use super::{Action, Finding, Memory, Server, Situation, View};
+use super::{Action, Finding, Memory, Restarts, Server, Situation, View};
 
 /// A server that answers and has loaded its data.
 type Candidate<'a> = (&'a PeerName, &'a Server);
@@ -23,6 +23,9 @@ pub(super) fn elect(
     let candidates = candidates(view);
     if let Some(missing) = missing_node(view, agreed, &candidates) {
         return (kind(Some(missing.clone())), None);
+    }
+    if let Some(successor) = undecidable_successor(view, memory, agreed) {
+        return (kind(Some(successor.clone())), None);
     }
     let expected = choose(memory, &candidates, &[view.decided().unwrap_or(agreed)]);
     let elected = choose(memory, &candidates, &recent_masters(view, memory, agreed));
@@ -75,6 +78,15 @@ fn missing_node<'a>(view: &'a View, agreed: &PeerName, candidates: &[Candidate<'
     let has_replica = candidates.iter().any(|(node, _)| *node != agreed && !is_spare(node));
     let is_candidate = |node: &PeerName| candidates.iter().any(|(candidate, _)| *candidate == node);
     view.servers.keys().find(|node| !(is_candidate(node) || has_replica && is_spare(node)))
+}
+
+/// Returns the successor of an unfenced switchover if it and the old master have both restarted from their logs. Either may have
+/// been the last to accept writes. A rollback can compare the files, and keeps those that it doesn't choose.
+fn undecidable_successor<'a>(view: &'a View, memory: &Memory, agreed: &PeerName) -> Option<&'a PeerName> {
+    let can_repair = view.transaction.repairs().is_some() && !view.transaction.phase.is_over();
+    let successor = view.possible_successor.as_ref().filter(|_| can_repair && view.decided().is_none())?;
+    let Restarts { from_log, .. } = &memory.restarts;
+    (from_log.contains(agreed) && from_log.contains(successor)).then_some(successor)
 }
 
 /// Returns the best candidate, given the recent `masters` from the oldest to the newest.

@@ -13,7 +13,10 @@ use super::{
     outage::Outage,
     *,
 };
-use crate::state::authority::{Authority, RoleChange};
+use crate::{
+    rollback::repairs::Repairs,
+    state::authority::{Authority, RoleChange},
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -267,9 +270,14 @@ fn the_successor_of_an_unfenced_switchover_keeps_its_writes_in_an_election() {
     assert_eq!(action(unfenced(2).ended(0), has_served), None, "only one sidecar promotes");
     assert_eq!(action(unfenced(1), "2x9 1h7 1h7"), Some(Promote(n(1))), "the switchover was undone");
 
-    let mut with_logs = unfenced(1);
-    with_logs.memory.set_restarts(Restarts { from_log: [n(1), n(2)].into(), ..Restarts::default() });
-    assert_eq!(action(with_logs, "2x0 1y0 1h7"), Some(Promote(n(1))));
+    let with_logs = |repairs| {
+        let mut sidecar = unfenced(1);
+        sidecar.transaction.observed.get_or_insert_default().repairs = repairs;
+        sidecar.memory.set_restarts(Restarts { from_log: [n(1), n(2)].into(), ..Restarts::default() });
+        sidecar
+    };
+    assert_eq!(with_logs(Some(Repairs::default())).outcome("2x0 1y0 1h7"), (NoMaster(Some(n(2))), None));
+    assert_eq!(action(with_logs(None), "2x0 1y0 1h7"), Some(Promote(n(1))), "below level 13");
 }
 
 #[test]
