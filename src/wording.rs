@@ -6,9 +6,9 @@ use segue_ops::escape_control;
 pub const NAMED_MAX: usize = 8;
 
 /// Joins the first few names and summarizes the rest as a count: `n1, n2 and 5 more`.
-pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+pub fn names(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let mut names = names.into_iter();
-    let named: Vec<_> = names.by_ref().take(NAMED_MAX).map(|name| escape_control(name)).collect();
+    let named: Vec<_> = names.by_ref().take(NAMED_MAX).map(|name| escape_control(name.as_ref())).collect();
     match names.count() {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),

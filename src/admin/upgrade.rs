@@ -25,7 +25,7 @@ use segue_upgrade::{
     plan::Command,
     request::{RequestError, UpgradeRequest},
     rollback::consent::Terms,
-    state::{Entry, EntryResponse},
+    state::{Entry, EntryResponse, State},
     status,
     steps::Step,
     transaction::Transaction,
@@ -41,7 +41,10 @@ use super::{
     http::{Answer, ApiError, json, parse},
     translation::{complete_first_change, read_change},
 };
-use crate::{diagnosis::diagnose, registry};
+use crate::{
+    diagnosis::{data, diagnose},
+    registry,
+};
 
 /// The action selected by the last path segment of `/v1/upgrade/…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,21 +136,26 @@ pub(super) async fn status(sidecar: &dyn AdminBackend, keys: Keys) -> Result<Ans
     // The agreed state is shown even without the reports.
     control.fetch_reports().await;
     let state = keys.apply(control.state());
-    let mut status = status::status(&control.node(), &state, &control.consensus_status(), control.now());
+    let mut status = full_status(control.as_ref(), &state, keys);
+    status.rehearsal = sidecar.rehearsal();
+    Ok(json(StatusCode::OK, &diagnose(status)))
+}
+
+fn full_status(control: &dyn UpgradeControl, state: &State, keys: Keys) -> FullStatus {
+    let mut status = status::status(&control.node(), state, &control.consensus_status(), control.now());
     control.add_reported(&mut status.nodes);
     status.nodes = keys.apply(status.nodes);
-    let managers = control.managers();
-    let rehearsal = sidecar.rehearsal();
-    let main = UpgradeStatus { managers, rehearsal, ..status };
-    let facts = state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned());
-    let journal_types = journal::newest_types(&state, main.journal.len());
-    let rollback = state.running().and_then(Transaction::assess_rollback);
-    let is_assessing = state.running().is_some_and(Transaction::is_assessing);
-    let settings = control.node_settings();
-    Ok(json(
-        StatusCode::OK,
-        &diagnose(FullStatus { main, facts, journal_types, rollback, is_assessing, settings }),
-    ))
+    let main = UpgradeStatus { managers: control.managers(), ..status };
+    let status = FullStatus {
+        facts: state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned()),
+        journal_types: journal::newest_types(state, main.journal.len()),
+        rollback: state.running().and_then(Transaction::assess_rollback),
+        is_assessing: state.running().is_some_and(Transaction::is_assessing),
+        settings: control.node_settings(),
+        ..FullStatus::from(main)
+    };
+    let repairs = state.transaction.as_ref().and_then(Transaction::repairs);
+    FullStatus { data: data::judge(&status, repairs), ..status }
 }
 
 /// Handles `GET /v1/upgrade/report`.
@@ -165,6 +173,7 @@ pub(super) async fn report(sidecar: &dyn AdminBackend, keys: Keys) -> Result<Ans
         state.transaction.iter().filter_map(Transaction::facts).flat_map(Facts::routes).cloned().collect();
     remarked.remarks.earlier = segue_upgrade::status::report::earlier(&state);
     remarked.remarks.journal_types = journal::newest_types(&state, remarked.main.journal.len());
+    remarked.remarks.data = full_status(control.as_ref(), &state, keys).data;
     Ok(json(StatusCode::OK, &remarked))
 }
 

@@ -400,5 +400,5 @@ async fn the_status_includes_the_causes_and_the_outcome() {
     assert_eq!(post(&server, "rollback", r#"{"accept_losses":true}"#).await.status(), "200");
     control.complete_all();
     let outcome = diagnosis().await["outcome"].to_string();
-    assert!(outcome.contains("except for the accepted losses"), "{outcome}");
+    assert!(outcome.contains("Data was lost: content that redis-6.0 can't hold was omitted."), "{outcome}");
 }

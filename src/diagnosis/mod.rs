@@ -5,6 +5,7 @@
 
 pub mod assessment;
 pub mod causes;
+pub mod data;
 pub mod line;
 pub mod obstacles;
 pub mod outcome;

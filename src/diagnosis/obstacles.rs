@@ -10,6 +10,7 @@ use segue_api::{
 };
 use segue_ops::{escape_control, leave};
 use segue_upgrade::{
+    format,
     status::phase_kind::PhaseKind,
     steps::{Generation, Step},
     transaction::PauseCause,
@@ -29,7 +30,7 @@ pub const NORMAL_WAIT_MS_MAX: u64 = 10_000;
 
 /// Lists everything that the upgrade is waiting for, each with a remedy.
 pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
-    let mut found = Vec::from_iter(problems::no_master(status));
+    let mut found = Vec::from_iter(no_master(status));
     let has_master = found.is_empty();
     if status.mesh.failed.is_some() {
         let problem = format!("{}; the rest of this status may be outdated", mesh(status));
@@ -58,6 +59,57 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
         found.push(Cause::new(Code::Decision.label(), capitalized(&state), remedy));
     }
     found
+}
+
+/// Returns the cause if there is no working master. If the new release has failed there, the rollback is the first remedy.
+pub fn no_master(status: &FullStatus) -> Option<Cause> {
+    let mut cause = problems::no_master(status)?;
+    let is_master = |node: &&UpgradeNode| node.role == NodeRole::Master;
+    let has_failed_master = failed_upgraded_nodes(status).any(|node| is_master(&node));
+    // Below that level, a rollback waits for a master.
+    if has_failed_master && status.format_level >= format::REPAIRS {
+        let transaction = running(status)?;
+        cause.remedy = match (PhaseKind::of(&transaction.phase), &transaction.paused) {
+            (PhaseKind::RollingBack, None) => {
+                "nothing; the rollback restores a master from the newest copy".to_owned()
+            }
+            (PhaseKind::RollingBack, Some(pause)) => escape_control(&pause.advice),
+            _ => format!(
+                "run {}, which restores a master on {} from the newest copy. To stay on {}, {}",
+                rollback_command(status),
+                escape_control(&transaction.from),
+                escape_control(&transaction.to),
+                cause.remedy
+            ),
+        };
+    }
+    Some(cause)
+}
+
+/// Returns the nodes whose sidecars report that their upgraded servers don't answer, as long as a rollback is possible.
+fn failed_upgraded_nodes(status: &FullStatus) -> impl Iterator<Item = &UpgradeNode> {
+    let is_open =
+        running(status).is_some_and(|transaction| PhaseKind::of(&transaction.phase) != PhaseKind::Finalizing);
+    let unobserved = BTreeSet::from_iter(unreachable(status));
+    status.nodes.iter().filter(move |node| {
+        let is_upgraded = node.part.as_ref().is_some_and(|part| part.generation == Generation::New.label());
+        let is_observed = !problems::rejects_login(node) && !unobserved.contains(&escape_control(&node.id));
+        is_open && is_upgraded && !node.reachable && is_observed
+    })
+}
+
+/// Offers the rollback if an upgraded server is down, and nothing is restarting it.
+pub fn rollback_offer(status: &FullStatus) -> Option<Cause> {
+    let transaction = running(status).filter(|transaction| transaction.reason.is_none())?;
+    let is_idle = |node: &&UpgradeNode| node.part.as_ref().is_some_and(|part| part.heading.is_none());
+    let failed: Vec<_> = failed_upgraded_nodes(status).filter(is_idle).map(|node| &node.id).collect();
+    // A missing master's cause has the same offer.
+    if failed.is_empty() || problems::no_master(status).is_some() {
+        return None;
+    }
+    let problem = format!("{} doesn't answer on {}", escape_control(&transaction.to), names(failed));
+    let remedy = format!("if the new release is the cause, run {}", rollback_command(status));
+    Some(Cause::new(Code::StoreSilent.label(), problem, remedy))
 }
 
 fn running(status: &FullStatus) -> Option<&TransactionStatus> {
@@ -151,6 +203,8 @@ fn replicas_to_repair(code: &CauseCode, status: &FullStatus) -> String {
 /// Lists the servers that don't answer, except those that the upgrade is restarting.
 fn silent_servers(status: &FullStatus) -> Vec<Cause> {
     let unobserved = BTreeSet::from_iter(unreachable(status));
+    let upgraded: BTreeSet<_> = failed_upgraded_nodes(status).map(|node| &node.id).collect();
+    let offer = rollback_offer(status);
     let mut found = Vec::new();
     for node in &status.nodes {
         let is_restarting =
@@ -165,7 +219,10 @@ fn silent_servers(status: &FullStatus) -> Vec<Cause> {
         } else {
             format!("The server of {id} does not answer")
         };
-        let remedy = "check the server, and the log of its sidecar";
+        let mut remedy = "check the server, and the log of its sidecar".to_owned();
+        if let Some(offer) = offer.as_ref().filter(|_| upgraded.contains(&node.id)) {
+            remedy += &format!("; {}", offer.remedy);
+        }
         found.push(Cause::new(Code::StoreSilent.label(), problem, remedy).on(&node.id));
     }
     found

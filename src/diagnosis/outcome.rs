@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use segue_api::{
     assessment::{Answer, Topic},
     cause_code::CauseCode,
+    data::DataLoss,
     facts::FullStatus,
-    upgrade::{JOURNAL_SHOWN_MAX, NodeRole, TransactionStatus, UpgradeNode},
+    upgrade::{NodeRole, UpgradeNode},
 };
 use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, status::phase_kind::PhaseKind};
 
-use super::{assessment, line::latest_lines, service};
+use super::{assessment, data, line::latest_lines, service};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -105,12 +106,9 @@ pub fn end(status: &FullStatus) -> Option<String> {
         (PhaseKind::Done, None) if doubt.is_some() => {
             format!("All nodes run {to}, and all links use it, but {}.", doubt?)
         }
-        (PhaseKind::RolledBack, None) if doubt.is_some() => {
-            format!("Rolled back: all nodes run {from}, but {}.", doubt?)
-        }
         (PhaseKind::Done, None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
         (PhaseKind::Done, Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
-        (PhaseKind::RolledBack, running) => rolled_back(status, transaction, running),
+        (PhaseKind::RolledBack, running) => rolled_back(status, &from, running)?,
         (PhaseKind::Failed, running) => {
             let running = running.unwrap_or_else(|| format!("all nodes run {from}"));
             format!("Nothing was changed: {running}. Try again with segue upgrade start.")
@@ -120,44 +118,16 @@ pub fn end(status: &FullStatus) -> Option<String> {
 }
 
 /// Describes a completed rollback. `other` lists the servers' releases unless all of them run the old one.
-fn rolled_back(status: &FullStatus, transaction: &TransactionStatus, other: Option<String>) -> String {
-    let is_uniform = other.is_none();
-    let running =
-        other.unwrap_or_else(|| format!("all nodes run {} as before", escape_control(&transaction.from)));
-    let facts = status.facts.as_ref();
-    let consent = facts.and_then(|facts| facts.consent.as_ref());
-    let doubts_memory =
-        consent.iter().flat_map(|consent| &consent.concerns).any(|found| found.topic == Topic::Memory);
-    let may_evict =
-        doubts_memory || facts.is_some_and(|facts| facts.waived.contains(&CauseCode::ROLLBACK_MEMORY));
-    let was_omitted = transaction.losses > transaction.rollback_only;
-    let is_lossy = consent.map_or(transaction.losses > 0, |consent| consent.accepts_losses || was_omitted);
-    let exception = match (is_lossy, may_evict) {
-        (false, false) => "",
-        (true, false) => " except for the accepted losses",
-        (false, true) => " as far as its memory allows",
-        (true, true) => " except for the accepted losses, and as far as its memory allows",
+fn rolled_back(status: &FullStatus, from: &str, other: Option<String>) -> Option<String> {
+    let result = data::of(status)?;
+    let running = other.unwrap_or_else(|| format!("all nodes run {from} as before"));
+    let addition = match service::broken(status).map(|route| format!("when last probed, {route}")) {
+        Some(route) => format!(", but {route}"),
+        None if result.loss == DataLoss::None => ", with the newest writes".to_owned(),
+        None => String::new(),
     };
-    match has_failed_over(status) {
-        Some(false) if is_uniform => format!("Rolled back: {running}, with the newest writes{exception}."),
-        Some(false) => format!("Rolled back, with the newest writes{exception}: {running}."),
-        Some(true) => format!(
-            "Rolled back: {running}. An unplanned failover may have lost writes; see segue upgrade report."
-        ),
-        None => format!("Rolled back: {running}. See segue upgrade report for losses and failovers."),
-    }
-}
-
-/// Returns whether a master was replaced without a switchover. Older sidecars only note that in the journal, so it is unknown if
-/// the status doesn't include all lines of the upgrade.
-fn has_failed_over(status: &FullStatus) -> Option<bool> {
-    if let Some(facts) = &status.facts {
-        return Some(facts.failovers > 0);
-    }
-    if latest_lines(status).any(|(_, line)| matches!(line, Line::FailedOver(_))) {
-        return Some(true);
-    }
-    (latest_lines(status).count() < JOURNAL_SHOWN_MAX).then_some(false)
+    let missed = missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();
+    Some(format!("Rolled back: {running}{addition}{missed}. {}", data::describe(&result)))
 }
 
 /// Describes which release each server runs, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if they all run

@@ -21,7 +21,7 @@ use crate::{
     diagnosis::{
         assessment,
         causes::Cause,
-        obstacles::{blocked_nodes, is_slow, mesh, obstacles, pending},
+        obstacles::{blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer},
         outcome::{decision, end, rollback_command},
         problems, service,
     },
@@ -80,7 +80,7 @@ pub(super) fn summary(status: &FullStatus) -> String {
 
 /// Returns the warning that is shown above all other output while the cluster has no master.
 pub(in crate::cli) fn alarm(status: &FullStatus) -> Vec<String> {
-    let Some(Cause { code, problem, remedy, .. }) = problems::no_master(status) else { return Vec::new() };
+    let Some(Cause { code, problem, remedy, .. }) = no_master(status) else { return Vec::new() };
     vec![format!("[{code}] {problem}"), format!("what to do: {remedy}")]
 }
 
@@ -185,7 +185,9 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
         lines.push(pending(step, status, is_slow(step, status)));
     }
     lines.extend(pause(transaction));
-    for Cause { problem, remedy, .. } in blocked_nodes(status, transaction) {
+    for Cause { problem, remedy, .. } in
+        blocked_nodes(status, transaction).into_iter().chain(rollback_offer(status))
+    {
         lines.push(problem);
         lines.push(format!("what to do: {remedy}"));
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use segue_api::{
     assessment::{Answer, Topic::Content},
+    data::{DataLoss, DataResult},
     facts::{Consent, FullStatus},
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
@@ -24,7 +25,7 @@ use super::{
 };
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
-    diagnosis::service,
+    diagnosis::{data, service},
 };
 
 pub(super) const PATH: &str = "/v1/upgrade/report";
@@ -108,6 +109,10 @@ impl Record {
             ("Started", clock(report.started_at_ms)),
             ("Ended", ended),
         ];
+        let result = data::of(&self.status);
+        rows.extend(result.as_ref().map(|result| ("Data", data_loss(result))));
+        let kept = result.iter().flat_map(data::kept_places);
+        rows.extend(kept.map(|place| ("Files that may have newer writes", place)));
         let journalled = events.iter().filter(|event| event.topic == Topic::Failover).count();
         match self.status.facts.as_ref().map_or(journalled, |facts| facts.failovers) {
             0 => rows.push(("Longest pause of writes", pause)),
@@ -306,6 +311,15 @@ fn result(phase: &str, reason: Option<&str>) -> String {
         _ => phase,
     };
     reason.map_or_else(|| state.to_owned(), |reason| format!("{state}: {reason}"))
+}
+
+fn data_loss(result: &DataResult) -> String {
+    let reasons = result.reasons.join("; ");
+    match result.loss {
+        DataLoss::None => "nothing was lost".to_owned(),
+        DataLoss::Unknown => format!("not known: {reasons}"),
+        DataLoss::Lost => format!("lost: {reasons}"),
+    }
 }
 
 fn loss_count(count: u64) -> String {

@@ -1,0 +1,148 @@
+//! States what a finished rollback has done to the data.
+
+use segue_api::{
+    assessment::{Answer, Topic},
+    cause_code::CauseCode,
+    data::{DataLoss, DataResult},
+    facts::FullStatus,
+    upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
+};
+use segue_ops::escape_control;
+use segue_upgrade::{
+    journal::Line,
+    rollback::repairs::{Assurance, ChosenCopy, Repairs},
+    status::phase_kind::PhaseKind,
+};
+
+use super::{line::latest_lines, service};
+use crate::wording::names;
+
+/// Maximum number of reasons and of directories in a sentence. A cluster may have some for each shard.
+const LISTED_MAX: usize = 4;
+
+type Reason = (DataLoss, String);
+
+/// Returns `None` unless the latest upgrade has been rolled back. Only a sidecar knows the `repairs`.
+pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResult> {
+    let transaction = status.transaction.as_ref()?;
+    if PhaseKind::of(&transaction.phase) != PhaseKind::RolledBack {
+        return None;
+    }
+    let mut reasons = Vec::from_iter(of_content(status, transaction));
+    reasons.extend(repairs.into_iter().flat_map(of_repairs));
+    reasons.extend(service::lost_writes(status).map(|lost| (DataLoss::Lost, lost)));
+    reasons.extend(of_failovers(status));
+    reasons.extend(of_memory(status));
+    reasons.sort_by_key(|(loss, _)| std::cmp::Reverse(*loss));
+    Some(DataResult {
+        loss: reasons.first().map_or(DataLoss::None, |(loss, _)| *loss),
+        reasons: reasons.into_iter().map(|(_, text)| text).collect(),
+        kept_files: repairs.map(|repairs| repairs.kept_files.clone()).unwrap_or_default(),
+    })
+}
+
+/// Returns the result that the sidecar has reported. For an older sidecar, it is derived from the status.
+pub fn of(status: &FullStatus) -> Option<DataResult> {
+    status.data.clone().or_else(|| judge(status, None))
+}
+
+/// Describes the result in sentences.
+pub fn describe(result: &DataResult) -> String {
+    let reasons = listed(result.reasons.clone(), "; ");
+    let mut text = match result.loss {
+        DataLoss::None => "Nothing was lost.".to_owned(),
+        DataLoss::Unknown => format!("It is not known whether data was lost: {reasons}."),
+        DataLoss::Lost => format!("Data was lost: {reasons}."),
+    };
+    if !result.kept_files.is_empty() {
+        text +=
+            &format!(" Files that may have newer writes are kept {}.", listed(kept_places(result), ", and "));
+    }
+    escape_control(&text)
+}
+
+pub fn kept_places(result: &DataResult) -> Vec<String> {
+    let mut places = Vec::new();
+    for (node, directories) in &result.kept_files {
+        places.extend(directories.iter().map(|directory| format!("on {node} in {directory}")));
+    }
+    places
+}
+
+fn listed(mut items: Vec<String>, separator: &str) -> String {
+    if items.len() > LISTED_MAX {
+        let omitted = items.drain(LISTED_MAX..).count();
+        items.push(format!("{omitted} more in segue upgrade report"));
+    }
+    items.join(separator)
+}
+
+fn of_content(status: &FullStatus, transaction: &TransactionStatus) -> Option<Reason> {
+    let lost = || (DataLoss::Lost, format!("content that {} can't hold was omitted", transaction.from));
+    let Some(consent) = status.facts.as_ref().and_then(|facts| facts.consent.as_ref()) else {
+        return (transaction.losses > 0).then(lost);
+    };
+    let was_found =
+        consent.concerns.iter().any(|found| found.topic == Topic::Content && found.answer == Answer::No);
+    if transaction.losses > transaction.rollback_only || was_found && consent.accepts_losses {
+        return Some(lost());
+    }
+    let doubt =
+        format!("--accept-losses has allowed omitting any content that {} can't hold", transaction.from);
+    consent.accepts_losses.then_some((DataLoss::Unknown, doubt))
+}
+
+fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
+    let mut reasons: Vec<_> = repairs.revived.values().filter_map(of_revived).collect();
+    if !repairs.restarted_masters.is_empty() {
+        let masters = names(&repairs.restarted_masters);
+        reasons
+            .push((DataLoss::Unknown, format!("{masters} restarted as master without an append-only file")));
+    }
+    if reasons.is_empty() && !repairs.kept_files.is_empty() {
+        let nodes = names(repairs.kept_files.keys());
+        reasons.push((
+            DataLoss::Unknown,
+            format!("{nodes} may have had writes that never reached the present master"),
+        ));
+    }
+    reasons
+}
+
+fn of_revived(ChosenCopy { node, copy, assurance }: &ChosenCopy) -> Option<Reason> {
+    let restored = format!("a master was restored from {} of {node}", copy.source.describe());
+    Some(match (assurance, copy.unsaved_changes) {
+        (Assurance::Complete, _) => return None,
+        (_, changes @ 1..) => {
+            (DataLoss::Lost, format!("{restored}, which lacked at least {changes} changes"))
+        }
+        (Assurance::Newest, 0) => (DataLoss::Unknown, format!("{restored}, which may lack the last writes")),
+        (Assurance::Accepted, 0) => {
+            (DataLoss::Unknown, format!("{restored}, and another copy may have been newer"))
+        }
+    })
+}
+
+/// Older sidecars only note a failover in the journal, of which the status may not include all lines.
+fn of_failovers(status: &FullStatus) -> Option<Reason> {
+    let has_failed_over = match &status.facts {
+        Some(facts) => facts.failovers > 0,
+        None => latest_lines(status).any(|(_, line)| matches!(line, Line::FailedOver(_))),
+    };
+    if has_failed_over {
+        return Some((DataLoss::Unknown, "an unplanned failover may have lost writes".to_owned()));
+    }
+    let is_incomplete = status.facts.is_none() && latest_lines(status).count() >= JOURNAL_SHOWN_MAX;
+    is_incomplete.then(|| {
+        (DataLoss::Unknown, "only segue upgrade report shows whether there was a failover".to_owned())
+    })
+}
+
+fn of_memory(status: &FullStatus) -> Option<Reason> {
+    let facts = status.facts.as_ref()?;
+    let mut concerns = facts.consent.iter().flat_map(|consent| &consent.concerns);
+    let may_evict = concerns.any(|found| found.topic == Topic::Memory)
+        || facts.waived.contains(&CauseCode::ROLLBACK_MEMORY);
+    may_evict
+        .then(|| (DataLoss::Unknown, "the old release may have evicted keys for lack of memory".to_owned()))
+}
