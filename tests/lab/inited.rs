@@ -370,8 +370,16 @@ impl Node {
 
     /// Stops the server with SIGTERM, as a host shutdown would.
     pub fn stop(&self) -> Result<()> {
+        self.end(Signal::TERM)
+    }
+
+    pub fn crash(&self) -> Result<()> {
+        self.end(Signal::KILL)
+    }
+
+    fn end(&self, signal: Signal) -> Result<()> {
         let pid = self.pid().context("the server does not run")?;
-        kill_process(pid, Signal::TERM)?;
+        kill_process(pid, signal)?;
         let runs =
             || fs::read(format!("/proc/{}/cmdline", pid.as_raw_pid())).is_ok_and(|title| !title.is_empty());
         let listens = || TcpStream::connect(("127.0.0.1", self.port)).is_ok();
@@ -379,7 +387,8 @@ impl Node {
         self.host.enter(|| wait_for(SETTLE_TIME_MAX, has_stopped))?.context("the server does not stop")
     }
 
-    fn pid(&self) -> Option<Pid> {
+    #[must_use]
+    pub fn pid(&self) -> Option<Pid> {
         Pid::from_raw(fs::read_to_string(self.dir.join("pid")).ok()?.trim().parse().ok()?)
     }
 

@@ -3,7 +3,10 @@
 use anyhow::Result;
 use fastrand::Rng;
 
-use super::settings::{self, Setting};
+use super::{
+    bad_release::BadRelease,
+    settings::{self, Setting},
+};
 
 const PAIRS: [[&str; 2]; 12] = [
     ["redis-6.0", "redis-7.0"],
@@ -126,6 +129,7 @@ pub struct Case {
     pub renames_config: bool,
     pub include: Include,
     pub settings: Vec<Setting>,
+    pub bad_release: Option<BadRelease>,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -166,11 +170,19 @@ impl Case {
             renames_config: rng.u8(..8) == 0,
             include,
             settings: Vec::new(),
+            bad_release: None,
         };
         case.settings = settings::draw(&case, rng)?;
         // Larger batches are likelier, because they shorten a case.
         case.batch = pick(rng, &[1, 2, 2, 2]);
+        case.bad_release = BadRelease::draw(&case);
         Ok(case)
+    }
+
+    /// Returns whether every server has append-only files.
+    pub fn has_logs(&self) -> bool {
+        self.persistence.contains("appendonly yes")
+            && self.settings.iter().all(|setting| setting.name != "appendonly")
     }
 
     /// Prints a text with the seed, because several cases run at once.

@@ -125,19 +125,17 @@ impl<'a> Deployment<'a> {
 
     /// Makes each server write a snapshot, and fails if one can't.
     pub fn save(&self) -> Result<()> {
-        for node in &self.site.nodes {
-            await_idle(node)?;
-            node.ask::<()>(if self.case.disabled.contains(&"SAVE") { "BGSAVE" } else { "SAVE" })
-                .with_context(|| format!("{} can't save", node.address()))?;
-            await_idle(node)?;
-            let info = node.info()?;
-            for field in ["rdb_last_bgsave_status", "aof_last_bgrewrite_status", "aof_last_write_status"] {
-                anyhow::ensure!(
-                    info.get(field) == Some("ok"),
-                    "{} reports an error in {field}",
-                    node.address()
-                );
-            }
+        self.site.nodes.iter().try_for_each(|node| self.save_one(node))
+    }
+
+    pub fn save_one(&self, node: &Node) -> Result<()> {
+        await_idle(node)?;
+        node.ask::<()>(if self.case.disabled.contains(&"SAVE") { "BGSAVE" } else { "SAVE" })
+            .with_context(|| format!("{} can't save", node.address()))?;
+        await_idle(node)?;
+        let info = node.info()?;
+        for field in ["rdb_last_bgsave_status", "aof_last_bgrewrite_status", "aof_last_write_status"] {
+            anyhow::ensure!(info.get(field) == Some("ok"), "{} reports an error in {field}", node.address());
         }
         Ok(())
     }

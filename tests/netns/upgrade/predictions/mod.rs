@@ -2,8 +2,9 @@
 //!
 //! While clients write, an operator checks, upgrades, assesses and rolls back, or hands the master role over twice. Then every
 //! server restarts. Each command must either be refused before its first change, with a remedy that leads on, or finish unaided
-//! with every write, setting and role.
+//! with every write, setting and role. In half of the upgrades, the new release fails before the rollback.
 
+mod bad_release;
 mod case;
 mod clients;
 mod deployment;

@@ -58,15 +58,23 @@ fn run_on(deployment: &mut Deployment<'_>, rng: &mut Rng, remedies: &mut Vec<Rem
     if case.means != Means::HandOver {
         deployment.add_sidecars()?;
     }
+    let deployment = &*deployment;
     let (judge, clients) = (Judge::new(deployment)?, Clients::start(case, &deployment.site)?);
     let first_remedy = remedies.len();
     let mut operator = Operator { deployment, judge, rng, remedies, first_remedy };
-    let flow = operator.go_there_and_back(&clients);
-    let Operator { judge, .. } = operator;
-    let history = clients.stop()?;
+    let (flow, history) = match &case.bad_release {
+        None => (operator.go_there_and_back(&clients), clients.stop()?),
+        Some(bad_release) => match operator.go("upgrade", Operator::upgrade, case.new, &clients) {
+            Ok(Ok(())) => {
+                let history = bad_release.strike(deployment, clients).context("in the failure")?;
+                (operator.recover().context("in the rollback"), history)
+            }
+            interrupted => (interrupted, clients.stop()?),
+        },
+    };
     let flow = flow?;
     if flow.is_ok() {
-        judge.assert_durable(&history)?;
+        operator.judge.assert_durable(&history)?;
     }
     Ok(flow)
 }
@@ -91,15 +99,43 @@ impl<'a> Operator<'a> {
             }
             _ => [("upgrade", Self::upgrade, new), ("rollback", Self::roll_back, old)],
         };
-        clients.await_writes()?;
         for (name, attempt, release) in steps {
-            if let Err(interruption) = self.insist(attempt).with_context(|| format!("in the {name}"))? {
+            if let Err(interruption) = self.go(name, attempt, release, clients)? {
                 return Ok(Err(interruption));
             }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Runs a command after which the clients must be served by `release`.
+    fn go(&mut self, name: &str, attempt: Attempt<'a>, release: &str, clients: &Clients) -> Result<Flow> {
+        clients.await_writes()?;
+        let flow = self.insist(attempt).with_context(|| format!("in the {name}"))?;
+        if flow.is_ok() {
             let served = self.judge.assert_serves(release).and_then(|()| clients.await_writes());
             served.with_context(|| format!("after the {name}"))?;
         }
-        Ok(Ok(()))
+        Ok(flow)
+    }
+
+    /// Rolls a failed release back. Consent may be needed, but only if a server lacks append-only files, and costs no write.
+    fn recover(&self) -> Result<Flow> {
+        let Deployment { case, site, .. } = self.deployment;
+        let roll_back = |flags: &str| {
+            let waivers = self.waiver_flags();
+            site.segue(0, &format!("upgrade rollback{flags}{waivers} --wait --timeout {TIMEOUT}"))
+        };
+        let progress = match roll_back("") {
+            Err(doubt) if !case.has_logs() && doubt.to_string().contains("--accept-losses") => {
+                case.print(&format!("the operator consents: {doubt}"));
+                roll_back(" --accept-losses")?
+            }
+            result => result?,
+        };
+        case.print(&progress);
+        let loss = site.status()?["data"]["loss"].take();
+        ensure!(loss == "none" || loss == "unknown", "the loss is given as {loss}");
+        self.judge.assert_serves(case.old).map(Ok)
     }
 
     /// Repeats a command, each time with one more of the remedies that it has printed, until it is accepted.
@@ -180,6 +216,10 @@ impl<'a> Operator<'a> {
         waivers
     }
 
+    fn waiver_flags(&self) -> String {
+        self.waivers().iter().map(|name| format!(" --waive {name}")).collect()
+    }
+
     /// Checks every node, and starts the upgrade. The check must predict whether that is refused.
     fn upgrade(&mut self) -> Result<Answer> {
         let Deployment { case, site, .. } = self.deployment;
@@ -222,7 +262,7 @@ impl<'a> Operator<'a> {
     /// Runs a `segue upgrade` command to its end. Anything but a success or a refusal is a fault.
     fn transaction(&self, words: &str) -> Result<Answer> {
         let Deployment { case, site, .. } = self.deployment;
-        let waivers: String = self.waivers().iter().map(|name| format!(" --waive {name}")).collect();
+        let waivers = self.waiver_flags();
         let timeout = if self.has_accepted_harm() { TIMEOUT_AFTER_HARM } else { TIMEOUT };
         site.await_sync()?;
         let result = site.segue(0, &format!("upgrade {words}{waivers} --wait --timeout {timeout}"));
