@@ -39,6 +39,10 @@ added! {
         => "Make the address follow the role (docs/applications.md) and add `--waive floating-address`, or add `--restart-master`.",
     KEY_RIGHTS = "key-rights": "The sidecar may not read the keys that the gates compare." => "Run the `ACL SETUSER` in the message, or set `sample_keys = 0`.",
     LOGIN_REJECTED = "login-rejected": "The server is running, but rejects its sidecar's password." => "Run `segue deploy` again, or update `password_file` on every node and reload.",
+    AOF_TRANSACTIONS = "aof-transactions": "At every restart, the release would drop the transactions in its append-only file, because it replays them with the default user's rights."
+        => "Run `ACL SETUSER default off ~* +@all` and save that, or choose a release without that bug. To accept the risk, waive `aof-transactions`.",
+    DATA_MISSING = "data-missing": "A master has restarted in place, and has loaded fewer keys than it had."
+        => "Restore the files in the message, or accept the loss. Then run `segue upgrade waive data-missing`.",
     MEMORY = "memory": "With the new release, the master would evict keys, refuse writes or run out of memory." => "Raise `maxmemory` on every server and in its config, or delete data. To accept the consequence, run `segue upgrade waive memory`.",
     MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, run `segue upgrade waive min-replicas`.",
     NEWEST_COPY = "newest-copy": "A shard has no master, and the rollback can't show which copy of its data is the newest."

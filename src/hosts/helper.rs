@@ -19,7 +19,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
-use segue_store::{failure::StoredData, upkeep::Activity};
+use segue_store::{failure::StoredData, upkeep::{Activity, KeyCount}};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
@@ -71,6 +71,9 @@ pub struct Request {
     /// Whether the operator accepts that the disk may have no room for the snapshots.
     #[serde(default)]
     pub waives_disk: bool,
+    /// Whether the server may not have loaded all of its data, so that the files from before its restart must never be deleted.
+    #[serde(default)]
+    pub doubts_load: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +102,7 @@ pub enum Task {
     /// Reports what the server's files hold.
     ExamineFiles,
     /// Gives those files second names, because they may have writes that the master lacks.
-    KeepFiles,
+    KeepNewerFiles,
     /// Kills a server that has failed, and that a stop would wait for.
     Kill,
     Stop,
@@ -133,8 +136,12 @@ pub enum Event {
     /// A certificate, its key and the CA, in PEM.
     Keys([String; 3]),
     StoredData(StoredData),
-    /// The directory with the files that were kept.
-    KeptFiles(PathBuf),
+    /// The directory that keeps files which may have newer writes than the master.
+    NewerFiles(PathBuf),
+    /// The keys of the only copy, which is about to be stopped.
+    Counted(KeyCount),
+    /// The directory that has the only copy's files as they were at its stop.
+    Kept(PathBuf),
     Done,
     Failed(String),
 }
@@ -155,6 +162,7 @@ impl Request {
             needs_room: false,
             waives_proof: false,
             waives_disk: false,
+            doubts_load: false,
         }
     }
 
@@ -287,12 +295,20 @@ impl Reporter {
         (self.send)(&Event::StoredData(data));
     }
 
-    pub fn kept_files(&self, directory: PathBuf) {
-        (self.send)(&Event::KeptFiles(directory));
+    pub fn newer_files(&self, directory: PathBuf) {
+        (self.send)(&Event::NewerFiles(directory));
     }
 
     pub fn keys(&self, files: [String; 3]) {
         (self.send)(&Event::Keys(files));
+    }
+
+    pub fn counted(&self, count: KeyCount) {
+        (self.send)(&Event::Counted(count));
+    }
+
+    pub fn kept(&self, dir: PathBuf) {
+        (self.send)(&Event::Kept(dir));
     }
 
     pub fn finish(&self, result: Result<()>) {

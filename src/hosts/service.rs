@@ -146,7 +146,7 @@ impl Service {
     pub fn has_stopped(&self, process: Option<Process>) -> Result<bool> {
         match &self.unit {
             _ if process.is_some_and(Process::runs) => Ok(false),
-            Some(unit) => Ok(unit.property("ActiveState")? != "deactivating"),
+            Some(unit) => Ok(!unit.is_stopping()?),
             None => Ok(true),
         }
     }

@@ -18,7 +18,7 @@ pub trait FailureControl: Send + Sync {
     async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError>;
 
     /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
-    async fn keep_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError>;
+    async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError>;
 
     /// Kills the server's process, which saves nothing.
     async fn kill(&self) -> Result<(), DriverError>;

@@ -111,7 +111,9 @@ impl Finding {
         Self { waiver: self.waiver.filter(|_| has_waivers), ..self }
     }
 
-    fn message(&self) -> String {
+    /// Returns the text, followed by the remedy.
+    #[must_use]
+    pub fn message(&self) -> String {
         self.remedy.as_ref().map_or_else(|| self.text.clone(), |remedy| format!("{}: {remedy}", self.text))
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -104,6 +105,54 @@ pub trait Upkeep: FailureControl {
         time_max: Duration,
         stop: BoxFuture<'_, Result<(), StepError>>,
     ) -> Result<(), StepError>;
+
+    /// Returns the keys that the last call of [`Upkeep::stop_only_copy`] has counted.
+    #[doc(hidden)]
+    fn paused_count(&self) -> Option<KeyCount> {
+        None
+    }
+
+    /// Gives the data files of the stopped server, which had these `settings`, a second name in a new directory, and returns that.
+    /// Returns `None` if there are no files, or if one of the `earlier` directories has them.
+    ///
+    /// # Errors
+    /// The sidecar has no access to the files.
+    #[doc(hidden)]
+    fn keep_files(&self, _settings: &Settings, _earlier: &[PathBuf]) -> io::Result<Option<PathBuf>> {
+        Ok(None)
+    }
+
+    /// Compares the local server's keys with those from `before` its restart. Returns `None` if they have all arrived, or if there is no count.
+    /// Fails with [`DriverError::NotYet`] while the server is loading.
+    #[doc(hidden)]
+    async fn shortfall(&self, _before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
+        Ok(None)
+    }
+
+    /// Judges whether the local server would load all of its data whenever it restarts with a release. `None` selects its present one.
+    #[doc(hidden)]
+    async fn check_restarts(&self, _release: Option<&Release>) -> Result<Option<Finding>, DriverError> {
+        Ok(None)
+    }
+}
+
+/// The keys that a server's files must have once it has stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyCount {
+    /// The run ID of the server process.
+    pub run: String,
+    /// The keys that a load will report as either loaded or expired.
+    pub keys: u64,
+    /// The keys that can't expire.
+    pub lasting_keys: u64,
+}
+
+/// Keys that a server had before its restart, and lacks now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortfall {
+    pub missing_keys: u64,
+    /// Whether clients can't have deleted that many since the start.
+    pub is_certain: bool,
 }
 
 /// What adapts a stopped server's files to its next release.

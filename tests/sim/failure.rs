@@ -84,7 +84,7 @@ impl FailureControl for Handle {
         })
     }
 
-    async fn keep_files(&self, _: &Settings) -> Result<Option<PathBuf>, DriverError> {
+    async fn keep_newer_files(&self, _: &Settings) -> Result<Option<PathBuf>, DriverError> {
         let mut world = self.lock();
         let data = world.data_on_disk(self.node);
         world.servers[self.node].kept_files.push(data);

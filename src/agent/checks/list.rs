@@ -69,6 +69,10 @@ checks! { Method;
         .advisory_without_target()
         .waivable("The server is stopped even without that proof, and may lose any write that it hasn't saved.")
         => on_server!(only_copy);
+    RESTARTS = Check::new("aof-transactions", EVERY_STAGE, "The release will load [the transactions in its append-only file](hosts.md#transactions-and-the-default-user).")
+        .advisory_without_target()
+        .waivable("Segue's own restarts keep them, but any other restart loses those since the file's last rewrite.")
+        => on_server!(restarts);
     STRANDED = Check::new("stranded-clients", EVERY_STAGE, "No [route](applications.md) in use is stranded while another node is master.")
         .in_json("routes")
         .advisory_without_target()
@@ -90,7 +94,11 @@ checks! { Method;
 }
 
 /// The conditions that are checked only after the preflight, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 5] = [
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 6] = [
+    (
+        CauseCode::DATA_MISSING,
+        "A master that has restarted in place goes on without the keys that it hasn't loaded.",
+    ),
     (
         CauseCode::ROUTE_BROKEN,
         "The upgrade continues although a route of the applications has stopped working.",

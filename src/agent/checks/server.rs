@@ -196,6 +196,11 @@ pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Che
     Ok(findings)
 }
 
+pub(super) async fn restarts(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
+    let Some(upkeep) = server.driver.setup().upkeep() else { return Ok(Vec::new()) };
+    Ok(Vec::from_iter(upkeep.check_restarts(subject.to).await?))
+}
+
 pub(super) async fn key_rights(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let Some(store) = &subject.config.node.store else { return Ok(Vec::new()) };
     Ok(Vec::from_iter(comparison_obstacle(subject.config, server.driver, store).await?))

@@ -192,8 +192,12 @@ impl Assessor<'_> {
         let mut report = |event| match event {
             Event::Read(reading) => found = Some(*reading),
             Event::Activity(activity) => *self.node.host_activity.lock() = Some(activity),
-            Event::Note(_) | Event::Keys(_) | Event::StoredData(_) | Event::KeptFiles(_) => {}
-            Event::Done | Event::Failed(_) => {}
+            Event::Note(_)
+            | Event::Keys(_)
+            | Event::Counted(_)
+            | Event::Kept(_)
+            | Event::StoredData(_) | Event::NewerFiles(_) | Event::Done
+            | Event::Failed(_) => {}
         };
         self.node
             .host

@@ -37,13 +37,13 @@ pub async fn keep(
 ) -> Result<Option<String>, String> {
     let mut directory = None;
     let mut note = |event| {
-        if let Event::KeptFiles(kept) = event {
+        if let Event::NewerFiles(kept) = event {
             directory = Some(kept);
         }
     };
-    let kept = match on_host(node, Task::KeepFiles, transaction, &mut note).await {
+    let kept = match on_host(node, Task::KeepNewerFiles, transaction, &mut note).await {
         Some(kept) => kept.map(|()| directory),
-        None => upkeep.keep_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string()),
+        None => upkeep.keep_newer_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string()),
     };
     Ok(kept?.map(|directory| directory.display().to_string()))
 }

@@ -37,6 +37,7 @@ impl Node {
             master: self.upstream(transaction).map(|dial| dial.to_string()),
             is_only_copy: false,
             needs_room: false,
+            doubts_load: false,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
             waives_disk: transaction.waives(Code::DiskFull),

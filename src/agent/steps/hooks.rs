@@ -108,13 +108,16 @@ impl StepContext<'_> {
         let request = Request {
             needs_room: self.needs_room_in_place(),
             is_only_copy: run.is_only_copy,
+            doubts_load: self.doubts_load(),
             ..self.node.host_request(task, generation, transaction)
         };
         let limit = self.hook_limit(run.action);
         let mut report = |event| match event {
             Event::Note(note) => run.output.push(note),
             Event::Activity(activity) => *self.node.host_activity.lock() = Some(activity),
-            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::KeptFiles(_) => {}
+            Event::Counted(count) => self.record_count(Some(count)),
+            Event::Kept(dir) => self.record_kept(dir),
+            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::NewerFiles(_) => {}
             Event::Done | Event::Failed(_) => {}
         };
         let ended = self.node.clock.within(&limit, self.node.host.run_task(host, request, &mut report)).await;

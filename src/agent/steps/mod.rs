@@ -12,6 +12,7 @@
 //! | `hooks`, [`placeholders`] | run a hook, or a task of the host's helper |
 //! | `start_check`, `room`, `only_copy` | verify before a stop that the next release starts, has room, and gets every write |
 //! | `failed` | stops a server that has failed, and gives up no copy while there is no master |
+//! | `loaded` | verifies after a start that the only copy has arrived |
 //! | `old_store` | records the server before its upgrade, for comparison afterwards |
 //! | `shards` | what differs in a sharded cluster |
 //! | `progress`, `absence` | measure saves, loads and syncs, and the time for which the server is away |
@@ -25,6 +26,7 @@ mod failed;
 mod finalize;
 pub(crate) mod gates;
 mod hooks;
+mod loaded;
 pub(crate) mod old_store;
 mod only_copy;
 pub mod placeholders;

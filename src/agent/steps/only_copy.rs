@@ -67,12 +67,14 @@ impl StepContext<'_> {
 
     /// Runs the built-in stop or the `stop` hook.
     pub(super) async fn run_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        self.settle_count().await;
         self.steps.failures.is_stopping.store(true, Relaxed);
         let paused = self.paused_stop();
         let time_max = self.hook_limit(run.action)();
         let stop = async {
             let hook = &self.upgrade.hooks.stop;
-            if paused.is_some() {
+            if let Some((upkeep, _)) = paused {
+                self.record_count(upkeep.paused_count());
                 self.touch(run).await?;
             }
             run.is_undoable = hook.is_built_in();
@@ -85,7 +87,12 @@ impl StepContext<'_> {
             stopped
         };
         let Some((upkeep, restart)) = paused else { return stop.await };
-        self.node.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await
+        let stopped = self.node.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await;
+        // Writes may have got through during the hook.
+        self.record_count(upkeep.paused_count());
+        stopped?;
+        self.keep_files(upkeep, run);
+        Ok(())
     }
 
     /// Undoes the preparations for a stop that has failed, if the server has survived it. The recovery would otherwise restart that
@@ -96,6 +103,7 @@ impl StepContext<'_> {
         }
         let Ok(own) = self.driver.status().await else { return };
         self.record_stop(None);
+        self.settle_count().await;
         if !run.is_undoable || own.run_id.is_none() || own.run_id != run.stopped_run {
             return;
         }

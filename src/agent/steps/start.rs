@@ -59,7 +59,9 @@ impl StepContext<'_> {
         })?;
         let own = self.check_started(run).await?;
         self.bar_promotion(&own, run).await;
+        self.compare_keys().await?;
         self.settle_host(run).await?;
+        self.conclude_load(run)?;
         self.check_replica(&own).await?;
         let generation = self.node.target_generation(&self.transaction);
         self.check_release(&own, generation)?;
@@ -184,6 +186,7 @@ impl StepContext<'_> {
         // An upgrade measures the memory at its gate, which a rollback lacks.
         if is_rolling_back(&self.transaction) {
             self.check_own_room().await?;
+            self.warn_of_restarts(run).await;
         } else if generation == Generation::New
             && let Some(assessor) = self.steps.evidence.assessor(&self.transaction)
         {

@@ -26,6 +26,7 @@ pub async fn run(args: &ConvertArgs) -> Result<(), Failure> {
 async fn convert(args: &ConvertArgs, progress: &Progress) -> Result<String, Failure> {
     let ConvertArgs { to, from, loss, modules, databases, renamed, json, input, output } = args.clone();
     let options = Options {
+        unwraps_transactions: false,
         shares_json: convert::lists_redis_json(&args.modules),
         to,
         from,

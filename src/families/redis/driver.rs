@@ -25,7 +25,7 @@ use segue_store::{
     origin::Origin,
     position::{Position, Progress},
     switchover::{Fencing, Session, Verdict},
-    upkeep::Upkeep,
+    upkeep::{KeyCount, Upkeep},
 };
 use tokio::sync::{Mutex, RwLock};
 
@@ -82,6 +82,8 @@ pub struct RedisDriver {
     switching: Mutex<()>,
     /// Held for reading during each save that Segue has requested.
     pub(crate) saves: Arc<RwLock<()>>,
+    /// The keys that the server had while a hook was stopping it.
+    pub(crate) paused_count: parking_lot::Mutex<Option<KeyCount>>,
 }
 
 impl RedisDriver {
@@ -106,6 +108,7 @@ impl RedisDriver {
             },
             switching: Mutex::default(),
             saves: Arc::default(),
+            paused_count: parking_lot::Mutex::default(),
         }
     }
 

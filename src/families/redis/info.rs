@@ -208,9 +208,21 @@ impl Info {
 
     /// Returns the number of keys that have a TTL.
     pub fn expiring_keys(&self) -> u64 {
+        self.sum_of_databases(&["expires="])
+    }
+
+    /// Returns the number of hashes in which a field has a TTL.
+    pub(crate) fn keys_with_expiring_fields(&self) -> u64 {
+        self.sum_of_databases(&["subexpiry=", "keys_with_volatile_items="])
+    }
+
+    fn sum_of_databases(&self, prefixes: &[&str]) -> u64 {
         let of_database = |(number, _)| {
             let mut fields = self.get(&format!("db{number}"))?.split(',');
-            fields.find_map(|field| field.strip_prefix("expires="))?.parse::<u64>().ok()
+            fields
+                .find_map(|field| prefixes.iter().find_map(|prefix| field.strip_prefix(prefix)))?
+                .parse::<u64>()
+                .ok()
         };
         self.databases().into_iter().filter_map(of_database).fold(0, u64::saturating_add)
     }

@@ -284,14 +284,26 @@ impl Unit {
         self.drop_in(RUNTIME, TRANSIENT, Some(&text))
     }
 
-    /// Removes the temporary drop-in written by [`Self::relax`] or [`Self::stage`].
+    /// Removes the temporary drop-in written by [`Self::relax`] or [`Self::stage`], unless the unit is still stopping. It then has
+    /// a server that has failed to exit, which systemd would kill once its own timeout applies again.
     ///
     /// # Errors
     /// The drop-in can't be removed.
     pub fn restore(&self) -> Result<()> {
         self.allow_start()?;
+        if self.is_stopping()? {
+            return Ok(());
+        }
         self.drop_in(RUNTIME, TRANSIENT, None)?;
         self.forget_staging()
+    }
+
+    /// Returns whether systemd is waiting for the unit's processes to exit.
+    ///
+    /// # Errors
+    /// systemd can't be queried.
+    pub fn is_stopping(&self) -> Result<bool> {
+        Ok(self.property("ActiveState")? == "deactivating")
     }
 
     fn start(&self, without: &[&str]) -> Result<Start> {

@@ -478,3 +478,44 @@ fn a_conversion_warns_if_the_data_will_exceed_maxmemory() -> Result<()> {
     }
     Ok(())
 }
+
+/// Options with which the default user may count keys, but not write them.
+pub const RESTRICTED: [&str; 6] = [
+    "--appendonly",
+    "yes",
+    "--save",
+    "",
+    "--user default on nopass -@all +dbsize",
+    "--user app on >secret ~* +@all",
+];
+
+/// Writes one key alone, and two in a transaction.
+pub fn write_transaction(server: &mut Connection) -> redis::RedisResult<()> {
+    command!("AUTH", "app", "secret").exec(server)?;
+    command!("SET", "alone", 1).exec(server)?;
+    redis::pipe().atomic().set("a", 1).set("b", 1).exec(server)
+}
+
+#[test]
+fn transactions_are_loaded_whatever_the_default_user_may_run() -> Result<()> {
+    let count = |server: &mut Connection| command!("DBSIZE").query::<u64>(server);
+    for release in ["redis-7.0", "redis-8.2", "redis-8.6", "valkey-9.0", "valkey-9.1"] {
+        let volume = Volume::new()?;
+        volume.run(release, false, &RESTRICTED, write_transaction)?;
+        let has_bug = segue_redis::releases::replays_as_default_user(&release.parse()?);
+        assert_eq!(volume.run(release, false, &RESTRICTED, count)?, if has_bug { 1 } else { 3 }, "{release}");
+
+        // A crash has cut off another transaction, none of which may be applied.
+        let (log, mut bytes) = volume
+            .files()
+            .into_iter()
+            .find(|(path, _)| path.ends_with("appendonly.aof.1.incr.aof"))
+            .context("no log")?;
+        bytes.extend(b"*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\nc\r\n$1\r\n1\r\n");
+        fs::write(log, bytes)?;
+        assert_eq!(volume.run(release, true, &RESTRICTED, count)?, 3, "{release}");
+        let is_noted = volume.files().keys().any(|path| path.ends_with("segue-converted.json"));
+        ensure!(!is_noted, "{release} would have started anyway, so it needs no protection");
+    }
+    Ok(())
+}

@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use segue_lab::{command, stores::Store, tier};
 use serde_json::Value;
 
-use super::prepare::{APPENDS, Volume};
+use super::prepare::{APPENDS, RESTRICTED, Volume, write_transaction};
 
 const SAVES: [&str; 2] = ["--save", "3600 1"];
 const KEYS: usize = 300;
@@ -372,5 +372,18 @@ fn a_killed_rescue_leaves_the_originals_and_can_be_repeated() -> Result<()> {
         assert_originals_exist(&volume, &before)?;
         ensure!(keys(&volume, "redis-6.2", &APPENDS)? == KEYS);
     }
+    Ok(())
+}
+
+#[test]
+fn a_rescue_keeps_the_transactions_that_the_default_user_may_not_run() -> Result<()> {
+    let volume = Volume::new()?;
+    volume.run("redis-8.6", false, &RESTRICTED, write_transaction)?;
+    rescue(&volume, "redis-8.0", &[&["--yes", "--", "redis-server"], &RESTRICTED[..]].concat())?
+        .expect(0, &[])?;
+    assert_eq!(
+        volume.run("redis-8.0", false, &RESTRICTED, |server| command!("DBSIZE").query::<u64>(server))?,
+        3
+    );
     Ok(())
 }

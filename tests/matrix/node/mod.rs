@@ -2,6 +2,7 @@
 //! and nothing may be left behind.
 
 mod assessment;
+mod loaded;
 mod only_copy;
 mod outside;
 mod probe;
@@ -64,6 +65,11 @@ fn assert_fails_with(result: Result<String>, parts: &[&str]) -> Result<()> {
     let unwrapped = said.split_whitespace().collect::<Vec<_>>().join(" ");
     ensure!(parts.iter().all(|part| unwrapped.contains(part)), "{parts:?} are not all in: {said}");
     Ok(())
+}
+
+/// Counts the snapshots that a master has saved in the foreground. The child of a background save logs with another role.
+fn saves_at_stops(server: &Node) -> usize {
+    server.log().lines().filter(|line| line.contains(":M ") && line.contains("DB saved on disk")).count()
 }
 
 /// Checks the values of settings on every node.

@@ -28,6 +28,8 @@ enum Stop {
     SlowlyKilling,
     /// A hook that kills its sidecar, and then takes longer than one pause before it kills the server.
     Orphaned,
+    /// A hook that connects to the server, and shuts it down without a save.
+    Connecting,
     /// A hook that fails without stopping the server.
     Failing,
 }
@@ -55,7 +57,10 @@ impl Case {
             self.disabled.iter().map(|name| format!("rename-command {name} \"\"\n")).collect();
         let mut site = site(&[self.old, NEW], 1, &format!("{}{renames}", self.persistence))?;
         site.start(self.old, &[])?;
+        let cli = Store::want(NEW)?.cli.context("no redis-cli")?;
+        let connecting = format!("timeout 8 {} -p {} shutdown nosave", cli.display(), site.nodes[0].port);
         let script = match self.stop {
+            Stop::Connecting => Some(&*connecting),
             Stop::BuiltIn => None,
             Stop::Patient => Some("kill $pid; while grep -qs . /proc/$pid/cmdline; do sleep 0.02; done"),
             Stop::Killing => Some("kill -9 $pid; true"),
@@ -156,6 +161,23 @@ fn the_pause_outlasts_a_slow_hook() -> Result<()> {
 }
 
 #[test]
+fn the_pause_admits_a_hook_that_connects_to_the_server() -> Result<()> {
+    run_all(
+        [NO_PERSISTENCE, LOG].map(|persistence| Case::new("redis-6.0", persistence, &[], Stop::Connecting)),
+    )
+}
+
+#[test]
+fn the_built_in_stop_saves_once() -> Result<()> {
+    for old in ["redis-6.0", "redis-7.0"] {
+        let site = Case::new(old, SAVE_POINTS, &[], Stop::BuiltIn).start(&[])?;
+        site.upgrade("start --to redis-8.0")?;
+        assert_eq!(saves_at_stops(&site.nodes[0]), 1, "{old}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_master_with_replicas_that_restarts_in_place_loses_no_write() -> Result<()> {
     let mut site = trio(&["redis-7.0", NEW], NO_FINAL_SAVE)?;
     site.init(&[], "restart_master_within = \"60s\"")?;
@@ -232,6 +254,7 @@ fn a_server_whose_last_save_fails_keeps_serving_and_counts_as_unchanged() -> Res
         await_writes(&writers).with_context(|| format!("{stop:?} without {disabled:?}"))?;
         site.segue(0, "upgrade abort")?;
         assert_eq!(run_id(server)?, before, "{stop:?} without {disabled:?}");
+        ensure!(!server.log().contains("requested shutdown"), "systemd would regard the server as stopping");
 
         fs::remove_dir(&obstacle)?;
         server.ask::<()>("BGSAVE")?;

@@ -28,7 +28,7 @@ fn a_single_server_keeps_its_data_in_both_directions() -> Result<()> {
         assert_all_run(&site, RELEASES[0])?;
         assert_eq!(server.ask::<Vec<String>>("LRANGE list 0 -1")?, ["old", "new"], "{persistence}");
         let has_only_log = persistence == "appendonly yes\nsave \"\"\n";
-        assert_eq!(server.log().contains("Saving the final RDB snapshot"), !has_only_log, "{persistence}");
+        assert_eq!(saves_at_stops(server) > 0, !has_only_log, "{persistence}");
 
         server.stop()?;
         server.start(RELEASES[0], &[])?;

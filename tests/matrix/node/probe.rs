@@ -57,7 +57,7 @@ fn a_write_that_disappears_is_reported() -> Result<()> {
     site.init(&[], &format!("hooks.install = [\"cp\", {stale:?}, {snapshot:?}]"))?;
     let server = SocketAddr::from(([127, 0, 0, 1], site.nodes[0].port));
     let application = Writers::start(vec![server], 500);
-    site.upgrade("start --to redis-8.0")?;
+    site.upgrade("start --to redis-8.0 --waive data-missing")?;
     application.stop()?;
     let output = site.upgrade("finalize")?;
     ensure!(output.contains("disappeared") && !output.contains("Success"), "{output}");

@@ -200,13 +200,19 @@ impl ServerCommand {
         if is_stated { &self.dir } else { default }
     }
 
-    /// Returns the plaintext passwords in the ACL rules for `user`.
-    fn acl_passwords(&self, user: &str, remote: Option<Remote<'_>>) -> Vec<Secret> {
+    /// Returns the name and rules of each user in the options and the ACL file.
+    pub(super) fn users(&self, remote: Option<Remote<'_>>) -> Vec<Vec<Word>> {
         let read = remote.unwrap_or(&|file: &Path| std::fs::read_to_string(file).ok());
         let file = self.text("aclfile").and_then(|file| read(&self.dir.join(file)));
-        let in_file: Vec<_> = directives(file).into_iter().map(|(_, arguments)| arguments).collect();
-        let rules = self.all("user").chain(in_file.iter().map(Vec::as_slice));
-        let own = rules.filter(|words| words.first().is_some_and(|name| name == user.as_bytes())).flatten();
+        let in_file = directives(file).into_iter().map(|(_, arguments)| arguments);
+        self.all("user").map(<[Word]>::to_vec).chain(in_file).collect()
+    }
+
+    /// Returns the plaintext passwords in the ACL rules for `user`.
+    fn acl_passwords(&self, user: &str, remote: Option<Remote<'_>>) -> Vec<Secret> {
+        let users = self.users(remote);
+        let own =
+            users.iter().filter(|words| words.first().is_some_and(|name| name == user.as_bytes())).flatten();
         let passwords = own.filter_map(|word| word.strip_prefix(b">"));
         passwords.map(|password| Secret::new(String::from_utf8_lossy(password).into_owned())).collect()
     }

@@ -35,6 +35,8 @@ pub struct Inspector<'a> {
     pub is_writer_known: bool,
     /// See [`Options::shares_json`](super::Options::shares_json).
     pub shares_json: bool,
+    /// Whether a transaction counts as a change.
+    pub unwraps_transactions: bool,
     /// A predicate on the content found so far. The inspection stops early once it returns true.
     pub is_enough: fn(&Content) -> bool,
     /// A predicate that returns true if a file's keys can be skipped. It must return false for any file that isn't a plain
@@ -58,6 +60,7 @@ impl Inspector<'_> {
         };
         let modules = shared_modules(&[&["all".to_owned()], self.module_versions].concat());
         let store = TargetStore { modules, databases: None, renamed: self.renamed.to_vec() };
+        let rewriter = rewriter.unwrapping_transactions(self.unwraps_transactions);
         let mut rewriter = rewriter.for_store(&store).with_json_module(self.shares_json).or_rdb();
         if !self.is_writer_known {
             rewriter = rewriter.with_targets_meanings();

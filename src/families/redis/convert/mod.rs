@@ -53,6 +53,8 @@ pub struct Options {
     pub lacking_types: Vec<String>,
     /// Whether both servers have the same JSON module even if one is Redis and the other Valkey.
     pub shares_json: bool,
+    /// Whether an AOF loses its `MULTI` and `EXEC`, but not the commands between them.
+    pub unwraps_transactions: bool,
     pub databases: Option<u64>,
     pub renamed: Vec<(String, String)>,
     pub input: PathBuf,
@@ -114,6 +116,7 @@ fn work(options: &Options) -> Result<Work, Error> {
     let rewriter =
         aof::Rewriter::new(from, &options.to, policy, limits).ok_or_else(|| unknown("--to", &options.to))?;
     let rewriter = rewriter.for_store(&store).without_module_types(&options.lacking_types);
+    let rewriter = rewriter.unwrapping_transactions(options.unwraps_transactions);
     let rewriter = Box::new(rewriter.with_json_module(options.shares_json));
     Ok(Work::Log { rewriter, is_same: verdict == Verdict::Same })
 }

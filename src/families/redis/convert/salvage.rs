@@ -469,6 +469,7 @@ mod tests {
             renamed: Vec::new(),
             modules: Modules::Unknown,
             drops_module_keys: false,
+            drops_transactions: false,
             last_writer: None,
         };
         let silent: Progress = Arc::new(drop);

@@ -69,6 +69,8 @@ pub struct DataFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fit {
     Loadable,
+    /// The server would load the file, but drop its transactions unless they are unwrapped.
+    Wrapped,
     /// According to the release tables, the server can't load the file.
     TooNew {
         lacking_types: Vec<String>,
@@ -102,6 +104,8 @@ pub struct Conversion {
     pub displaces_data: bool,
     /// Whether the source has content of a newer release.
     pub is_too_new: bool,
+    /// Whether the server could load the source as it is, except for its transactions.
+    pub only_unwraps: bool,
     /// The age of the source, if it is a snapshot that becomes the AOF.
     pub substitute_age: Option<Duration>,
 }
@@ -293,9 +297,17 @@ fn check_ignored(
 }
 
 impl Plan {
+    /// Returns whether a conversion gives the server a file that it couldn't or wouldn't have loaded.
+    #[must_use]
+    pub fn enables_start(&self) -> bool {
+        self.conversions.iter().any(|conversion| !conversion.only_unwraps)
+    }
+
     fn add(&mut self, Source { file, is_misplaced }: Source<'_>, is_needed: bool, fit: Fit, volume: &Volume) {
         let is_too_new = matches!(fit, Fit::TooNew { .. });
+        let only_unwraps = fit == Fit::Wrapped && !is_misplaced;
         let (is_certain, lacking_types) = match fit {
+            Fit::Wrapped => (true, Vec::new()),
             Fit::TooNew { lacking_types } => (true, lacking_types),
             Fit::Doubtful { lacking_types } => (is_misplaced, lacking_types),
             Fit::Loadable | Fit::Unreadable(_) if is_misplaced => (true, Vec::new()),
@@ -318,6 +330,7 @@ impl Plan {
             lacking_types,
             displaces_data,
             is_too_new,
+            only_unwraps,
             substitute_age: (is_misplaced && volume.snapshot.as_ref() == Some(file)).then_some(file.age),
         });
     }
@@ -381,6 +394,7 @@ mod tests {
         {
             "new" => Fit::TooNew { lacking_types: Vec::new() },
             "module" => Fit::Doubtful { lacking_types: Vec::new() },
+            "wrapped" => Fit::Wrapped,
             "damaged" => Fit::Unreadable(String::new()),
             _ => Fit::Loadable,
         };
@@ -417,6 +431,8 @@ mod tests {
             ("appends", "dir:new rdb:new", "dir>dir"),
             ("appends", "aof:new", "aof>aof"),
             ("saves", "rdb:ok backup:new", ""),
+            ("appends", "dir:wrapped", "dir>dir"),
+            ("saves", "dir:wrapped rdb:ok", ""),
             // In doubt, the server decides.
             ("saves", "rdb:module", "rdb>rdb?"),
             ("saves", "rdb:damaged", "!"),

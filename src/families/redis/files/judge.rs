@@ -32,6 +32,8 @@ pub struct Judge {
     pub modules: Modules,
     /// Whether keys of a module that the server lacks may be dropped. Only then are they searched for.
     pub drops_module_keys: bool,
+    /// Whether the server would [drop the transactions](crate::server::replay) of an append-only file.
+    pub drops_transactions: bool,
     /// The release that last ran with these files, if known. It decides only what their commands mean, which bytes can't show.
     pub last_writer: Option<Release>,
 }
@@ -53,6 +55,8 @@ pub enum Modules {
 enum Question {
     HasData,
     NeedsChange,
+    /// Asked only of a file that needs no other change.
+    HasTransaction,
     /// This takes a pass over the whole file.
     IsReadable,
 }
@@ -124,8 +128,15 @@ impl Judge {
             None if content.is_changed || lacks_module() => {
                 Fit::Doubtful { lacking_types: self.lacking_types(&content) }
             }
+            None if self.would_drop_transaction(&file.name) => Fit::Wrapped,
             None => Fit::Loadable,
         }
+    }
+
+    fn would_drop_transaction(&self, name: &Path) -> bool {
+        self.drops_transactions
+            && name != self.files.snapshot
+            && self.inspect(name, Question::HasTransaction).content.is_changed
     }
 
     /// Returns the module types that a conversion must drop. Common module types are always checked, because they may appear past
@@ -155,9 +166,10 @@ impl Judge {
             log_name: &files.append_file,
             is_writer_known: self.last_writer.is_some(),
             shares_json: self.last_writer.is_none() || self.shares_json(),
+            unwraps_transactions: question == Question::HasTransaction,
             is_enough: match question {
                 Question::HasData => |content| content.has_data,
-                Question::NeedsChange => |content| content.is_changed,
+                Question::NeedsChange | Question::HasTransaction => |content| content.is_changed,
                 Question::IsReadable => |_| false,
             },
             skips_keys_of: &skips_keys_of,
@@ -219,7 +231,12 @@ impl Judge {
     pub fn options(&self, conversion: &Conversion, input: &Path, output: &Path) -> convert::Options {
         convert::Options {
             to: self.release.clone(),
-            from: Some(self.source_release(&conversion.source)),
+            // The server may have written these commands itself, so none of them must be translated.
+            from: Some(if conversion.only_unwraps {
+                self.release.clone()
+            } else {
+                self.source_release(&conversion.source)
+            }),
             loss: LossPolicy::Degrade,
             modules: match &self.modules {
                 Modules::Listed(names) => names.clone(),
@@ -227,6 +244,7 @@ impl Judge {
             },
             lacking_types: conversion.lacking_types.clone(),
             shares_json: self.shares_json(),
+            unwraps_transactions: self.drops_transactions,
             databases: None,
             renamed: self.renamed.clone(),
             input: input.to_owned(),

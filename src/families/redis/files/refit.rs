@@ -53,7 +53,7 @@ impl Refit<'_> {
         let Judge { dir, files, release, .. } = &self.judge;
         let log = files.append_only(dir);
         let needs_log = files.appends && !(uses_snapshot && files.has_fresh_snapshot(dir));
-        let keeps_log = !log.is_empty() && self.finds_log(needs_log) && is_idle(&self.plan_log()?);
+        let keeps_log = !log.is_empty() && self.finds_log(needs_log) && self.keep_log(needs_log)?;
         if needs_log && !keeps_log && !log.is_empty() && self.for_only_copy(false, None).is_ok() {
             return self.convert_or_drop_snapshot().map(|_| Fitted::Readable);
         }
@@ -75,8 +75,8 @@ impl Refit<'_> {
 
     /// Prepares a server that has the only copy of its data. Append-only files that it can't load are replaced with a copy of the
     /// snapshot, which every release accepts as an AOF. They are converted instead if the snapshot is outdated, or if
-    /// `skipped_save` indicates that none was saved at the stop. The snapshot may lose content only if there is a name under which
-    /// to keep the `original`.
+    /// `skipped_save` indicates that none was saved at the stop. Content may be omitted only if there is a name under which to keep
+    /// the `original` snapshot.
     ///
     /// # Errors
     /// Fails if the server would lose data. In that case, no files have been set aside.
@@ -87,8 +87,16 @@ impl Refit<'_> {
             let Some(conversion) = self.plan_log()?.conversions.pop() else {
                 return self.convert_or_drop_snapshot().map(drop);
             };
-            if skipped_save || !files.has_complete_snapshot(dir) {
-                return self.convert_log(&conversion).context("its append-only files can't be converted");
+            if conversion.only_unwraps {
+                self.convert_log(&conversion)
+                    .context("it would drop the transactions in its append-only files")?;
+                return self.convert_or_drop_snapshot().map(drop);
+            } else if skipped_save || !files.has_complete_snapshot(dir) {
+                let converted = match self.convert_log(&conversion) {
+                    Err(_) if original.is_some() => self.convert_log_with_losses(&conversion),
+                    exactly => exactly,
+                };
+                return converted.context("its append-only files can't be converted");
             }
         }
         let snapshot = dir.join(&files.snapshot);
@@ -142,6 +150,15 @@ impl Refit<'_> {
             && self
                 .plan_log()
                 .is_ok_and(|plan| plan.warnings.is_empty() && plan.conversions.iter().all(is_lossless))
+    }
+
+    /// Returns whether a replica can keep its append-only files. Their transactions are unwrapped if it would otherwise drop them.
+    fn keep_log(&self, starts_from_log: bool) -> Result<bool> {
+        let Plan { conversions, warnings } = self.plan_log()?;
+        let is_usable = |conversion: &Conversion| {
+            conversion.only_unwraps && (!starts_from_log || self.convert_log(conversion).is_ok())
+        };
+        Ok(warnings.is_empty() && conversions.iter().all(is_usable))
     }
 
     /// Returns whether the server would look for its log where it is. A release that keeps a directory takes over a single file
@@ -212,15 +229,28 @@ impl Refit<'_> {
         converted.into_iter().try_for_each(|(temporary, part)| replace(temporary, &part))
     }
 
+    /// Like [`Self::convert_log`], but omits what the release can't hold, and keeps the original files.
+    fn convert_log_with_losses(&self, conversion: &Conversion) -> Result<()> {
+        let Judge { dir, files, .. } = &self.judge;
+        let (mut converted, mut omissions) = (Vec::new(), Vec::new());
+        for part in files.log_parts(dir) {
+            let temporary = temporary_beside(&part)?;
+            let report = run(&self.judge.options(conversion, &part, &temporary), self.reporter)?;
+            omissions.extend(report.losses.of_data().map(|loss| format!("omitted {loss}")));
+            converted.push((temporary, part));
+        }
+        if let Some(kept) = files.keep(dir)? {
+            self.reporter.note(format!("the original files are kept in {}", kept.display()));
+        }
+        omissions.into_iter().for_each(|omission| self.reporter.note(omission));
+        converted.into_iter().try_for_each(|(temporary, part)| replace(temporary, &part))
+    }
+
     fn convert_exactly(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<()> {
         let options =
             convert::Options { loss: LossPolicy::Refuse, ..self.judge.options(conversion, input, output) };
         run(&options, self.reporter).map(drop)
     }
-}
-
-const fn is_idle(plan: &Plan) -> bool {
-    plan.conversions.is_empty() && plan.warnings.is_empty()
 }
 
 fn temporary_beside(file: &Path) -> Result<TempPath> {
@@ -255,6 +285,7 @@ pub fn verify_snapshot(file: &Path, release: &Release, reporter: &Reporter) -> R
         modules: vec!["all".to_owned()],
         lacking_types: Vec::new(),
         shares_json: true,
+        unwraps_transactions: false,
         databases: None,
         renamed: Vec::new(),
         input_name: file.display().to_string(),

@@ -13,11 +13,11 @@ impl Node<'_> {
         Ok(())
     }
 
-    pub(super) async fn keep_files(&self) -> Result<()> {
+    pub(super) async fn keep_newer_files(&self) -> Result<()> {
         let record = self.record().await?;
         let Server { dir, service, .. } = record.server()?;
         if let Some(kept) = service.account.run(|| record.data.keep(dir))? {
-            self.reporter.kept_files(kept);
+            self.reporter.newer_files(kept);
         }
         Ok(())
     }

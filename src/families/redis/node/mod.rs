@@ -12,6 +12,7 @@
 //! | `room` | checks the disk space and memory that saving needs |
 //! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `failed` | examines, kills and deposes a server that has failed |
+//! | `loading` | keeps the only copy's files until they are loaded |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
 //! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
@@ -27,6 +28,7 @@ mod carry;
 mod failed;
 mod install;
 mod left_files;
+mod loading;
 pub mod migrate;
 mod neighbours;
 mod placement;
@@ -138,7 +140,7 @@ pub async fn run(
         }
         Task::Withdraw => node.withdraw().await,
         Task::ExamineFiles => node.examine_files().await,
-        Task::KeepFiles => node.keep_files().await,
+        Task::KeepNewerFiles => node.keep_newer_files().await,
         Task::Kill => node.keeping_down(node.kill()).await,
         Task::Depose => node.depose().await,
         Task::Stop => node.keeping_down(node.stop()).await,
@@ -484,6 +486,7 @@ impl Node<'_> {
         self.check_down()?;
         let mut record = self.record().await?;
         self.installer().complete_move(&mut record)?;
+        self.keep_files(&mut record)?;
         // The data come first, because a refusal has to leave everything as it is.
         if let Err(why) = self.fit_data(&mut record) {
             record.is_prepared = false;
@@ -526,6 +529,7 @@ impl Node<'_> {
                 .module_files()
                 .map_or(Modules::Unknown, |paths| Modules::Files(ModuleFiles::new(&target.build, paths))),
             drops_module_keys: self.request.accepts_losses,
+            drops_transactions: self.drops_transactions(target)?,
             last_writer: Some(last_writer),
         };
         Ok(Refit { judge, reporter: self.reporter })
@@ -602,6 +606,7 @@ impl Node<'_> {
         let build = record.target(self.request).build.clone();
         migrate::guard_data(record.server()?, &build, self.reporter)?;
         self.remove_stray_snapshot(&mut record).await?;
+        self.release_files(&mut record)?;
         if !record.awaits_sentinels {
             return Ok(());
         }
@@ -627,6 +632,7 @@ impl Node<'_> {
             self.reporter
                 .note(format!("the server keeps starting from a copy of its package, because {why:#}"));
         }
+        self.mention_kept_files(&record);
         self.forget_packages(&record)?;
         Ok(atomic_file::remove(&self.record_file)?)
     }

@@ -18,6 +18,7 @@ use super::{
     builds::Build,
     carry::Changes,
     left_files::LeftFiles,
+    loading::Kept,
     server::{Running, Server},
 };
 use crate::files::{DataFiles, LineEdit};
@@ -50,6 +51,9 @@ pub struct Record {
     /// Whether the snapshot is temporary, written only to carry a non-persistent server's data across the restart.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_stray_snapshot: bool,
+    /// The files of the only copy from each stop since it was last seen to have loaded them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<Kept>,
     /// Whether the server is stopped without saving a snapshot, because its append-only files can be converted instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_save: bool,
@@ -119,6 +123,7 @@ impl Record {
             keeps_aside: false,
             stopped: None,
             has_stray_snapshot: false,
+            kept: Vec::new(),
             skips_save: false,
             is_prepared: false,
             held_units: Vec::new(),

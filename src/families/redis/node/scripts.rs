@@ -245,6 +245,8 @@ fn refit<'a>(release: &Release, dir: &Path, files: DataFiles, reporter: &'a Repo
         renamed: Vec::new(),
         modules: Modules::Unknown,
         drops_module_keys: false,
+        // The hook doesn't know the server's users.
+        drops_transactions: releases::replays_as_default_user(release),
         last_writer: None,
     };
     Refit { judge, reporter }

@@ -17,7 +17,7 @@ use super::{Node, builds::release_of, record::Record, server::Server};
 use crate::{
     connection::Connection,
     files::written_bytes,
-    only_copy::{Method, OnlyCopy, Shutdown},
+    only_copy::{Follows, Method, OnlyCopy, Shutdown, arrival},
     server::effective::{SAVE_AT_EXIT, set},
 };
 
@@ -53,7 +53,8 @@ impl Node<'_> {
         let running = self.observe().await.ok();
         let files = running.as_ref().map(|running| &running.files.config);
         if let Some(server) = OnlyCopy::observe(&self.options, files).await? {
-            server.method(&self.restart(to.as_ref()), false).await?;
+            let has_unit = running.as_ref().is_some_and(|running| running.server.service.unit.is_some());
+            server.method(&self.restart(to.as_ref()), false, has_unit).await?;
         }
         Ok(())
     }
@@ -77,7 +78,9 @@ impl Node<'_> {
             self.installer().stage(&mut record, &build)?;
         }
         if let Some(method) = method {
-            let Err(why) = self.stop_with_proof(&method, &record).await else { return Ok(()) };
+            let Err(why) = self.stop_with_proof(&method, &record).await else {
+                return self.keep_files(&mut record);
+            };
             if !self.request.waives_proof {
                 self.keep_serving(&mut record)?;
                 return Err(why);
@@ -87,7 +90,8 @@ impl Node<'_> {
         if let Ok(mut connection) = Connection::open(&self.options).await {
             self.prepare_exit(&mut record, &mut connection).await?;
         }
-        self.terminate(&Target::of(record.server()?), &record).await
+        self.terminate(&Target::of(record.server()?), &record).await?;
+        self.keep_files(&mut record)
     }
 
     /// Returns `None` if the server is down, or if it has to be stopped without proof and the operator has accepted that.
@@ -101,7 +105,8 @@ impl Node<'_> {
         let chosen = async {
             let Some(server) = OnlyCopy::observe(&self.options, files).await? else { return Ok(None) };
             record.stopped = Some(release_of(server.info())?.to_string());
-            anyhow::Ok(Some(server.method(&self.restart(Some(&to)), record.skips_save).await?))
+            let has_unit = record.server()?.service.unit.is_some();
+            anyhow::Ok(Some(server.method(&self.restart(Some(&to)), record.skips_save, has_unit).await?))
         };
         let method = match chosen.await {
             Err(_) if self.request.waives_proof => None,
@@ -123,9 +128,19 @@ impl Node<'_> {
                 self.reporting_save(record, self.shut_down(shutdown, &target, record)).await?;
                 self.terminate(&target, record).await
             }
-            Method::Pause(pause) => {
-                let begun = async { Ok(pause.begin(&self.options).await?) };
-                self.reporting_save(record, begun).await?.stop(self.terminate(&target, record)).await?
+            Method::Pause(pause, shutdown) => {
+                let counted = |count| self.reporter.counted(count);
+                let begun = async {
+                    let begun = pause.begin(&self.options, &counted).await;
+                    begun.map_err(|why| anyhow!("{why}{}", target.server.log_tail("")))
+                };
+                let stop = async {
+                    if let Some(shutdown) = shutdown {
+                        self.shut_down(shutdown, &target, record).await?;
+                    }
+                    self.terminate(&target, record).await
+                };
+                self.reporting_save(record, begun).await?.stop(stop).await?
             }
         }
     }
@@ -135,8 +150,18 @@ impl Node<'_> {
         let process = process.context("the server's process can't be found")?;
         let snapshot = server.dir.join(&record.data.snapshot);
         let before = Revision::of(&snapshot);
+        let info = Connection::open(&self.options).await?.info().await?;
         // A server that is still loading leaves its files as they are.
-        let is_loading = Connection::open(&self.options).await?.info().await?.is_set("loading");
+        let is_loading = info.is_set("loading");
+        match shutdown.follows {
+            Follows::Writes if is_loading => {}
+            Follows::Writes => self.reporter.counted(arrival::count(&info, arrival::late_writes(&info))),
+            Follows::Pause => {}
+            Follows::Snapshot => ensure!(
+                info.number("rdb_changes_since_last_save") == 0,
+                "the server was not stopped, because it has accepted writes since its last save"
+            ),
+        }
         shutdown.run(&self.options).await.map_err(|error| {
             anyhow!(
                 "the server keeps running, because it can't save its data ({error}){}",
@@ -179,6 +204,14 @@ impl Node<'_> {
     fn keep_serving(&self, record: &mut Record) -> Result<()> {
         if !record.server()?.service.is_listening() {
             return Ok(());
+        }
+        if let Some(unit) = &record.server()?.service.unit
+            && unit.is_stopping()?
+        {
+            self.reporter.warn(format!(
+                "systemd regards {0} as stopping, but won't kill the server: once it can save, run systemctl restart {0}",
+                unit.0
+            ));
         }
         self.installer().settle(record, 0)
     }

@@ -3,10 +3,16 @@
 //! What a signal saves depends on settings that may be unreadable, and a hook or a supervisor may kill the server halfway. The copy
 //! is therefore made in one of two ways, during both of which no write can be acknowledged:
 //!
-//! * `SHUTDOWN` saves and exits in one command, and leaves the server running if it can't save. A supervisor would start the
-//!   server again, so only the built-in stop uses it.
-//! * Otherwise, Segue [pauses](pause) the writes and has the server save. It then doesn't matter how the server is stopped.
+//! * Segue [pauses](pause) the writes and has the server save. It then doesn't matter how the server is stopped, and a failure has no
+//!   effect.
+//! * `SHUTDOWN` saves and exits in one command, and leaves the server running if it can't save. By then, however, the server has
+//!   notified systemd that it is stopping, which can't be revoked. A supervisor would start the server again, so only the built-in
+//!   stop uses this, and only where a pause is impossible or would cost a second save for nothing.
+//!
+//! The files are then [kept] until the server's keys have [arrived](arrival).
 
+pub mod arrival;
+pub mod kept;
 mod pause;
 
 use std::{io::ErrorKind, time::Duration};
@@ -22,7 +28,10 @@ use crate::{
     connection::{Connection, StoreError},
     files::ConfigFiles,
     info::Info,
-    server::permissions::{self, Missing},
+    server::{
+        permissions::{self, Missing},
+        replay::{self, DefaultUser, Rights},
+    },
 };
 pub use pause::Pause;
 
@@ -60,19 +69,35 @@ pub enum Refusal {
 /// How a server's files get every write.
 pub enum Method {
     Shutdown(Shutdown),
-    Pause(Pause),
+    /// The server is then stopped with this command, or else with a signal.
+    Pause(Pause, Option<Shutdown>),
 }
 
 pub struct Shutdown {
     command: String,
     pub saves_snapshot: bool,
+    pub follows: Follows,
+    /// Whether the server must not wait for its replicas. Asking for their offsets would move them past its snapshot.
+    is_immediate: bool,
+}
+
+/// What precedes a [`Shutdown`].
+pub enum Follows {
+    Writes,
+    /// A pause, during which the append-only file has been completed.
+    Pause,
+    /// A pause, during which the server has saved. It may have expired if this process was frozen.
+    Snapshot,
 }
 
 impl Shutdown {
     /// Returns once the server has closed the connection, which it does by exiting.
     pub async fn run(&self, options: &ConnectOptions) -> Result<(), StoreError> {
         let mut shutdown = redis::pipe();
-        shutdown.cmd(&self.command).arg(self.saves_snapshot.then_some("SAVE"));
+        shutdown
+            .cmd(&self.command)
+            .arg(if self.saves_snapshot { "SAVE" } else { "NOSAVE" })
+            .arg(self.is_immediate.then_some("NOW"));
         let answer = Connection::open(options).await?.ask_all_within::<()>(&shutdown, Duration::MAX).await;
         match answer.map_err(StoreError::first_reply) {
             Err(StoreError::Redis(error)) if error.code().is_none() => Ok(()),
@@ -106,28 +131,51 @@ impl<'a> OnlyCopy<'a> {
     }
 
     /// Chooses how the built-in stop proceeds. With `converts_log`, the append-only files are known to be convertible.
-    pub async fn method(&self, restart: &Restart<'_>, converts_log: bool) -> Result<Method, Refusal> {
+    pub async fn method(
+        &self,
+        restart: &Restart<'_>,
+        converts_log: bool,
+        has_unit: bool,
+    ) -> Result<Method, Refusal> {
         let saves_snapshot = needs_snapshot(&self.info, self.files, restart, converts_log)?;
         let command = self.command("SHUTDOWN");
-        let Some(no_shutdown) = permissions::missing_to_shut_down(self.options, &command).await? else {
-            return Ok(Method::Shutdown(Shutdown { command, saves_snapshot }));
-        };
-        let pause = self.pause_for(saves_snapshot);
-        if pause.missing(self.options).await?.is_empty() {
-            return Ok(Method::Pause(pause));
+        let no_shutdown = permissions::missing_to_shut_down(self.options, &command).await?;
+        let shutdown = Shutdown { command, saves_snapshot, follows: Follows::Writes, is_immediate: false };
+        // A pause of all clients would hold up `SHUTDOWN` too, and after a signal, a server with save points saves again.
+        let is_partial = self.info.can_pause_writes_only();
+        let may_mislead_systemd = has_unit && saves_snapshot && self.info.is_since(6, 0);
+        if no_shutdown.is_none() && (self.info.is_set("loading") || !is_partial && !may_mislead_systemd) {
+            return Ok(Method::Shutdown(shutdown));
         }
-        Err(self.denied(&[no_shutdown]))
+        let pause = self.pause_for(saves_snapshot, restart).await;
+        match (pause.missing(self.options).await?.is_empty(), no_shutdown) {
+            (true, None) if is_partial => {
+                let follows = if saves_snapshot { Follows::Snapshot } else { Follows::Pause };
+                let is_immediate = saves_snapshot && self.info.is_since(7, 0);
+                let exit = Shutdown { saves_snapshot: false, follows, is_immediate, ..shutdown };
+                Ok(Method::Pause(pause, Some(exit)))
+            }
+            (true, _) => Ok(Method::Pause(pause, None)),
+            (false, None) => Ok(Method::Shutdown(shutdown)),
+            (false, Some(no_shutdown)) => Err(self.denied(&[no_shutdown])),
+        }
     }
 
     /// Prepares the pause during which a hook can stop the server.
     pub async fn pause(&self, restart: &Restart<'_>) -> Result<Pause, Refusal> {
-        let pause = self.pause_for(needs_snapshot(&self.info, self.files, restart, false)?);
+        let pause = self.pause_for(needs_snapshot(&self.info, self.files, restart, false)?, restart).await;
         let missing = pause.missing(self.options).await?;
         if missing.is_empty() { Ok(pause) } else { Err(self.denied(&missing)) }
     }
 
-    fn pause_for(&self, saves_snapshot: bool) -> Pause {
-        Pause::new(&self.info, saves_snapshot, |name| self.command(name))
+    async fn pause_for(&self, saves_snapshot: bool, restart: &Restart<'_>) -> Pause {
+        // A hook may leave the append-only files as they are, so the server has to rid them of transactions itself.
+        let rewrites_log = restart.adapter != Adapter::BuiltIn
+            && restart.to.is_some_and(|to| replay::is_affected(&self.info, to))
+            && DefaultUser::of_server(self.options, &self.info)
+                .await
+                .is_none_or(|user| user.rights != Rights::All);
+        Pause::new(&self.info, saves_snapshot, rewrites_log, |name| self.command(name))
     }
 
     fn command(&self, name: &str) -> String {

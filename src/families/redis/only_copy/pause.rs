@@ -4,15 +4,18 @@
 //! server can only pause all clients, including Segue, so one transaction both saves and pauses, and
 //! the next is always queued behind it. When a pause expires, the server runs every waiting command before it sends any reply, so
 //! that next transaction saves whatever has slipped in before it is acknowledged.
+//!
+//! The stop itself may be among those commands, as with `redis-cli shutdown` in a hook or in `ExecStop=`. The server runs them in the
+//! order of their connections, so that pause is short, and each renewal comes from a new connection.
 
 use std::{pin::pin, sync::OnceLock, time::Duration};
 
 use futures_util::future::{Either, select};
 use redis::{Cmd, Pipeline};
-use segue_store::driver::ConnectOptions;
+use segue_store::{driver::ConnectOptions, upkeep::KeyCount};
 use tokio::time::{Instant, sleep};
 
-use super::is_down;
+use super::{arrival, is_down};
 use crate::{
     connection::{Connection, StoreError},
     info::Info,
@@ -24,8 +27,8 @@ use crate::{
 
 /// How long writes stay paused without a renewal.
 const WRITE_PAUSE_TIME: Duration = Duration::from_secs(30);
-/// The same for a server before 6.2. It is shorter, because that pause can't be lifted.
-const FULL_PAUSE_TIME: Duration = Duration::from_secs(10);
+/// The same for a server before 6.2. It is shorter, because that pause can't be lifted, and delays each command of a stop hook.
+const FULL_PAUSE_TIME: Duration = Duration::from_secs(3);
 /// Interval between renewals, each of which also checks the files.
 const RENEWAL_PERIOD: Duration = Duration::from_millis(10);
 /// Maximum time by which a server delays a write to its append-only file while the disk is busy, with a margin.
@@ -54,6 +57,8 @@ pub struct Pause {
     client: String,
     /// `None` if no snapshot is needed.
     save: Option<Save>,
+    /// The name of `BGREWRITEAOF`, if the append-only files are to be rewritten.
+    rewrite: Option<String>,
 }
 
 /// The names of the commands that save a snapshot.
@@ -72,11 +77,17 @@ enum Files {
 
 impl Pause {
     /// `command` looks up the name that a command has on this server.
-    pub(super) fn new(info: &Info, saves_snapshot: bool, command: impl Fn(&str) -> String) -> Self {
+    pub(super) fn new(
+        info: &Info,
+        saves_snapshot: bool,
+        rewrites_log: bool,
+        command: impl Fn(&str) -> String,
+    ) -> Self {
         let is_partial = info.can_pause_writes_only();
         let save =
             saves_snapshot.then(|| Save { foreground: command("SAVE"), background: command("BGSAVE") });
-        Self { is_partial, client: command("CLIENT"), save }
+        let rewrite = (rewrites_log && is_partial).then(|| command("BGREWRITEAOF"));
+        Self { is_partial, client: command("CLIENT"), save, rewrite }
     }
 
     pub const fn saves(&self) -> bool {
@@ -103,8 +114,12 @@ impl Pause {
         }
     }
 
-    /// Pauses the writes until the files have all of them.
-    pub async fn begin<'a>(&'a self, options: &'a ConnectOptions) -> Result<Paused<'a>, Unproven> {
+    /// Pauses the writes until the files have all of them. `counted` gets the keys that they have, and again whenever those change.
+    pub async fn begin<'a>(
+        &'a self,
+        options: &'a ConnectOptions,
+        counted: &'a (dyn Fn(KeyCount) + Sync),
+    ) -> Result<Paused<'a>, Unproven> {
         let mut server = Connection::open(options).await?;
         let info = await_idle(&mut server).await?;
         let run_id = info.get("run_id").map(str::to_owned);
@@ -115,12 +130,13 @@ impl Pause {
             run_id,
             files: Files::Behind,
             lasts_until: Instant::now(),
+            late_writes: if self.is_partial { 0 } else { arrival::late_writes(&info) },
+            count: None,
+            counted,
         };
-        while paused.files != Files::Complete {
-            if let Err(why) = paused.renew().await {
-                paused.lift().await;
-                return Err(why);
-            }
+        if let Err(why) = paused.complete_files().await {
+            paused.lift().await;
+            return Err(why);
         }
         Ok(paused)
     }
@@ -146,9 +162,47 @@ pub struct Paused<'a> {
     files: Files,
     /// The earliest time at which a pause of writes may expire.
     lasts_until: Instant,
+    /// How many writes may reach the files together with the stop, without being acknowledged.
+    late_writes: u64,
+    count: Option<KeyCount>,
+    counted: &'a (dyn Fn(KeyCount) + Sync),
 }
 
 impl Paused<'_> {
+    async fn complete_files(&mut self) -> Result<(), Unproven> {
+        if let Some(rewrite) = &self.pause.rewrite {
+            self.rewrite_log(rewrite).await?;
+        }
+        while self.files != Files::Complete {
+            self.renew().await?;
+        }
+        Ok(())
+    }
+
+    /// A rewrite that fails leaves the files complete, so it mustn't hold up a rollback. The next start's keys then show any loss.
+    async fn rewrite_log(&mut self, rewrite: &str) -> Result<(), Unproven> {
+        let mut has_begun = false;
+        loop {
+            let mut renewal = redis::pipe();
+            renewal.add_command(self.write_pause()).ignore();
+            // A rewrite that began before the pause leaves the transactions since then.
+            if self.info_after(renewal).await?.is_saving() {
+                sleep(RENEWAL_PERIOD).await;
+            } else if has_begun || self.server.ask::<()>(&redis::cmd(rewrite)).await.is_err() {
+                return Ok(());
+            } else {
+                has_begun = true;
+            }
+        }
+    }
+
+    fn count_keys(&mut self, info: &Info) {
+        let count = arrival::count(info, self.late_writes);
+        if self.count.replace(count.clone()).as_ref() != Some(&count) {
+            (self.counted)(count);
+        }
+    }
+
     /// Keeps writes paused for `time` even if this process dies, provided that the server can lift a pause.
     pub async fn lasting(mut self, time: Duration) -> Self {
         self.lasts_until = Instant::now().checked_add(time).unwrap_or(self.lasts_until);
@@ -227,7 +281,9 @@ impl Paused<'_> {
         } else {
             self.files = Files::Complete;
         }
-        if self.files != Files::Complete {
+        if self.files == Files::Complete {
+            self.count_keys(&info);
+        } else {
             sleep(RENEWAL_PERIOD).await;
         }
         Ok(())
@@ -279,21 +335,57 @@ impl Paused<'_> {
             renewal.cmd(&save.foreground).ignore();
         }
         renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(FULL_PAUSE_TIME)).ignore();
-        let info = self.info_after(renewal).await?;
+        let info = match self.renew_last(renewal).await {
+            Err(Unproven::Refused(StoreError::Redis(error))) if error.code().is_some() => {
+                // The writes that have slipped in are acknowledged, but not saved.
+                self.files = Files::Behind;
+                return Err(StoreError::Redis(error).into());
+            }
+            info => info?,
+        };
         // The append-only file is written before the reply, unless the disk is busy.
         if info.number("aof_buffer_length") > 0 && info.number("aof_pending_bio_fsync") > 0 {
             self.files = Files::Behind;
             sleep(FLUSH_DELAY_MAX).await;
         }
         self.files = Files::Complete;
+        self.count_keys(&info);
         Ok(())
+    }
+
+    /// Queues a renewal behind the commands of all other clients, if the server is paused and admits another connection.
+    async fn renew_last(&mut self, renewal: Pipeline) -> Result<Info, Unproven> {
+        if self.files == Files::Complete
+            && let Ok(mut server) =
+                Connection::open(&ConnectOptions { credentials: None, ..self.options.clone() }).await
+        {
+            // Waiting for the reply to the login would leave a gap after the pause.
+            let mut commands = redis::pipe();
+            if let Some(login) = &self.options.credentials {
+                commands.cmd("AUTH").arg(&login.username).arg(login.password.reveal()).ignore();
+            }
+            commands.cmd("MULTI").ignore();
+            for command in renewal.cmd_iter() {
+                commands.add_command(command.clone()).ignore();
+            }
+            commands.cmd("INFO").ignore().cmd("EXEC");
+            let answer: Result<(Vec<String>,), _> = server.ask_all_within(&commands, Duration::MAX).await;
+            if let Some(info) = answer.ok().and_then(|(mut replies,)| replies.pop()) {
+                self.server = server;
+                return self.check_log(info.into());
+            }
+        }
+        self.info_after(renewal).await
     }
 
     /// There is no timeout, because a server doesn't answer while it saves in the foreground.
     async fn info_after(&mut self, mut commands: Pipeline) -> Result<Info, Unproven> {
         let answer = self.server.ask_all_within(commands.cmd("INFO"), Duration::MAX).await;
         let (info,): (String,) = answer.map_err(StoreError::first_reply)?;
-        let info = Info::from(info);
+        self.check_log(info.into())
+    }
+
+    fn check_log(&mut self, info: Info) -> Result<Info, Unproven> {
         if info.is_set("aof_enabled") && info.get("aof_last_write_status") != Some("ok") {
             self.files = Files::Behind;
             return Err(Unproven::Unsaved);

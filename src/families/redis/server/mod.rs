@@ -6,6 +6,7 @@ pub(crate) mod effective;
 pub(crate) mod origin;
 pub(crate) mod permissions;
 pub(crate) mod probe;
+pub mod replay;
 pub(crate) mod replica_login;
 pub(crate) mod replicas;
 pub mod rights;

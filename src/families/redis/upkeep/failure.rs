@@ -100,7 +100,7 @@ impl FailureControl for RedisDriver {
         on_files(settings, DataFiles::examine).await
     }
 
-    async fn keep_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
+    async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
         on_files(settings, DataFiles::keep).await
     }
 

@@ -3,7 +3,12 @@
 use std::{fmt::Display, time::Duration};
 
 use segue_api::cause_code::CauseCode;
-use segue_store::{cause::StepError, driver::ConnectOptions, finding::Finding, upkeep::Restart};
+use segue_store::{
+    cause::StepError,
+    driver::ConnectOptions,
+    finding::Finding,
+    upkeep::{KeyCount, Restart},
+};
 
 use super::failed_saves::REMEDY;
 use crate::{
@@ -51,11 +56,12 @@ pub async fn run(
     options: &ConnectOptions,
     restart: &Restart<'_>,
     time_max: Duration,
+    counted: &(dyn Fn(KeyCount) + Sync),
     hook: impl Future<Output = Result<(), StepError>>,
 ) -> Result<(), StepError> {
     let refusal = match plan(options, restart).await {
         Ok(None) => return hook.await,
-        Ok(Some(pause)) => match pause.begin(options).await {
+        Ok(Some(pause)) => match pause.begin(options, counted).await {
             Ok(paused) => return paused.lasting(time_max).await.stop(hook).await.map_err(failure)?,
             Err(why) => failure(why),
         },

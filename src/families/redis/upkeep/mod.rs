@@ -8,6 +8,7 @@ mod outside_replicas;
 mod readiness;
 
 use std::{
+    io,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
@@ -25,17 +26,21 @@ use segue_store::{
     driver::{ConnectOptions, DriverError},
     finding::Finding,
     switchover::parking_address,
-    upkeep::{Activity, Restart, Restored, Roles, Settings, Tolerance, Upkeep, Work},
+    upkeep::{Activity, KeyCount, Restart, Restored, Roles, Settings, Shortfall, Tolerance, Upkeep, Work},
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
     RedisDriver, assess,
     connection::{Connection, StoreError, connect, not_yet, pool},
-    files::{ConfigFiles, bytes_of, config_rewrite, path_of, role_file, written_bytes},
+    files::{ConfigFiles, DataFiles, bytes_of, config_rewrite, path_of, role_file, written_bytes},
     info::Info,
     node::log_tail,
-    server::effective::{self, config_command, differences, read_settings},
+    only_copy::{arrival, kept},
+    server::{
+        effective::{self, config_command, differences, read_settings},
+        replay,
+    },
     switchover::disconnect_from,
 };
 use failed_saves::STOPS_WRITES;
@@ -321,7 +326,37 @@ impl Upkeep for RedisDriver {
         time_max: Duration,
         stop: BoxFuture<'_, Result<(), StepError>>,
     ) -> Result<(), StepError> {
-        hooked_stop::run(&self.directory.own_options().await?, restart, time_max, stop).await
+        *self.paused_count.lock() = None;
+        let counted = |count| *self.paused_count.lock() = Some(count);
+        hooked_stop::run(&self.directory.own_options().await?, restart, time_max, &counted, stop).await
+    }
+
+    fn paused_count(&self) -> Option<KeyCount> {
+        self.paused_count.lock().clone()
+    }
+
+    fn keep_files(&self, settings: &Settings, earlier: &[PathBuf]) -> io::Result<Option<PathBuf>> {
+        let dir =
+            settings.get("dir").ok_or_else(|| io::Error::other("its directory is unknown without CONFIG"))?;
+        kept::link(path_of(dir), &DataFiles::of(settings), earlier)
+    }
+
+    async fn shortfall(&self, before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
+        let options = self.directory.own_options().await?;
+        let mut own = connect(&options).await?;
+        let info = own.info().await.map_err(not_yet(&options))?;
+        match before {
+            _ if info.is_set("loading") => {
+                Err(DriverError::NotYet("the server is loading its data".to_owned()))
+            }
+            Some(before) => arrival::compare(&mut own, &info, before).await.map_err(not_yet(&options)),
+            None => Ok(None),
+        }
+    }
+
+    async fn check_restarts(&self, release: Option<&Release>) -> Result<Option<Finding>, DriverError> {
+        let options = self.directory.own_options().await?;
+        replay::judge(&options, release).await.map_err(not_yet(&options))
     }
 }
 

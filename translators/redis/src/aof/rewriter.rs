@@ -41,6 +41,8 @@ pub struct Rewriter {
     reader: CommandReader,
     familiar: Familiar,
     in_transaction: bool,
+    /// Whether `MULTI` and `EXEC` are omitted.
+    unwraps_transactions: bool,
     /// The database currently selected in the input.
     db: u64,
     highest_db: u64,
@@ -121,6 +123,7 @@ impl Rewriter {
             reader: CommandReader::default(),
             familiar: Familiar::default(),
             in_transaction: false,
+            unwraps_transactions: false,
             db: 0,
             highest_db: 0,
             written_db: 0,
@@ -156,6 +159,14 @@ impl Rewriter {
             return self;
         }
         self.with_pair(|pair| pair.rdb.configuration.modules.cross_json(is_to_valkey))
+    }
+
+    /// Omits `MULTI` and `EXEC` if `unwraps`, but keeps the commands between them. That loads the same data, because no client runs
+    /// during a load. An incomplete transaction is still [cut off](Ending::CutOff) as a whole.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unwrapping_transactions(self, unwraps: bool) -> Self {
+        Self { unwraps_transactions: unwraps, ..self }
     }
 
     fn with_pair(self, change: impl FnOnce(&mut Pair)) -> Self {
@@ -497,6 +508,10 @@ impl Rewriter {
             }
             _ => return self.rewrite(raw, command, editor, losses),
         };
+        if form.is_some() && self.unwraps_transactions {
+            self.content.is_changed = true;
+            return Ok(());
+        }
         if !rules::is_usual_framing(&original, command.len()) || !self.names.is_kept(&name) {
             return self.rewrite(raw, command, editor, losses);
         }
@@ -545,7 +560,7 @@ impl Rewriter {
             losses.push(loss);
         }
         let mut older = BytesMut::new();
-        resp::write_together(&mut older, &commands, self.in_transaction);
+        resp::write_together(&mut older, &commands, self.in_transaction || self.unwraps_transactions);
         self.content.is_changed |= older != *raw;
         editor.put(&older);
         self.rules.missing_keys().check(&self.limits)

@@ -10,6 +10,7 @@
 //! | `known` | the table of known releases |
 //! | [`settings`] | config options that only some releases support |
 //! | `client_commands` | commands of applications that only some releases have |
+//! | `faults` | bugs that only some releases have |
 //! | `pair` | pairs of releases, and their verdict |
 //!
 //! # Adding a release
@@ -38,6 +39,7 @@
 
 #[doc(hidden)]
 pub mod client_commands;
+mod faults;
 mod known;
 mod line;
 mod pair;
@@ -46,6 +48,8 @@ pub mod since;
 
 use segue_core::Release;
 
+#[doc(hidden)]
+pub use faults::replays_as_default_user;
 pub use known::{RELEASES, level, read_as, stand_in};
 pub use line::{StoreKind, StoreVersion};
 pub use pair::{Pair, payload_modules, payload_target, rdb_target, reads_snapshots, verdict};

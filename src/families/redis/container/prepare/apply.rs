@@ -154,6 +154,12 @@ impl Stager<'_> {
                 describe_age(age)
             ));
         }
+        if conversion.only_unwraps {
+            warnings.push(format!(
+                "{release} would have dropped the transactions in {name}, because it replays them with the default user's rights, so \
+                 they were unwrapped. To spare later starts that, disable that user with `user default off ~* +@all`"
+            ));
+        }
         if report.cut_off.is_some() {
             warnings.push(format!("dropped the incomplete last command of {name}"));
         }

@@ -279,8 +279,8 @@ impl Preparation<'_> {
             self.await_quiet(waiting).await;
             return Ok(Attempt::Disturbed);
         }
+        let needs_note = plan.enables_start() && master != Master::Readable;
         self.warn(plan.warnings.into_iter().chain(staged?));
-        let needs_note = !plan.conversions.is_empty() && master != Master::Readable;
         if master == Master::Irrelevant && self.may_get_newer_master(&plan.conversions) {
             self.warn([UNSEEN_MASTER.to_owned()]);
         }
@@ -305,7 +305,7 @@ impl Preparation<'_> {
         if let Some(outdated) = earlier.take_if(|earlier| earlier.release.short() != target.release.short()) {
             outdated.forget();
         }
-        if options.master_check == MasterCheck::Off || plan.conversions.is_empty() && earlier.is_none() {
+        if options.master_check == MasterCheck::Off || !plan.enables_start() && earlier.is_none() {
             return Some(Master::Irrelevant);
         }
         let master = master::examine(target, options.siblings.as_ref()).await;

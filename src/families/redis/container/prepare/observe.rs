@@ -17,10 +17,14 @@ use segue_family_redis::{
         modules, path_of,
     },
     node::Build,
+    server::replay::{DefaultUser, Rights},
 };
 use segue_hosts::account::Account;
 use segue_ops::{Error, Event, Progress};
-use segue_redis::{aof, releases::StoreVersion};
+use segue_redis::{
+    aof,
+    releases::{StoreVersion, replays_as_default_user},
+};
 
 use super::{Options, Start};
 use crate::{ServerCommand, command::PROGRAMS, originals::Room};
@@ -51,6 +55,7 @@ pub(super) struct Target {
     /// Whether to drop keys whose type belongs to a module that the server lacks. If they are kept, the server fails to start, as
     /// it would without Segue.
     drops_module_keys: bool,
+    drops_transactions: bool,
 }
 
 /// The inode, size and modification time of each data file.
@@ -101,6 +106,9 @@ impl Target {
         let renamed = command.renamed_commands();
         let drops_module_keys =
             options.loss == LossPolicy::Degrade && !matches!(modules, Modules::Guessed(_));
+        // A user that lacks only a few commands isn't worth a conversion at every start.
+        let drops_transactions = replays_as_default_user(&release)
+            && DefaultUser::among(command.users(None).iter().map(Vec::as_slice)).rights == Rights::Few;
         Ok(Some(Self {
             build,
             release,
@@ -113,6 +121,7 @@ impl Target {
             command,
             modules,
             drops_module_keys,
+            drops_transactions,
         }))
     }
 
@@ -177,6 +186,7 @@ impl Target {
             renamed: self.renamed.clone(),
             modules: self.modules.clone(),
             drops_module_keys: self.drops_module_keys,
+            drops_transactions: self.drops_transactions,
             last_writer: None,
         }
     }

@@ -268,7 +268,8 @@ impl<'a> Stager<'a> {
                 ("dir" | "include", _) => continue,
                 (name, Some(file))
                     if !file.is_empty()
-                        && (name == "loadmodule" || name.ends_with("-file") && name.starts_with("tls-")) =>
+                        && (matches!(name, "loadmodule" | "aclfile")
+                            || name.ends_with("-file") && name.starts_with("tls-")) =>
                 {
                     *file = self.subject.dir.join(path_of(file)).into_os_string().into_vec();
                 }

@@ -294,6 +294,7 @@ impl Subject {
             renamed: self.command.renamed_commands(),
             modules: Modules::Unknown,
             drops_module_keys: false,
+            drops_transactions: false,
             last_writer: None,
         })
     }

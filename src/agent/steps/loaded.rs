@@ -1,0 +1,152 @@
+//! Verifies that a server which has started from the only copy of its data has loaded that data.
+//!
+//! Its keys are counted at the stop, and its files get a second name. Those are deleted once the keys have arrived. A shortfall is
+//! recorded until the operator waives it, because later writes or another restart would hide it.
+
+use std::{fs, path::PathBuf};
+
+use segue_api::cause_code::CauseCode;
+use segue_base::atomic_file;
+use segue_hosts::helper::WARNING;
+use segue_store::{
+    cause::StepError,
+    upkeep::{KeyCount, Shortfall, Upkeep},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{StepContext, StepRun};
+use crate::node::change::accepts_losses;
+
+/// The file in the state directory that exists from such a stop until the verdict on the next start.
+const FILE: &str = "upgrade-load.json";
+
+#[derive(Default, Serialize, Deserialize)]
+struct Load {
+    transaction: u64,
+    /// The keys at the stop, until they have been compared.
+    count: Option<KeyCount>,
+    /// The directories with the files from each stop, oldest first.
+    kept: Vec<PathBuf>,
+    shortfall: Option<Shortfall>,
+}
+
+impl Load {
+    fn describe(&self, Shortfall { missing_keys, is_certain }: Shortfall) -> String {
+        let fact = if is_certain {
+            format!("the server has not loaded all of its data, and lacks at least {missing_keys} keys")
+        } else {
+            format!(
+                "the server has {missing_keys} fewer keys than before its restart, and it is not known whether clients have deleted them"
+            )
+        };
+        let dirs: Vec<_> = self.kept.iter().map(|dir| dir.display().to_string()).collect();
+        if dirs.is_empty() {
+            format!("{fact}; Segue could not keep its earlier files, so copy its data directory now")
+        } else {
+            format!("{fact}; its earlier files stay in {} until you delete them", dirs.join(", then "))
+        }
+    }
+}
+
+impl StepContext<'_> {
+    fn load_file(&self) -> PathBuf {
+        self.node.config().state.dir.join(FILE)
+    }
+
+    fn load(&self) -> Option<Load> {
+        let load = atomic_file::read_json_or_log(&self.load_file(), "check the server's keys yourself");
+        load.filter(|load: &Load| load.transaction == self.transaction.id)
+    }
+
+    fn change_load(&self, change: impl FnOnce(&mut Load)) {
+        let mut load = self.load().unwrap_or(Load { transaction: self.transaction.id, ..Load::default() });
+        change(&mut load);
+        if let Err(error) = atomic_file::write_json(&self.node.config().state.dir, &self.load_file(), &load) {
+            tracing::warn!(%error, file = FILE, "cannot record the server's keys: check them yourself after its restart");
+        }
+    }
+
+    pub(super) fn record_count(&self, count: Option<KeyCount>) {
+        if count.is_some() {
+            self.change_load(|load| load.count = count);
+        }
+    }
+
+    pub(super) fn record_kept(&self, dir: PathBuf) {
+        self.change_load(|load| load.kept.push(dir));
+    }
+
+    pub(super) fn doubts_load(&self) -> bool {
+        self.load().is_some_and(|load| load.shortfall.is_some())
+    }
+
+    /// Returns whether the host's helper keeps and deletes the earlier files, which it does if it has a step before they change.
+    fn helper_keeps_files(&self) -> bool {
+        let hooks = &self.upgrade.hooks;
+        hooks.stop.is_built_in() || hooks.set_aside.is_built_in()
+    }
+
+    /// Keeps the files of a server that a hook has stopped.
+    pub(super) fn keep_files(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) {
+        let Some(old) = self.old_store().filter(|_| !self.helper_keeps_files()) else { return };
+        match upkeep.keep_files(&old.settings, &self.load().unwrap_or_default().kept) {
+            Ok(kept) => kept.into_iter().for_each(|dir| self.record_kept(dir)),
+            Err(error) => {
+                run.output.push(format!("the server's files can't be kept until it has loaded them: {error}"))
+            }
+        }
+    }
+
+    /// Waits until the server has loaded its files, and compares its keys with those from its stop.
+    pub(super) async fn compare_keys(&self) -> Result<(), StepError> {
+        let (Some(load), Some(upkeep)) = (self.load(), self.node.upkeep()) else { return Ok(()) };
+        let found = upkeep.shortfall(load.count.as_ref()).await?;
+        self.change_load(|load| {
+            load.count = None;
+            load.shortfall = load.shortfall.filter(|earlier| earlier.is_certain).or(found).or(load.shortfall);
+        });
+        Ok(())
+    }
+
+    /// Uses up the count of a stop that the server has survived, or after which something else has started it.
+    pub(super) async fn settle_count(&self) {
+        let _applies_to_the_next_start = self.compare_keys().await;
+    }
+
+    /// Fails if keys are missing. The earlier files are deleted only if nothing suggests that.
+    pub(super) fn conclude_load(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let Some(load) = self.load() else { return Ok(()) };
+        let is_accepted = self.transaction.waives(CauseCode::DATA_MISSING)
+            || accepts_losses(&self.transaction, self.node.target_generation(&self.transaction));
+        match load.shortfall {
+            Some(shortfall) if shortfall.is_certain && !is_accepted => {
+                let (fact, waiver) = (load.describe(shortfall), CauseCode::DATA_MISSING);
+                let why = format!(
+                    "{fact}: restore them or accept the loss, and then run segue upgrade waive {waiver}"
+                );
+                return Err(StepError::fails(waiver, why));
+            }
+            Some(shortfall) => run.output.push(format!("{WARNING}{}", load.describe(shortfall))),
+            None if self.helper_keeps_files() => {}
+            None => {
+                for dir in &load.kept {
+                    if let Err(error) = fs::remove_dir_all(dir) {
+                        run.output
+                            .push(format!("{WARNING}delete {}, which Segue can't: {error}", dir.display()));
+                    }
+                }
+            }
+        }
+        let _is_concluded_again = atomic_file::remove(&self.load_file());
+        Ok(())
+    }
+
+    /// Reports what the preflight of an upgrade to the server's present release would refuse, since a rollback must go ahead.
+    pub(super) async fn warn_of_restarts(&self, run: &mut StepRun<'_>) {
+        if let Some(upkeep) = self.node.upkeep()
+            && let Ok(Some(finding)) = upkeep.check_restarts(None).await
+        {
+            run.output.push(format!("{WARNING}{}", finding.message()));
+        }
+    }
+}
