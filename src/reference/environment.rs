@@ -22,7 +22,7 @@ const OVERRIDES: &[Variable] = &[
     (&["SEGUE_LOSS"], "`prepare`, `rescue`, `hand-over`, a sidecar without a config file", "`degrade` accepts the loss of content that the release can't hold, and waives all checks of `hand-over`. The default is `refuse`."),
     (&["SEGUE_MODULES"], "`prepare`", "The modules that the server loads, separated by commas."),
     (&["SEGUE_SNAPSHOT_AGE_MAX"], "`prepare`, `rescue`", "The age up to which a snapshot [replaces a missing append-only file](compose.md#old-snapshots), such as `30d`."),
-    (&["SEGUE_MASTER_CHECK"], "`prepare`, `rescue`", "`off` starts a converted replica although its master might empty it."),
+    (&["SEGUE_MASTER_CHECK"], "`prepare`, `rescue`", "`off` starts a converted replica although its master might empty it, and lets a replica start empty although its master can't supply the data."),
     (&["SEGUE_ROOM_CHECK"], "`prepare`, `pods`, a pod's sidecar", "`off` converts whatever the free space, and keeps all originals."),
     (&["SEGUE_FILES_CHECK"], "`prepare`", "`off` starts the server on its files as they are."),
     (&["SEGUE_IMAGE_CHECK"], "`prepare` in a pod", "`off` converts although the init container's image may be outdated."),

@@ -479,6 +479,25 @@ fn a_conversion_warns_if_the_data_will_exceed_maxmemory() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_replica_starts_without_its_files_only_if_its_master_can_replace_them() -> Result<()> {
+    let readable = super::start("redis-6.2")?;
+    for (master, starts) in [(port::free()?, false), (readable.port(), true)] {
+        let volume = Volume::new()?;
+        volume.run("redis-8.0", false, &APPENDS, |server| {
+            command!("HSETEX", "session", "EX", 9999, "FIELDS", 1, "field", 1).exec(server)
+        })?;
+        let (before, port) = (volume.files(), master.to_string());
+        let flags =
+            [&["--only", "--", "redis-server", "--replicaof", "127.0.0.1", &port], &APPENDS[..]].concat();
+        // A pod doesn't wait for a master that is down.
+        let (is_done, messages) = volume.prepare_with("redis-6.2", &flags, &[("SEGUE_POD", "redis-1")])?;
+        ensure!(is_done == starts && messages.contains("can't hold"), "{messages}");
+        ensure!(volume.files() == before);
+    }
+    Ok(())
+}
+
 /// Options with which the default user may count keys, but not write them.
 pub const RESTRICTED: [&str; 6] = [
     "--appendonly",

@@ -14,7 +14,7 @@ pub struct Server {
     pub knowledge: Knowledge,
     /// The value of `appendonly`, if it is known.
     pub appends: Option<bool>,
-    /// Whether the server depends on its files, because it has persistence enabled and no master to sync from.
+    /// Whether the server depends on its files, because it has persistence enabled and no master is known to replace them.
     pub relies_on_files: bool,
 }
 

@@ -57,6 +57,13 @@ pub(super) async fn examine(target: &Target, siblings: Option<&Siblings>) -> Mas
     }
 }
 
+/// Returns whether the master in the server's options could give it a full sync now. A translation doesn't count, because it may be
+/// refused for the very content that keeps the replica's own files from being converted.
+pub(super) async fn can_supply(target: &Target) -> bool {
+    let Some(master) = options(&target.command) else { return false };
+    ready::read(&master).await.is_ok_and(|info| ready::serves(&info) && info.is_readable_by(&target.release))
+}
+
 /// Finds out whether a replica that runs `own` could sync from this master.
 pub(crate) async fn examine_at(master: &ConnectOptions, own: &Release) -> Master {
     let address = &master.address;

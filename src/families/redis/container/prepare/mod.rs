@@ -42,7 +42,7 @@ use std::{
 };
 
 use segue_core::LossPolicy;
-use segue_family_redis::files::decide::{self, Conversion, Ignored, Obstacle, Plan, Volume};
+use segue_family_redis::files::decide::{self, Conversion, Ignored, Obstacle, Plan, Server, Volume};
 use segue_ops::{Error, Event, Progress};
 use tokio::sync::oneshot;
 
@@ -68,6 +68,7 @@ pub const SNAPSHOT_AGE_MAX_DEFAULT: Duration = Duration::from_secs(7 * DAY_S);
 const DAY_S: u64 = 86_400;
 /// Interval between queries of a master that a replica is waiting for.
 const MASTER_PERIOD: Duration = Duration::from_secs(1);
+const NO_SUPPLY: &str = "This replica may start empty once its master serves a release that it can read, or with SEGUE_MASTER_CHECK=off";
 const UNSEEN_MASTER: &str = "if Sentinel, a cluster or a start script makes this server a replica of the previous release, an \
                              untranslated sync will empty it. In that case, change all images together, or give every server \
                              a sidecar, before any failover";
@@ -343,8 +344,23 @@ impl Preparation<'_> {
         Converted::record(originals, &self.target.release).map_err(Error::cannot("write", originals))
     }
 
-    /// Reads the files and plans the conversions. This runs on a separate thread so that a signal can interrupt the wait.
+    /// Plans the conversions. A replica may do without its files only if its master is seen to be able to replace them. Otherwise, they
+    /// may be the newest copy, and a failover might promote the empty server.
     async fn plan(&self) -> Result<Plan, Error> {
+        let Self { options, target, .. } = self;
+        let plan = self.decide(target.server.relies_on_files).await;
+        let is_moved = |conversion: &Conversion| conversion.source != conversion.target;
+        let may_start_empty = plan.as_ref().map_or(true, |plan| plan.conversions.iter().any(is_moved));
+        if !(target.is_replica && target.server.relies_on_files && may_start_empty) {
+            return plan;
+        } else if options.master_check == MasterCheck::Off || master::can_supply(target).await {
+            return self.decide(false).await;
+        }
+        plan.map_err(|error| Error::failed(format_args!("{error}. {NO_SUPPLY}")))
+    }
+
+    /// Reads the files and decides what to convert. This runs on a separate thread so that a signal can interrupt the wait.
+    async fn decide(&self, relies_on_files: bool) -> Result<Plan, Error> {
         let target = self.target.clone();
         let loss = self.options.loss;
         let snapshot_age_max = Some(self.options.snapshot_age_max);
@@ -352,7 +368,8 @@ impl Preparation<'_> {
         thread::spawn(move || {
             let judge = target.judge();
             let volume = Volume { snapshot_age_max, has_save_points: target.saves, ..judge.volume() };
-            let decided = decide::decide(&target.server, &volume, loss, |file| judge.fit(file));
+            let server = Server { relies_on_files, ..target.server };
+            let decided = decide::decide(&server, &volume, loss, |file| judge.fit(file));
             drop(sender.send(decided));
         });
         match decision.await.map_err(Error::failed)? {

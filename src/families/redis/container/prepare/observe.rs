@@ -42,6 +42,8 @@ pub(super) struct Target {
     pub release: Release,
     pub level: StoreVersion,
     pub server: Server,
+    /// Whether its options specify a master.
+    pub is_replica: bool,
     /// Whether it has save points, as it does by default.
     pub saves: bool,
     /// Whether it saves, appends or receives a master's snapshot, and so needs room on its volume.
@@ -86,7 +88,7 @@ impl Target {
         let saves = command.all("save").last().is_none_or(|points| !points.concat().is_empty());
         let is_replica =
             command.text("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case("no one"));
-        let relies_on_files = (saves || appends == Some(true)) && !is_replica;
+        let relies_on_files = saves || appends == Some(true);
         let writes_files = relies_on_files || is_replica;
         let server = Server { layout, knowledge, appends, relies_on_files };
 
@@ -114,6 +116,7 @@ impl Target {
             release,
             level,
             server,
+            is_replica,
             saves,
             writes_files,
             dir,
