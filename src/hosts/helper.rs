@@ -19,7 +19,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
-use segue_store::{failure::StoredData, upkeep::{Activity, KeyCount}};
+use segue_store::{
+    failure::StoredData,
+    upkeep::{Activity, KeyCount},
+};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},

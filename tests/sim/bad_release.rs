@@ -204,7 +204,9 @@ impl World {
             }
             self.seen.insert(Seen::RevivedWithConsent);
             let at = self.names.iter().position(|name| *name == chosen.node).unwrap();
-            let (shard, data) = (self.servers[at].shard, self.servers[at].data);
+            let is_hung = self.servers[at].frozen_until == Ms::MAX;
+            let data = if is_hung { self.data_on_disk(at) } else { self.servers[at].data };
+            let shard = self.servers[at].shard;
             for (other, server) in self.servers.iter().enumerate() {
                 let is_newer = self.ledger.missing(shard, server.data) < self.ledger.missing(shard, data);
                 if server.shard == shard && !server.is_running && !self.can_start(other) && is_newer {

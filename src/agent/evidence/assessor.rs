@@ -196,7 +196,9 @@ impl Assessor<'_> {
             | Event::Keys(_)
             | Event::Counted(_)
             | Event::Kept(_)
-            | Event::StoredData(_) | Event::NewerFiles(_) | Event::Done
+            | Event::StoredData(_)
+            | Event::NewerFiles(_)
+            | Event::Done
             | Event::Failed(_) => {}
         };
         self.node

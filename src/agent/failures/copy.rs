@@ -30,6 +30,7 @@ impl Round<'_> {
         };
         let sightings = self.node.sightings.lock().clone();
         Some(DataCopy {
+            is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: sightings.last.map(|(_, at)| self.agreed_ms(at)),
             led_at_ms: sightings.led_at.map(|at| self.agreed_ms(at)),
             ..copy
@@ -114,8 +115,13 @@ impl Round<'_> {
     /// Returns why this node can't restart on its own files.
     pub(super) fn obstacle(&self) -> Option<String> {
         let set_aside = &self.node.config().upgrade.clone()?.hooks.set_aside;
-        let is_at_risk = self.node.host.adapter(set_aside) == Adapter::OtherHook
+        let Self { node, transaction, .. } = self;
+        // The hook of a master that restarts in place has to keep the old release's data.
+        let is_in_place =
+            transaction.strategy.master_restart.is_some() && transaction.topology.is_master(&node.name);
+        let is_at_risk = node.host.adapter(set_aside) == Adapter::OtherHook
             && self.is_changed()
+            && (node.has_served(transaction) || !is_in_place)
             && data_plan(self.driver, self.node.relay.protocol(), self.transaction, self.goal())
                 == DataPlan::SetAside;
         (is_at_risk && !self.transaction.waives(CauseCode::ONLY_COPY)).then(|| {

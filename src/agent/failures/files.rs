@@ -43,7 +43,9 @@ pub async fn keep(
     };
     let kept = match on_host(node, Task::KeepNewerFiles, transaction, &mut note).await {
         Some(kept) => kept.map(|()| directory),
-        None => upkeep.keep_newer_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string()),
+        None => {
+            upkeep.keep_newer_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string())
+        }
     };
     Ok(kept?.map(|directory| directory.display().to_string()))
 }

@@ -21,7 +21,7 @@ use segue_upgrade::{
         repairs::{DataCopy, Revival, ServerOutage},
     },
     state::{Entry, EntryResponse, added::AddedEntry},
-    steps::{Action, Generation, Step},
+    steps::{Action, Generation},
     transaction::{Phase, Transaction},
 };
 
@@ -37,7 +37,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(3);
 pub const HUNG_AFTER: Duration = Duration::from_secs(10);
 /// How long the agreed master may be a replica. Any election among the running servers is over by then.
 const DEMOTED_AFTER: Duration = Duration::from_secs(15);
-/// How long a replica waits for its first sync before its master's failing saves are taken for the cause.
+/// How long a step takes before its master's failing saves are taken for the cause.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 /// Interval between two requests to a sharded cluster for this node's promotion, each of which is valid for that long.
 const TAKEOVER_PERIOD: Duration = Duration::from_secs(5);
@@ -167,20 +167,15 @@ impl Round<'_> {
         self.transaction.nodes.get(&self.node.name).is_some_and(|node| node.touched)
     }
 
-    /// Returns whether this master's failing saves hold up a sync or its own stop, and its log would allow a restart without one.
+    /// Returns whether this master's failing saves hold up the steps in its shard, and its log would allow a restart without one.
     fn blocks_rollback(&self) -> bool {
         let Transaction { topology, pending, .. } = self.transaction;
         let is_stalled = pending.iter().any(|pending| {
-            let Action { node, step, id, .. } = &pending.action;
-            match step {
-                Step::CatchUp if topology.master_of(node) == Some(&self.node.name) => {
-                    pending.asked_at.after(STALLED_AFTER) <= self.mesh.now()
-                }
-                Step::Stop => *node == self.node.name && id.attempt > 1,
-                _ => false,
-            }
+            let Action { node, id, .. } = &pending.action;
+            let is_slow = id.attempt > 1 || pending.asked_at.after(STALLED_AFTER) <= self.mesh.now();
+            is_slow && topology.master_of(node) == Some(&self.node.name)
         });
-        // The revival withdraws that replica's step.
+        // The revival withdraws that step.
         let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
         let is_paused = self.transaction.paused.is_some();
         let cannot_save =
@@ -192,7 +187,7 @@ impl Round<'_> {
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
         let Some(copy) = self.describe_copy(revival).await else { return };
         // The times are derived from ages, so they vary a little.
-        let essence = |copy: &DataCopy| (copy.source, copy.position.clone(), copy.is_current);
+        let essence = |copy: &DataCopy| (copy.source, copy.position.clone(), copy.is_current, copy.is_hung);
         if revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
             self.report(ServerReport::Copy { revival: revival.number, copy: Box::new(copy) }).await;
         }

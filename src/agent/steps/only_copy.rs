@@ -43,8 +43,13 @@ impl StepContext<'_> {
             return Ok(());
         }
         let why = "the server is down, so Segue can't tell whether the hook set_aside would keep its data";
-        only_copy::refusal(Finding::harm(CauseCode::ONLY_COPY, why).with_remedy("start it again"), &restart)
-            .map_or(Ok(()), Err)
+        only_copy::refusal(
+            Finding::harm(CauseCode::ONLY_COPY, why)
+                .with_remedy("start it again")
+                .waivable_if(transaction.facts().is_some()),
+            &restart,
+        )
+        .map_or(Ok(()), Err)
     }
 
     /// Returns whether the `set_aside` hook is to be told to [convert](hooks::CONVERT) the files.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use segue_api::{
     facts::FullStatus,
-    upgrade::{JournalLine, PauseStatus, PendingStatus, TransactionStatus},
+    upgrade::{JournalLine, NodeRole, PauseStatus, PendingStatus, TransactionStatus},
 };
 
 use super::{
@@ -95,7 +95,9 @@ impl EventLines {
 
     fn alarm_change(&mut self, status: &FullStatus) -> Vec<String> {
         let alarm = render::alarm(status);
-        if alarm == self.alarm {
+        // A master that is being restarted raises no alarm, but doesn't end one either.
+        let is_restarting = status.nodes.iter().any(|node| node.role == NodeRole::Master && !node.reachable);
+        if alarm == self.alarm || alarm.is_empty() && is_restarting {
             return Vec::new();
         }
         self.alarm.clone_from(&alarm);

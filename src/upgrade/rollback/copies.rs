@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
 
-use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage};
+use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival};
 
 /// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
 const TIME_MARGIN_MS: u64 = 5000;
@@ -30,7 +30,7 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
     };
     let may_be_newer = |other: &&PeerName| copies.get(*other).is_none_or(|other| !includes(copy, other));
     let doubts: Vec<_> = shard.iter().filter(|other| *other != node).filter(may_be_newer).cloned().collect();
-    let is_proven = doubts.is_empty() && !has_writes_in_memory(revival);
+    let is_proven = doubts.is_empty() && hung_with_writes(revival, copy).is_none();
     let assurance = if is_proven { Assurance::Newest } else { Assurance::Accepted };
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
@@ -48,10 +48,13 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     (!others.any(|(_, other)| may_have_led(other))).then_some(own)
 }
 
-/// Returns whether the failed master may hold writes that no file has, which killing it would destroy.
-fn has_writes_in_memory(revival: &Revival) -> bool {
-    let is_saved = revival.copies.get(&revival.master).is_some_and(|own| own.is_current);
-    revival.outage == ServerOutage::Hung && !is_saved
+/// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.
+fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
+    let may_hold_writes = |hung: &DataCopy| {
+        let memory = DataCopy { written_at_ms: hung.seen_at_ms, ..DataCopy::default() };
+        hung.is_hung && !hung.is_current && !includes(copy, &memory)
+    };
+    revival.copies.iter().find(|(_, hung)| may_hold_writes(hung)).map(|(node, _)| node)
 }
 
 /// Returns whether `copy` is known to be at least as new as `other`.
@@ -108,10 +111,10 @@ pub(super) fn describe_doubt(revival: &Revival, shard: &[PeerName], chosen: Opti
     let candidates: Vec<_> = shard.iter().map(describe).collect();
     let problem = match chosen {
         None => "the old release can't be started on any copy of its data".to_owned(),
-        Some(chosen) if has_writes_in_memory(revival) => {
-            format!("it may hold writes that the best other copy, on {}, lacks", chosen.node)
-        }
-        Some(chosen) => format!("the copy on {} can't be shown to be the newest", chosen.node),
+        Some(ChosenCopy { node, copy, .. }) => hung_with_writes(revival, copy).map_or_else(
+            || format!("the copy on {node} can't be shown to be the newest"),
+            |hung| format!("the copy on {node} may lack writes that only the hung process on {hung} has"),
+        ),
     };
     let Revival { master, outage, .. } = revival;
     format!("the master {master} {}, and {problem}. The copies: {}", outage.describe(), candidates.join("; "))

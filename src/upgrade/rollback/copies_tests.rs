@@ -1,4 +1,5 @@
 use super::*;
+use crate::rollback::repairs::ServerOutage;
 
 const FAILED_AT_S: u64 = 100;
 
@@ -30,11 +31,11 @@ fn shard() -> [PeerName; 3] {
 }
 
 /// Returns a revival for n1. The nodes after the last of the `copies` have not answered.
-fn revival(outage: ServerOutage, copies: &[DataCopy]) -> Revival {
+fn revival(copies: &[DataCopy]) -> Revival {
     Revival {
         number: 1,
         master: "n1".into(),
-        outage,
+        outage: ServerOutage::Down,
         began_at_ms: (FAILED_AT_S + 60) * 1000,
         copies: shard().into_iter().zip(copies.iter().cloned()).collect(),
         chosen: None,
@@ -43,38 +44,35 @@ fn revival(outage: ServerOutage, copies: &[DataCopy]) -> Revival {
 }
 
 /// Returns the chosen node with its assurance, and the nodes that may have newer writes.
-fn choice(outage: ServerOutage, copies: &[DataCopy]) -> String {
-    let Selection { chosen, doubts } = select(&revival(outage, copies), &shard());
+fn choice(copies: &[DataCopy]) -> String {
+    let Selection { chosen, doubts } = select(&revival(copies), &shard());
     chosen.map_or_else(String::new, |chosen| format!("{} {:?} {doubts:?}", chosen.node, chosen.assurance))
 }
 
 #[test]
 fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writes_since() {
-    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
-    assert_eq!(down(&[log(FAILED_AT_S), log(FAILED_AT_S), memory(7)]), "n1 Complete []");
-    assert_eq!(down(&[log(FAILED_AT_S)]), "n1 Complete []");
-    assert_eq!(down(&[log(FAILED_AT_S), log(FAILED_AT_S + 30), log(FAILED_AT_S)]), "n2 Newest []");
+    assert_eq!(choice(&[log(FAILED_AT_S), log(FAILED_AT_S), memory(7)]), "n1 Complete []");
+    assert_eq!(choice(&[log(FAILED_AT_S)]), "n1 Complete []");
+    assert_eq!(choice(&[log(FAILED_AT_S), log(FAILED_AT_S + 30), log(FAILED_AT_S)]), "n2 Newest []");
     let promoted = DataCopy { led_at_ms: Some(FAILED_AT_S * 1000 + 1), ..log(FAILED_AT_S) };
-    assert!(down(&[log(FAILED_AT_S), promoted, log(0)]).contains("Accepted"));
+    assert!(choice(&[log(FAILED_AT_S), promoted, log(0)]).contains("Accepted"));
 }
 
 #[test]
 fn the_highest_offset_of_one_history_is_the_newest_copy() {
-    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
-    assert_eq!(down(&[snapshot(5), memory(9), memory(8)]), "n2 Newest []");
-    assert_eq!(down(&[snapshot(5), memory(8), snapshot(9)]), "n3 Newest []");
-    assert_eq!(down(&[snapshot(9), snapshot(9), memory(9)]), "n3 Newest []", "it serves soonest");
+    assert_eq!(choice(&[snapshot(5), memory(9), memory(8)]), "n2 Newest []");
+    assert_eq!(choice(&[snapshot(5), memory(8), snapshot(9)]), "n3 Newest []");
+    assert_eq!(choice(&[snapshot(9), snapshot(9), memory(9)]), "n3 Newest []", "it serves soonest");
 }
 
 #[test]
 fn a_copy_that_cannot_be_compared_needs_consent() {
-    let down = |copies: &[DataCopy]| choice(ServerOutage::Down, copies);
-    assert_eq!(down(&[snapshot(5), memory(9)]), r#"n2 Accepted ["n3"]"#);
-    assert_eq!(down(&[DataCopy::default(), memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
+    assert_eq!(choice(&[snapshot(5), memory(9)]), r#"n2 Accepted ["n3"]"#);
+    assert_eq!(choice(&[DataCopy::default(), memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
     let of_other_history = DataCopy { position: Some(("other".to_owned(), 1)), ..snapshot(1) };
-    assert_eq!(down(&[snapshot(5), memory(9), of_other_history]), r#"n2 Accepted ["n3"]"#);
+    assert_eq!(choice(&[snapshot(5), memory(9), of_other_history]), r#"n2 Accepted ["n3"]"#);
     let unusable = DataCopy { obstacle: Some(String::new()), ..snapshot(10) };
-    assert_eq!(down(&[unusable, memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
+    assert_eq!(choice(&[unusable, memory(9), memory(8)]), r#"n2 Accepted ["n1"]"#);
 }
 
 #[test]
@@ -86,23 +84,26 @@ fn times_show_the_newer_copy_only_beyond_the_margin() {
 }
 
 #[test]
-fn a_master_that_hangs_is_killed_unasked_only_if_its_log_has_its_writes() {
-    let hung = |copies: &[DataCopy]| choice(ServerOutage::Hung, copies);
-    assert_eq!(hung(&[log(FAILED_AT_S), memory(9), memory(9)]), "n1 Complete []");
-    assert_eq!(hung(&[snapshot(5), memory(9), memory(8)]), "n2 Accepted []");
+fn a_server_that_hangs_is_killed_unasked_only_if_another_copy_has_its_writes() {
+    let hung = |copy, at_s: u64| DataCopy { is_hung: true, seen_at_ms: Some(at_s * 1000), ..copy };
+    let replica = || DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
+    assert_eq!(choice(&[hung(log(FAILED_AT_S), FAILED_AT_S), replica(), replica()]), "n1 Complete []");
+    assert_eq!(choice(&[hung(snapshot(5), FAILED_AT_S), replica(), memory(8)]), "n2 Accepted []");
+    assert_eq!(choice(&[snapshot(5), replica(), hung(snapshot(1), FAILED_AT_S)]), "n2 Accepted []");
+    assert_eq!(choice(&[snapshot(5), replica(), hung(snapshot(1), 0)]), "n2 Newest []");
 }
 
 #[test]
 fn an_empty_server_is_never_preferred_to_one_with_data() {
     let empty = DataCopy { source: CopySource::Nothing, ..DataCopy::default() };
-    assert_eq!(choice(ServerOutage::Down, &[empty.clone(), empty.clone(), snapshot(1)]), "n3 Newest []");
+    assert_eq!(choice(&[empty.clone(), empty.clone(), snapshot(1)]), "n3 Newest []");
     let unusable = DataCopy { obstacle: Some(String::new()), ..snapshot(1) };
-    assert_eq!(choice(ServerOutage::Down, &[empty.clone(), empty, unusable]), "");
+    assert_eq!(choice(&[empty.clone(), empty, unusable]), "");
 }
 
 #[test]
 fn a_doubt_lists_every_copy_with_its_age() {
-    let revival = revival(ServerOutage::Down, &[DataCopy::default(), log(FAILED_AT_S)]);
+    let revival = revival(&[DataCopy::default(), log(FAILED_AT_S)]);
     let chosen = select(&revival, &shard()).chosen;
     assert_eq!(
         describe_doubt(&revival, &shard(), chosen.as_ref()),

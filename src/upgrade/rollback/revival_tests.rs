@@ -23,6 +23,7 @@ impl Window {
     fn new() -> Self {
         let mut upgrade = upgraded();
         upgrade.observed.as_mut().unwrap().repairs = Some(Repairs::default());
+        upgrade.codes.get_or_insert_default();
         let mut nodes: Vec<_> = upgrade.nodes.keys().cloned().collect();
         nodes.sort_by_key(|node| !upgrade.topology.is_master(node));
         Self { upgrade, nodes }

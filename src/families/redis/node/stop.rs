@@ -96,6 +96,10 @@ impl Node<'_> {
 
     /// Returns `None` if the server is down, or if it has to be stopped without proof and the operator has accepted that.
     async fn choose_method(&self, record: &mut Record) -> Result<Option<Method>> {
+        // Where the port is intercepted, a connection is accepted even then.
+        if !record.server()?.service.is_listening() {
+            return Ok(None);
+        }
         let running = self.observe().await.ok();
         if let Some(running) = &running {
             record.expect_snapshot(running);

@@ -69,7 +69,7 @@ impl PersistenceWatch {
             keys: info.keys(),
             has_current_log: has_log && info.get("aof_last_write_status") == Some("ok"),
             unsaved_changes: info.number("rdb_changes_since_last_save"),
-            fails_to_save: info.has_failed_save()
+            fails_to_save: info.has_failed_save() && !info.is_saving()
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
             unlinked_for: match down_for {
                 _ if status.link_up => Some(Duration::ZERO),
