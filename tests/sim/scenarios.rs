@@ -10,6 +10,7 @@ use segue_upgrade::{
 };
 
 use crate::{
+    bad_release::{BadRelease, Onset, Scope, Symptom},
     checks::Seen,
     disk::ConfigWriter,
     faults::{Fault, Kind::*, Operation::*, Trigger::*, Victim::*},
@@ -439,6 +440,33 @@ fn a_master_that_others_have_restored_does_not_restart_as_a_replica_of_its_held_
     };
     let setup = Setup { shape: Shape { servers: 5, shards: 1 }, ..setup };
     assert_never(&run(&setup, Seen::RestoredByAnother), Seen::SyncedFromHeld);
+}
+
+#[test]
+fn others_do_not_restore_a_master_while_its_held_successor_is_silent() {
+    let setup = faults! {
+        At(Hold) => KillSidecar Target, 30;
+        At(Promote) => KillSidecar Actor, 30;
+        After(0) => FreezeServer Target, 8;
+        After(10_000) => KillServer Node(0), 1;
+    };
+    let setup = Setup { shape: Shape { servers: 5, shards: 1 }, is_durable: true, ..setup };
+    assert_never(&run(&setup, Seen::Done), Seen::SyncedFromHeld);
+}
+
+#[test]
+fn a_rollback_restores_service_whatever_has_failed() {
+    for symptom in [Symptom::WontStart, Symptom::Hangs, Symptom::CantSave] {
+        for shape in [Shape { servers: 3, shards: 1 }, Shape { servers: 4, shards: 2 }] {
+            let bad =
+                BadRelease { symptom, scope: Scope::All, onset: Onset::Upgraded, delay: 0, reaction: 9000 };
+            let setup = Setup { shape, is_durable: true, ..Setup::with(Vec::new()) };
+            // Replicas that can resume their link need no snapshot.
+            let expected =
+                if symptom == Symptom::CantSave { Seen::RolledBack } else { Seen::RevivedByRestart };
+            run(&setup.with_bad_release(bad), expected);
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use segue_config::StoreAddress;
 use segue_store::{driver::StoreStatus, switchover::parking_address};
-use segue_upgrade::steps::Generation;
+use segue_upgrade::{format, steps::Generation};
 
 use crate::{
     checks::{Data, Seen},
@@ -349,7 +349,8 @@ impl World {
                     && !self.can_save_role(at);
                 // A full sync replaces the snapshot, even if the master has restarted too quickly for the link to show it.
                 let is_replaced = self.ledger.common(replica.data, data) != replica.data;
-                if source.is_stray || is_misled || has_outdated_file {
+                let is_preventable = self.setup.format >= format::REPAIRS && self.can_save_role(at);
+                if source.is_stray || is_misled && !is_preventable || has_outdated_file {
                     self.forgive(at, data);
                 }
                 self.seen.extend((is_misled && is_replaced).then_some(Seen::SyncedFromHeld));

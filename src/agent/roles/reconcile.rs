@@ -133,6 +133,11 @@ impl RoleLoop<'_> {
 
     async fn promote(&self, before: &View, master: &PeerName) -> Result {
         let (driver, transaction) = (self.driver, &before.transaction);
+        if *master == self.node.name && before.silent_successor().is_some() && self.node.saves_roles() {
+            // A switchover that still holds the lock does this itself.
+            let _writing = self.roles.file.lock.try_lock().map_err(|_| outdated())?;
+            self.roles.file.save_parking(driver).await;
+        }
         // A term of its own keeps the other sidecars from fencing this one for a while.
         self.roles.appoint(transaction, transaction.topology.master().ok_or_else(outdated)?).await?;
         let term = transaction.term() + u64::from(transaction.authority().is_some());
@@ -227,14 +232,19 @@ impl RoleLoop<'_> {
         sessions: &mut Sessions<'_>,
     ) -> Result {
         for node in view.masters().filter(|node| *node != master && view.transaction.is_held(node)) {
-            let Some(session) = sessions.get_mut(node) else { continue };
-            // Clients are waiting, and the server's own sidecar will demote it anyway.
-            let parked = self.node.clock.timeout(TIMERS.probe, session.follow(&parking_address())).await;
+            let parked = match sessions.get_mut(node) {
+                Some(session) => {
+                    self.node.clock.timeout(TIMERS.probe, session.follow(&parking_address())).await
+                }
+                None => None,
+            };
             if !matches!(parked, Some(Ok(_))) {
                 tracing::warn!(
                     node = &**node,
                     "the held successor of a failed switchover can't be demoted yet"
                 );
+                // Below format level 13, the promotion goes ahead regardless.
+                require(view.transaction.repairs().is_none())?;
             }
             require(self.node.is_within_lease(view.at))?;
         }

@@ -13,7 +13,7 @@ use std::{
 
 use segue_core::PeerName;
 
-use super::{steps::Timestamp, transaction::Transaction};
+use super::{rollback::repairs::ServerOutage, steps::Timestamp, transaction::Transaction};
 #[doc(hidden)]
 pub use election::diverged;
 use election::elect;
@@ -361,6 +361,9 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
+                if let Some(successor) = view.silent_successor().filter(|_| view.node != *agreed) {
+                    return (Situation::NoMaster(Some(successor.clone())), None);
+                }
                 (Situation::Abandoned, if may_restore && view.may_promote(agreed) { promote } else { None })
             } else if is_committed && !master.is_loading && view.may_promote(agreed) {
                 (Situation::Unfinished, promote)
@@ -423,6 +426,16 @@ impl View {
         let is_manager_calm =
             self.manager.is_none() || !self.is_busy() && self.named().is_some_and(is_accounted_for);
         is_manager_calm && self.serving().all(|node| *node == self.node)
+    }
+
+    /// Returns the successor of an interrupted switchover if it doesn't answer, and may be running as a held master. The old
+    /// master's config file would make it sync from there after a restart, and only its own sidecar can correct that file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn silent_successor(&self) -> Option<&PeerName> {
+        let outages = &self.transaction.repairs()?.outages;
+        let may_run = |node: &PeerName| outages.get(node) != Some(&ServerOutage::Down);
+        self.servers.keys().find(|node| self.is_held(node) && self.server(node).is_none() && may_run(node))
     }
 
     /// Returns whether this node's server is a master, a parked former master, the agreed master, or about to be promoted.
