@@ -146,3 +146,7 @@ fn of_memory(status: &FullStatus) -> Option<Reason> {
     may_evict
         .then(|| (DataLoss::Unknown, "the old release may have evicted keys for lack of memory".to_owned()))
 }
+
+#[cfg(test)]
+#[path = "data_tests.rs"]
+mod tests;

@@ -472,3 +472,22 @@ fn the_survivor_of_two_sidecars_gets_advice_that_needs_no_majority() {
     let text = render::explain(&status);
     assert!(text.contains("segue remove --skip n2") && !text.contains("segue upgrade forget"), "{text}");
 }
+
+#[test]
+fn the_rollback_is_offered_when_an_upgraded_server_is_down() {
+    let control = started();
+    control.complete_all();
+    let mut status = status_of(&control);
+    status.main.format_level = segue_upgrade::format::REPAIRS;
+    let offers_rollback = |status: &FullStatus| {
+        let causes = crate::diagnosis::obstacles::obstacles(status);
+        let mut outages = causes.iter().filter(|cause| ["store-silent", "no-master"].contains(&&*cause.code));
+        outages.any(|cause| cause.remedy.contains("run segue upgrade rollback"))
+    };
+    assert!(!offers_rollback(&status));
+    for node in 0..status.nodes.len() {
+        let mut failed = status.clone();
+        failed.main.nodes[node].reachable = false;
+        assert!(offers_rollback(&failed), "{node}");
+    }
+}

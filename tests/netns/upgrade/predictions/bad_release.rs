@@ -4,7 +4,7 @@ use std::{fs, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result};
 use fastrand::Rng;
-use rustix::process::{Resource, Rlimit, Signal, kill_process, prlimit};
+use rustix::process::{Signal, kill_process};
 use segue_lab::{
     child::{wait_for, write_script},
     inited::Node,
@@ -139,8 +139,9 @@ impl BadRelease {
             }
             Symptom::Hangs => Ok(kill_process(pid, Signal::STOP)?),
             Symptom::CantSave => {
-                let processes = Rlimit { current: Some(0), maximum: Some(0) };
-                Ok(prlimit(Some(pid), Resource::Nproc, processes).map(drop)?)
+                // Only the server's own user may set its limits in a container.
+                let mut limit = node.sidecar_command("prlimit".as_ref());
+                node.host.output(limit.args(["--nproc=0", "--pid", &pid.to_string()])).map(drop)
             }
         }
     }

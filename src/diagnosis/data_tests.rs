@@ -1,0 +1,43 @@
+use segue_upgrade::rollback::repairs::{CopySource, DataCopy};
+
+use super::*;
+use crate::cli::upgrade::tests::upgrading;
+
+fn last_line(repairs: &Repairs) -> String {
+    let mut status = upgrading();
+    "rolled-back".clone_into(&mut status.main.transaction.as_mut().unwrap().phase);
+    describe(&judge(&status, Some(repairs)).unwrap())
+}
+
+fn revived(assurance: Assurance, unsaved_changes: u64) -> Repairs {
+    let copy = DataCopy { source: CopySource::Snapshot, unsaved_changes, ..DataCopy::default() };
+    let chosen = ChosenCopy { node: "n2".into(), copy, assurance };
+    Repairs { revived: [("n2".into(), chosen)].into(), ..Repairs::default() }
+}
+
+#[test]
+fn only_a_complete_copy_has_lost_nothing() {
+    assert_eq!(last_line(&revived(Assurance::Complete, 0)), "Nothing was lost.");
+    for assurance in [Assurance::Newest, Assurance::Accepted] {
+        assert!(last_line(&revived(assurance, 0)).starts_with("It is not known whether data was lost: "));
+        assert_eq!(
+            last_line(&revived(assurance, 7)),
+            "Data was lost: a master was restored from the snapshot of n2, which lacked at least 7 changes."
+        );
+    }
+}
+
+#[test]
+fn kept_files_are_listed_and_cast_doubt() {
+    let kept_files = [("n1".into(), ["/data/kept-by-rollback-1".to_owned()].into())].into();
+    let line = last_line(&Repairs { kept_files, ..Repairs::default() });
+    assert!(
+        line.starts_with("It is not known") && line.ends_with("on n1 in /data/kept-by-rollback-1."),
+        "{line}"
+    );
+}
+
+#[test]
+fn an_upgrade_that_is_not_rolled_back_has_no_result() {
+    assert_eq!(judge(&upgrading(), None), None);
+}
