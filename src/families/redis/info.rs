@@ -130,9 +130,13 @@ impl Info {
     /// A server may report AOF as disabled while it loads a snapshot, so any server that is loading counts. So does an
     /// AOF-enabled replica whose link is down, because a full sync may follow.
     pub fn is_saving(&self) -> bool {
-        let rewrites = self.is_set("aof_rewrite_in_progress") || self.is_set("aof_rewrite_scheduled");
         let may_load = self.is_set("aof_enabled") && self.get("master_link_status") == Some("down");
-        rewrites || may_load || self.is_set("loading")
+        self.is_busy_with_files() || may_load
+    }
+
+    /// Returns whether the server is loading its files, or has a rewrite to finish.
+    pub(crate) fn is_busy_with_files(&self) -> bool {
+        ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "loading"].iter().any(|field| self.is_set(field))
     }
 
     pub(crate) fn has_failed_save(&self) -> bool {

@@ -146,7 +146,7 @@ impl Pause {
 async fn await_idle(server: &mut Connection) -> Result<Info, StoreError> {
     loop {
         let info = server.info().await?;
-        if !info.is_saving() && !info.is_set("rdb_bgsave_in_progress") {
+        if !info.is_busy_with_files() && !info.is_set("rdb_bgsave_in_progress") {
             return Ok(info);
         }
         sleep(RENEWAL_PERIOD).await;
@@ -186,7 +186,7 @@ impl Paused<'_> {
             let mut renewal = redis::pipe();
             renewal.add_command(self.write_pause()).ignore();
             // A rewrite that began before the pause leaves the transactions since then.
-            if self.info_after(renewal).await?.is_saving() {
+            if self.info_after(renewal).await?.is_busy_with_files() {
                 sleep(RENEWAL_PERIOD).await;
             } else if has_begun || self.server.ask::<()>(&redis::cmd(rewrite)).await.is_err() {
                 return Ok(());
@@ -293,7 +293,7 @@ impl Paused<'_> {
         let has_changes = info.number("rdb_changes_since_last_save") > 0;
         let is_saving = info.is_set("rdb_bgsave_in_progress");
         self.files = match self.files {
-            Files::Behind if is_saving || info.is_saving() => Files::Behind,
+            Files::Behind if is_saving || info.is_busy_with_files() => Files::Behind,
             Files::Behind => match self.save(save).await.map_err(StoreError::first_reply) {
                 Ok(()) => Files::Saving,
                 // A save point has been reached just now.
