@@ -28,7 +28,7 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
     if PhaseKind::of(&transaction.phase) != PhaseKind::RolledBack {
         return None;
     }
-    let mut reasons = Vec::from_iter(of_content(status, transaction));
+    let mut reasons = Vec::from_iter(of_content(status, transaction, repairs));
     reasons.extend(repairs.into_iter().flat_map(of_repairs));
     reasons.extend(service::lost_writes(status).map(|lost| (DataLoss::Lost, lost)));
     reasons.extend(of_failovers(status));
@@ -77,8 +77,15 @@ fn listed(mut items: Vec<String>, separator: &str) -> String {
     items.join(separator)
 }
 
-fn of_content(status: &FullStatus, transaction: &TransactionStatus) -> Option<Reason> {
+fn of_content(
+    status: &FullStatus,
+    transaction: &TransactionStatus,
+    repairs: Option<&Repairs>,
+) -> Option<Reason> {
     let lost = || (DataLoss::Lost, format!("content that {} can't hold was omitted", transaction.from));
+    if repairs.is_some_and(|repairs| !repairs.omissions.is_empty()) {
+        return Some(lost());
+    }
     let Some(consent) = status.facts.as_ref().and_then(|facts| facts.consent.as_ref()) else {
         return (transaction.losses > 0).then(lost);
     };
@@ -99,7 +106,7 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         reasons
             .push((DataLoss::Unknown, format!("{masters} restarted as master without an append-only file")));
     }
-    if reasons.is_empty() && !repairs.kept_files.is_empty() {
+    if reasons.is_empty() && repairs.omissions.is_empty() && !repairs.kept_files.is_empty() {
         let nodes = names(repairs.kept_files.keys());
         reasons.push((
             DataLoss::Unknown,

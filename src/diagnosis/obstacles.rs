@@ -65,7 +65,17 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
 pub fn no_master(status: &FullStatus) -> Option<Cause> {
     let mut cause = problems::no_master(status)?;
     let is_master = |node: &&UpgradeNode| node.role == NodeRole::Master;
-    let has_failed_master = failed_upgraded_nodes(status).any(|node| is_master(&node));
+    let unobserved = BTreeSet::from_iter(unreachable(status));
+    let is_being_restored = |node: &UpgradeNode| {
+        let is_rolling_back =
+            running(status).is_some_and(|it| PhaseKind::of(&it.phase) == PhaseKind::RollingBack);
+        is_rolling_back
+            && is_master(&node)
+            && !node.reachable
+            && !unobserved.contains(&escape_control(&node.id))
+    };
+    let has_failed_master = failed_upgraded_nodes(status).any(|node| is_master(&node))
+        || status.nodes.iter().any(is_being_restored);
     // Below that level, a rollback waits for a master.
     if has_failed_master && status.format_level >= format::REPAIRS {
         let transaction = running(status)?;

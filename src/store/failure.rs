@@ -20,6 +20,9 @@ pub trait FailureControl: Send + Sync {
     /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
     async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError>;
 
+    /// Has the running server save a snapshot, and waits for that.
+    async fn save(&self) -> Result<(), DriverError>;
+
     /// Kills the server's process, which saves nothing.
     async fn kill(&self) -> Result<(), DriverError>;
 
@@ -45,6 +48,8 @@ pub struct LastKnown {
     pub keys: u64,
     /// Whether the server was appending each write to a log that also had all earlier ones.
     pub has_current_log: bool,
+    /// The size of that log.
+    pub log_bytes: u64,
     /// Number of changes since its last snapshot.
     pub unsaved_changes: u64,
     /// Whether its saves or its replicas' full syncs keep failing.
@@ -61,6 +66,7 @@ pub enum StoredData {
     /// `age` is the time since the last append.
     Log {
         age: Duration,
+        bytes: u64,
     },
     /// `position` is the replication ID and the offset, if the snapshot records them.
     Snapshot {

@@ -46,6 +46,7 @@ impl World {
         self.sidecars[at].last_known = Some(LastKnown {
             keys: server.data.offset,
             has_current_log: self.setup.is_durable,
+            log_bytes: 0,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
             fails_to_save: !self.can_save(at),
             unlinked_for: server.linked_at.map(|linked_at| Duration::from_millis(self.now - linked_at)),
@@ -76,7 +77,7 @@ impl FailureControl for Handle {
         let age = Duration::from_millis(world.now - at);
         Ok(match data {
             Data::EMPTY => StoredData::Nothing,
-            _ if world.setup.is_durable => StoredData::Log { age },
+            _ if world.setup.is_durable => StoredData::Log { age, bytes: 0 },
             _ => StoredData::Snapshot {
                 age,
                 position: Some((crate::server::label(server.saved.1), data.offset)),
@@ -90,6 +91,10 @@ impl FailureControl for Handle {
         world.servers[self.node].kept_files.push(data);
         world.seen.insert(Seen::FilesKept);
         Ok(Some("kept".into()))
+    }
+
+    async fn save(&self) -> Result<(), DriverError> {
+        self.read(self.node, |world| world.servers[self.node].save()).await
     }
 
     async fn kill(&self) -> Result<(), DriverError> {

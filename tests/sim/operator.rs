@@ -72,7 +72,10 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
         // Any other failure passes, and the rollback then continues by itself.
-        _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
+        _ if awaits_choice && world.setup.bad_release.is_none() => {
+            world.start_stopped_servers();
+            return Next::Wait;
+        }
         (_, Some(_)) if is_stalled || awaits_choice => {
             world.operator.accepts_losses = true;
             return roll_back(leader, handle, &world);
@@ -182,6 +185,18 @@ fn withdraw(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
 }
 
 impl World {
+    /// Starts the servers whose files a hook might discard, as the pause advises.
+    fn start_stopped_servers(&mut self) {
+        for at in 0..self.servers.len() {
+            let server = &self.servers[at];
+            let is_startable =
+                !server.is_running && server.files <= Some(server.installed) && !self.is_gone(at);
+            if is_startable && self.now > self.faults.healed_at + SETTLED_AFTER {
+                self.start(at);
+            }
+        }
+    }
+
     fn await_health(&mut self) -> Next {
         self.tick_faults();
         if self.now <= self.faults.healed_at || !self.is_healthy() || !self.is_registered() {

@@ -86,7 +86,11 @@ impl Round<'_> {
             Ok(StoredData::Nothing) => {
                 DataCopy { source: CopySource::Nothing, unsaved_changes: known.keys, obstacle: None, ..base }
             }
-            Ok(StoredData::Log { age }) => {
+            // The files have lost writes since the server was last seen, so their times prove nothing.
+            Ok(StoredData::Log { bytes, .. }) if bytes < known.log_bytes => {
+                DataCopy { source: CopySource::Log, ..base }
+            }
+            Ok(StoredData::Log { age, .. }) => {
                 let written_at_ms = Some(self.ms_before(age));
                 let complete_until_ms =
                     if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
@@ -125,7 +129,7 @@ impl Round<'_> {
             && data_plan(self.driver, self.node.relay.protocol(), self.transaction, self.goal())
                 == DataPlan::SetAside;
         (is_at_risk && !self.transaction.waives(CauseCode::ONLY_COPY)).then(|| {
-            "the hook set_aside may discard it; if it converts the files, waive only-copy".to_owned()
+            "the hook set_aside may discard it: start that server yourself, or waive only-copy if the hook converts files".to_owned()
         })
     }
 

@@ -88,11 +88,12 @@ impl Failures {
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
             round.report_restart(&mut judged_restart).await;
             round.report_outage().await;
-            if let Some(revival) =
-                transaction.revival_of(&node.name).filter(|revival| revival.chosen.is_none())
-            {
+            let is_awaited =
+                |revival: &&Revival| revival.chosen.is_none() || !revival.copies.contains_key(&node.name);
+            if let Some(revival) = transaction.revival_of(&node.name).filter(is_awaited) {
                 round.report_copy(revival).await;
             }
+            round.keep_copy().await;
             round.take_over(&mut takeover_at).await;
         }
     }
@@ -177,10 +178,10 @@ impl Round<'_> {
         });
         // The revival withdraws that step.
         let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
-        let is_paused = self.transaction.paused.is_some();
+        let is_idle = pending.is_empty() || self.transaction.paused.is_some();
         let cannot_save =
             self.upkeep.last_known().is_some_and(|known| known.fails_to_save && known.has_current_log);
-        is_rolling_back(self.transaction) && cannot_save && (is_stalled || is_reported || is_paused)
+        is_rolling_back(self.transaction) && cannot_save && (is_stalled || is_reported || is_idle)
     }
 
     async fn report_copy(&self, revival: &Revival) {
@@ -191,6 +192,23 @@ impl Round<'_> {
         if revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
             self.report(ServerReport::Copy { revival: revival.number, copy: Box::new(copy) }).await;
         }
+    }
+
+    /// Keeps a running server's data if it may be newer than the chosen copy, because the server will sync from that.
+    async fn keep_copy(&self) {
+        let Self { node, upkeep, transaction, .. } = self;
+        if !transaction.running_copies_to_keep(&node.name).contains(&&node.name) {
+            return;
+        }
+        let Ok(_no_step) = self.failures.step.try_lock() else { return };
+        let has_log = upkeep.last_known().is_some_and(|known| known.has_current_log);
+        if !has_log && let Err(error) = upkeep.save().await {
+            tracing::warn!(%error, "only the server's earlier snapshot can be kept");
+        }
+        // The operator has accepted their loss, so a failure doesn't hold up the master.
+        let kept = files::keep(node, *upkeep, transaction, self.old_store()).await;
+        let directory = kept.inspect_err(|error| tracing::error!(error, "the server's files can't be kept"));
+        self.report(ServerReport::KeptFiles(directory.unwrap_or_default())).await;
     }
 
     /// Has a sharded cluster promote this node's server once it serves the chosen copy. Elsewhere, the role loop does that.

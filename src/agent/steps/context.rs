@@ -52,6 +52,8 @@ pub struct StepRun<'a> {
     pub may_be_ahead: bool,
     /// The directory in which this attempt has kept the server's files, which is `Some(None)` if there were none.
     pub kept_files: Option<Option<String>>,
+    /// Where the original files are kept, if their conversion has omitted content.
+    pub originals: Option<String>,
     /// Set once the restarted server's settings have been restored.
     pub has_settings: bool,
     pub is_settled: bool,
@@ -80,6 +82,7 @@ impl<'a> StepRun<'a> {
             is_only_copy: false,
             may_be_ahead: false,
             kept_files: None,
+            originals: None,
             has_settings: false,
             is_settled: false,
             silent_since: None,

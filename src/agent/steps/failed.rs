@@ -219,6 +219,19 @@ impl StepContext<'_> {
         Ok(())
     }
 
+    pub(super) async fn report_omissions(&self, run: &StepRun<'_>) -> Result<(), StepError> {
+        let Some(originals) = run.originals.clone().filter(|_| self.repairs_servers()) else { return Ok(()) };
+        if failures::report_server(self.node, self.mesh, &self.transaction, ServerReport::Omitted(originals))
+            .await
+        {
+            return Ok(());
+        }
+        Err(StepError::waits(
+            CauseCode::AWAITING_MESH,
+            "the other sidecars don't know of the omitted content yet",
+        ))
+    }
+
     /// Finds out whether the files that are about to be adapted have the only copy, because no master could replace them.
     pub(super) async fn observe_other_copy(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         run.is_only_copy = self.is_chosen();
@@ -243,6 +256,12 @@ impl StepContext<'_> {
     pub(super) async fn clear_start(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         run.is_only_copy = self.is_chosen();
         if self.is_chosen() {
+            if !self.transaction.running_copies_to_keep(&self.node.name).is_empty() {
+                return Err(StepError::waits(
+                    CauseCode::ONLY_COPY,
+                    "the other servers are keeping their data",
+                ));
+            }
             // A sharded cluster lets no second master accept writes.
             let starts_as_master = self.keeps_role() && !self.transaction.topology.has_shards();
             if starts_as_master && !self.steps.roles.observe(self.driver, None).await?.allows_revival() {

@@ -117,8 +117,8 @@ impl StepContext<'_> {
             Event::Activity(activity) => *self.node.host_activity.lock() = Some(activity),
             Event::Counted(count) => self.record_count(Some(count)),
             Event::Kept(dir) => self.record_kept(dir),
-            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::NewerFiles(_) => {}
-            Event::Done | Event::Failed(_) => {}
+            Event::NewerFiles(originals) => run.originals = Some(originals.display().to_string()),
+            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::Done | Event::Failed(_) => {}
         };
         let ended = self.node.clock.within(&limit, self.node.host.run_task(host, request, &mut report)).await;
         *self.steps.hook_ended_at.lock() = Some(self.node.clock.now());

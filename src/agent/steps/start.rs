@@ -37,7 +37,8 @@ impl StepContext<'_> {
             }
             self.observe_other_copy(run).await?;
         }
-        self.run_once(&self.upgrade.hooks.set_aside, run).await
+        self.run_once(&self.upgrade.hooks.set_aside, run).await?;
+        self.report_omissions(run).await
     }
 
     pub(super) async fn start_store(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {

@@ -108,7 +108,7 @@ impl View {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         found.retain_mut(|Cause { code, problem, .. }| {
             if code == Code::SidecarSilent.label() {
-                *problem = obstacles::silent_sidecars(&names(&obstacles::unreachable(status)));
+                *problem = obstacles::silent_sidecars(&names(obstacles::unreachable(status)));
             }
             let count = counts.entry(code.clone()).or_default();
             *count += 1;

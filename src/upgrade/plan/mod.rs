@@ -295,6 +295,7 @@ impl Transaction {
     fn resume(&mut self) -> Result<(), Rejected> {
         let pause = self.paused.take().ok_or(Rejected::NotPaused)?;
         self.barrier_open |= pause.cause == PauseCause::Barrier;
+        self.retry_failed_copies();
         if let Some(master) = self.kept_on_new_release().cloned()
             && let Some(node) = self.nodes.get_mut(&master)
         {

@@ -53,6 +53,10 @@ pub fn diverged(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerNam
     if winner.is_parked || view.masters().next().is_some() {
         return Vec::new();
     }
+    // A rollback has compared the copies, and keeps those that may be newer.
+    if view.transaction.is_due_for_promotion(elected) {
+        return Vec::new();
+    }
     let recent = [view.transaction.topology.master(), view.decided(), view.possible_successor.as_ref()];
     let has_diverged = |(node, server): &Candidate<'_>| {
         let may_be_ahead = if memory.restarts.from_log.contains(*node) {

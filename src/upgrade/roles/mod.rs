@@ -425,7 +425,10 @@ impl View {
             |named: &PeerName| revival.copies.contains_key(named) || self.server(named).is_some();
         let is_manager_calm =
             self.manager.is_none() || !self.is_busy() && self.named().is_some_and(is_accounted_for);
-        is_manager_calm && self.serving().all(|node| *node == self.node)
+        // A failover whose servers have all failed stays in progress for minutes.
+        let has_failed = |node: &PeerName| self.transaction.outage_of(node) == Some(ServerOutage::Down);
+        let is_alone = self.servers.keys().all(|node| *node == self.node || has_failed(node));
+        (is_manager_calm || is_alone) && self.serving().all(|node| *node == self.node)
     }
 
     /// Returns the successor of an interrupted switchover if it doesn't answer, and may be running as a held master. The old

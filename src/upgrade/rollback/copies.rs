@@ -96,9 +96,14 @@ fn likely_newest<'a>(master: &PeerName, copies: &'a Copies) -> Option<(&'a PeerN
     })
 }
 
-/// A master appends a write before its replicas do, so its log is the newer one unless another copy is clearly later.
+/// Unless another copy is clearly later, a master's log is newer than those of its replicas. But a running replica has the writes that
+/// a power failure may have cut from it.
 fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
-    let lead_ms = if is_of_master && copy.source == CopySource::Log { TIME_MARGIN_MS } else { 0 };
+    let lead_ms = match copy.source {
+        CopySource::Memory => 2 * TIME_MARGIN_MS,
+        CopySource::Log if is_of_master => TIME_MARGIN_MS,
+        _ => 0,
+    };
     copy.complete_until_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
 }
 

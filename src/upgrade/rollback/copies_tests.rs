@@ -40,6 +40,7 @@ fn revival(copies: &[DataCopy]) -> Revival {
         copies: shard().into_iter().zip(copies.iter().cloned()).collect(),
         chosen: None,
         is_fenced: false,
+        has_failed_copy: false,
     }
 }
 
@@ -110,4 +111,12 @@ fn a_doubt_lists_every_copy_with_its_age() {
         "the master n1 is down, and the copy on n2 can't be shown to be the newest. The copies: the unexamined files of n1; \
          the append-only files of n2, 1m old; nothing is known of n3, whose sidecar has not answered"
     );
+}
+
+#[test]
+fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
+    let after_reboot = DataCopy { is_current: false, complete_until_ms: None, ..log(FAILED_AT_S) };
+    let at_ms = Some((FAILED_AT_S - 1) * 1000);
+    let replica = DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, ..memory(9) };
+    assert_eq!(choice(&[after_reboot, replica, memory(8)]), r#"n2 Accepted ["n1"]"#);
 }

@@ -23,6 +23,8 @@ pub enum ServerReport {
     Restarted,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
     KeptFiles(Option<String>),
+    /// A conversion has omitted content, and the originals are kept at this path.
+    Omitted(String),
 }
 
 impl Transaction {
@@ -63,6 +65,10 @@ impl Transaction {
             ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
             ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
+            ServerReport::Omitted(originals) => {
+                repairs.kept_files.entry(node.clone()).or_default().insert(originals);
+                repairs.omissions.insert(node);
+            }
             ServerReport::KeptFiles(directory) => {
                 repairs.files_to_keep.remove(&node);
                 if let Some(directory) = directory {

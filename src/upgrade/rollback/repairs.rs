@@ -31,6 +31,9 @@ pub struct Repairs {
     /// The nodes whose files may have writes that their master lacks, and have yet to be kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub files_to_keep: BTreeSet<PeerName>,
+    /// The nodes whose files were converted without the content that the old release can't hold.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub omissions: BTreeSet<PeerName>,
     /// The directories in which each node keeps such files. Segue never deletes them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub kept_files: BTreeMap<PeerName, BTreeSet<String>>,
@@ -66,6 +69,8 @@ pub struct Revival {
     pub chosen: Option<ChosenCopy>,
     /// Whether the failed master can no longer accept writes beside the chosen one.
     pub is_fenced: bool,
+    /// Whether the files of a chosen copy have turned out not to be convertible.
+    pub has_failed_copy: bool,
 }
 
 /// A node's copy of its shard's data.

@@ -74,6 +74,23 @@ impl Transaction {
     pub fn is_due_for_promotion(&self, node: &PeerName) -> bool {
         self.part_in_revival(node) == Some(RevivalPart::Chosen)
             && matches!(self.next_step_of(node), None | Some(Step::CatchUp | Step::Notify))
+            && self.running_copies_to_keep(node).is_empty()
+    }
+
+    /// Returns the running servers in a node's shard whose data has to be kept before the chosen copy may serve.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn running_copies_to_keep(&self, node: &PeerName) -> Vec<&PeerName> {
+        let (Some(repairs), Some(revival)) = (self.repairs(), self.revival_of(node)) else {
+            return Vec::new();
+        };
+        let is_due = |(other, copy): &(&PeerName, &DataCopy)| {
+            copy.source == CopySource::Memory
+                && repairs.files_to_keep.contains(*other)
+                && self.topology.answers(other)
+                && revival.chosen.as_ref().is_some_and(|chosen| chosen.node != **other)
+        };
+        revival.copies.iter().filter(is_due).map(|(other, _)| other).collect()
     }
 
     /// Begins, advances and ends the revivals of a rollback.
@@ -133,6 +150,7 @@ impl Transaction {
             copies: BTreeMap::new(),
             chosen: None,
             is_fenced: false,
+            has_failed_copy: false,
         });
     }
 
@@ -270,9 +288,31 @@ impl Transaction {
             && self.facts().is_some_and(|facts| facts.halt == Some(CauseCode::NEWEST_COPY))
     }
 
+    /// Records a node's copy. One that arrives late can still overturn the choice, until the chosen server has started.
     pub(super) fn note_copy(&mut self, node: PeerName, number: u64, copy: DataCopy) {
-        if let Some(revival) = self.revival_mut(number).filter(|revival| revival.chosen.is_none()) {
+        let Some(revival) = self.revival_mut(number) else { return };
+        let Some(chosen) = revival.chosen.as_ref().map(|chosen| chosen.node.clone()) else {
             revival.copies.insert(node, copy);
+            return;
+        };
+        if revival.copies.contains_key(&node) {
+            return;
+        }
+        // A manager may have promoted this node before it failed too.
+        let has_led_since =
+            copy.led_at_ms > revival.copies.get(&revival.master).and_then(|own| own.seen_at_ms);
+        revival.copies.insert(node.clone(), copy);
+        if !has_led_since {
+            return;
+        }
+        let has_started = matches!(self.next_step_of(&chosen), None | Some(Step::CatchUp | Step::Notify));
+        if has_started {
+            if let Some(repairs) = self.repairs_mut() {
+                repairs.files_to_keep.insert(node);
+            }
+        } else if let Some(revival) = self.revival_mut(number) {
+            (revival.chosen, revival.is_fenced) = (None, false);
+            self.pending.retain(|pending| pending.action.node != chosen);
         }
     }
 
@@ -293,7 +333,7 @@ impl Transaction {
         if self.part_in_revival(name) != Some(RevivalPart::Chosen) {
             return false;
         }
-        let is_hopeless = action.id.attempt >= self.strategy.attempts_max && self.has_consent_to_losses();
+        let is_hopeless = action.id.attempt >= self.strategy.attempts_max;
         let Some(revival) = self.revival_mut_of(name) else { return false };
         let Some(chosen) = &mut revival.chosen else { return false };
         match (action.step, chosen.copy.source) {
@@ -309,13 +349,20 @@ impl Transaction {
                 }
             }
             (Step::SetAside, _) if is_hopeless && revival.copies.len() > 1 => {
-                revival.chosen = None;
+                (revival.chosen, revival.has_failed_copy) = (None, true);
                 revival.copies.entry(name.clone()).or_default().obstacle = Some(why.to_owned());
             }
             _ => return false,
         }
         self.cancel_restart(name);
         true
+    }
+
+    /// Lets the revivals in which a copy has failed begin anew, because the operator may have repaired it or accepted losses.
+    pub(crate) fn retry_failed_copies(&mut self) {
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.revivals.retain(|revival| !revival.has_failed_copy || revival.chosen.is_some());
+        }
     }
 
     fn revival_mut(&mut self, number: u64) -> Option<&mut Revival> {

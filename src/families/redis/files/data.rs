@@ -197,7 +197,7 @@ impl DataFiles {
     }
 }
 
-fn is_manifest(file: &Path) -> bool {
+pub(super) fn is_manifest(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "manifest")
 }
 

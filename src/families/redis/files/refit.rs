@@ -22,6 +22,7 @@ use segue_store::upkeep::{Activity, Work};
 use tempfile::TempPath;
 
 use super::{
+    data::is_manifest,
     decide::{self, Conversion, Knowledge, Plan, Server, Volume},
     judge::Judge,
 };
@@ -92,12 +93,12 @@ impl Refit<'_> {
                     .context("it would drop the transactions in its append-only files")?;
                 return self.convert_or_drop_snapshot().map(drop);
             } else if skipped_save || !files.has_complete_snapshot(dir) {
-                let converted = match self.convert_log(&conversion) {
-                    Err(_) if original.is_some() => self.convert_log_with_losses(&conversion),
-                    exactly => exactly,
-                };
-                return converted.context("its append-only files can't be converted");
+                return self
+                    .rewrite_log(&conversion, &self.parts_in_place(), original.is_some())
+                    .context("its append-only files can't be converted");
             }
+        } else if files.appends && !log.is_empty() && !files.has_complete_snapshot(dir) {
+            return self.join_log(original.is_some()).context("its append-only files can't be converted");
         }
         let snapshot = dir.join(&files.snapshot);
         ensure!(
@@ -213,37 +214,64 @@ impl Refit<'_> {
         if !losses.is_empty() {
             link_or_copy(&snapshot, original)?;
             self.reporter.note(format!("the original snapshot is kept as {}", original.display()));
+            self.reporter.newer_files(original.to_owned());
             losses.iter().for_each(|loss| self.reporter.note(format!("omitted {loss}")));
         }
         replace(temporary, &snapshot)
     }
 
-    /// Converts the append-only files in place. None is replaced unless all of them convert successfully.
+    /// Converts the append-only files in place, without loss.
     fn convert_log(&self, conversion: &Conversion) -> Result<()> {
-        let mut converted = Vec::new();
-        for part in self.judge.files.log_parts(&self.judge.dir) {
-            let temporary = temporary_beside(&part)?;
-            self.convert_exactly(conversion, &part, &temporary)?;
-            converted.push((temporary, part));
-        }
-        converted.into_iter().try_for_each(|(temporary, part)| replace(temporary, &part))
+        self.rewrite_log(conversion, &self.parts_in_place(), false)
     }
 
-    /// Like [`Self::convert_log`], but omits what the release can't hold, and keeps the original files.
-    fn convert_log_with_losses(&self, conversion: &Conversion) -> Result<()> {
+    fn parts_in_place(&self) -> Vec<(PathBuf, PathBuf)> {
+        self.judge.files.log_parts(&self.judge.dir).into_iter().map(|part| (part.clone(), part)).collect()
+    }
+
+    /// Converts a directory of append-only files to the single file of a release before 7.0, and sets the directory aside.
+    fn join_log(&self, may_lose: bool) -> Result<()> {
         let Judge { dir, files, .. } = &self.judge;
-        let (mut converted, mut omissions) = (Vec::new(), Vec::new());
-        for part in files.log_parts(dir) {
-            let temporary = temporary_beside(&part)?;
-            let report = run(&self.judge.options(conversion, &part, &temporary), self.reporter)?;
-            omissions.extend(report.losses.of_data().map(|loss| format!("omitted {loss}")));
-            converted.push((temporary, part));
+        let joined = dir.join(&files.append_file);
+        let directory = Volume { snapshot: None, log_file: None, ..self.judge.own_files() };
+        match self.plan(true, &directory)?.conversions.pop() {
+            Some(conversion) => {
+                self.rewrite_log(&conversion, &[(dir.join(&conversion.source), joined)], may_lose)?;
+            }
+            // An earlier attempt has got as far as moving the manifest.
+            None => ensure!(joined.exists(), "their manifest is missing or lists no data"),
         }
-        if let Some(kept) = files.keep(dir)? {
+        let mut parts = files.append_only(dir);
+        parts.retain(|name| *name != files.append_file);
+        parts.sort_by_key(|name| !is_manifest(name));
+        files.set_aside(dir, &parts)
+    }
+
+    /// Converts each input to its output. None is replaced unless all of them convert successfully. With `may_lose`, content that the
+    /// release can't hold is omitted, and the original files are kept.
+    fn rewrite_log(
+        &self,
+        conversion: &Conversion,
+        parts: &[(PathBuf, PathBuf)],
+        may_lose: bool,
+    ) -> Result<()> {
+        let loss = if may_lose { LossPolicy::Degrade } else { LossPolicy::Refuse };
+        let (mut converted, mut omissions) = (Vec::new(), Vec::new());
+        for (input, output) in parts {
+            let temporary = temporary_beside(output)?;
+            let options = convert::Options { loss, ..self.judge.options(conversion, input, &temporary) };
+            omissions
+                .extend(run(&options, self.reporter)?.losses.of_data().map(|loss| format!("omitted {loss}")));
+            converted.push((temporary, output));
+        }
+        if !omissions.is_empty()
+            && let Some(kept) = self.judge.files.keep(&self.judge.dir)?
+        {
             self.reporter.note(format!("the original files are kept in {}", kept.display()));
+            self.reporter.newer_files(kept);
         }
         omissions.into_iter().for_each(|omission| self.reporter.note(omission));
-        converted.into_iter().try_for_each(|(temporary, part)| replace(temporary, &part))
+        converted.into_iter().try_for_each(|(temporary, output)| replace(temporary, output))
     }
 
     fn convert_exactly(&self, conversion: &Conversion, input: &Path, output: &Path) -> Result<()> {

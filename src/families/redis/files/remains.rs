@@ -22,8 +22,10 @@ impl DataFiles {
                 fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
             }
         }
-        if self.appends && !self.log_parts(dir).is_empty() {
-            return Ok(StoredData::Log { age: age(self.appended_at(dir)) });
+        let parts = self.log_parts(dir);
+        if self.appends && !parts.is_empty() {
+            let bytes = parts.iter().flat_map(fs::metadata).map(|part| part.len()).sum();
+            return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes });
         }
         let snapshot = dir.join(&self.snapshot);
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {

@@ -15,7 +15,7 @@ use segue_store::{
     failure::{FailureControl, LastKnown, Presence, StoredData},
     upkeep::Settings,
 };
-use tokio::{net::lookup_host, task::spawn_blocking};
+use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
 use super::set;
 use crate::{
@@ -31,6 +31,8 @@ pub const BARS: [(&str, &str); 2] = [("replica-priority", "0"), ("cluster-replic
 
 /// Number of full syncs in a row that bring no replica online, from which a master counts as unable to save.
 const FAILED_SYNCS_MAX: u64 = 3;
+
+const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// Follows the server's `INFO`, because a server that has failed can no longer be queried.
 #[derive(Default)]
@@ -68,8 +70,9 @@ impl PersistenceWatch {
         self.known = Some(LastKnown {
             keys: info.keys(),
             has_current_log: has_log && info.get("aof_last_write_status") == Some("ok"),
+            log_bytes: info.number("aof_current_size"),
             unsaved_changes: info.number("rdb_changes_since_last_save"),
-            fails_to_save: info.has_failed_save() && !info.is_saving()
+            fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
             unlinked_for: match down_for {
                 _ if status.link_up => Some(Duration::ZERO),
@@ -102,6 +105,19 @@ impl FailureControl for RedisDriver {
 
     async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
         on_files(settings, DataFiles::keep).await
+    }
+
+    async fn save(&self) -> Result<(), DriverError> {
+        self.on_own(async |mut own| own.ask::<String>(&redis::cmd("BGSAVE")).await).await?;
+        loop {
+            sleep(SAVE_POLL_PERIOD).await;
+            let info = self.on_own(async |mut own| own.info().await).await?;
+            match (info.is_set("rdb_bgsave_in_progress"), info.has_failed_save()) {
+                (true, _) => {}
+                (false, true) => return Err(DriverError::Failed("the server can't save".to_owned())),
+                (false, false) => return Ok(()),
+            }
+        }
     }
 
     async fn kill(&self) -> Result<(), DriverError> {
