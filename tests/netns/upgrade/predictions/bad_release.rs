@@ -1,10 +1,14 @@
 //! Draws a failure of the new release, and makes it happen to the upgraded servers.
 
-use std::{fs, thread::sleep, time::Duration};
+use std::{
+    fs,
+    thread::{sleep, spawn},
+    time::Duration,
+};
 
 use anyhow::{Context, Result};
 use fastrand::Rng;
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use segue_lab::{
     child::{wait_for, write_script},
     inited::Node,
@@ -42,7 +46,7 @@ pub enum Symptom {
     },
     WontStart,
     Hangs,
-    /// The server can't fork, so no replica can do a full sync.
+    /// Each snapshot process crashes, so no replica can do a full sync.
     CantSave,
 }
 
@@ -139,11 +143,23 @@ impl BadRelease {
             }
             Symptom::Hangs => Ok(kill_process(pid, Signal::STOP)?),
             Symptom::CantSave => {
-                // Only the server's own user may set its limits in a container.
-                let mut limit = node.sidecar_command("prlimit".as_ref());
-                node.host.output(limit.args(["--nproc=0", "--pid", &pid.to_string()])).map(drop)
+                spawn(move || kill_children(pid));
+                Ok(())
             }
         }
+    }
+}
+
+/// Kills each process that a server forks, until the server has exited.
+fn kill_children(server: Pid) {
+    let runs = || fs::read(format!("/proc/{server}/cmdline")).is_ok_and(|title| !title.is_empty());
+    while runs() {
+        let children =
+            fs::read_to_string(format!("/proc/{server}/task/{server}/children")).unwrap_or_default();
+        for child in children.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+            let _has_exited = kill_process(child, Signal::KILL);
+        }
+        sleep(Duration::from_millis(2));
     }
 }
 

@@ -72,6 +72,11 @@ impl<'a> Judge<'a> {
         self.excused.push(canonical(name));
     }
 
+    /// A replica that replaces a failed master keeps its own settings, as in any failover.
+    pub fn excuse_failover(&mut self) {
+        OF_MASTER.into_iter().for_each(|name| self.excuse(name));
+    }
+
     /// A hand-over copies no setting, but must warn of each that clients would miss.
     pub fn excuse_warnings(&mut self, output: &str) {
         OF_MASTER.into_iter().filter(|name| output.contains(name)).for_each(|name| self.excuse(name));

@@ -23,7 +23,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 10] = [
+const SAMPLE: [u64; 13] = [
     40, // A hook kills a single server that has no persistence.
     31, // A fixed address.
     12, // Sentinel.
@@ -34,6 +34,9 @@ const SAMPLE: [u64; 10] = [
     24, // A hand-over is refused, and forced.
     7,  // CONFIG is renamed, and the successor lacks a setting.
     9,  // A hand-over needs a command that is disabled.
+    23, // No server of a cluster starts, and their append-only files have to be joined for 6.0.
+    17, // Under Sentinel, no server starts, and their snapshots differ in age.
+    1,  // All servers hang.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();

@@ -119,7 +119,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Rolls a failed release back. Consent may be needed, but only if a server lacks append-only files, and costs no write.
-    fn recover(&self) -> Result<Flow> {
+    fn recover(&mut self) -> Result<Flow> {
         let Deployment { case, site, .. } = self.deployment;
         let roll_back = |flags: &str| {
             let waivers = self.waiver_flags();
@@ -135,6 +135,7 @@ impl<'a> Operator<'a> {
         case.print(&progress);
         let loss = site.status()?["data"]["loss"].take();
         ensure!(loss == "none" || loss == "unknown", "the loss is given as {loss}");
+        self.judge.excuse_failover();
         self.judge.assert_serves(case.old).map(Ok)
     }
 
