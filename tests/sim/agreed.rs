@@ -166,6 +166,8 @@ impl World {
         self.mesh
             .timed_out_gates
             .extend(before.unfinished().filter(given_up).map(|action| action.node.clone()));
+        // A revival withdraws the gates of its shard, and repeats them once that has a master.
+        self.mesh.timed_out_gates.retain(|node| before.revival_of(node).or(after.revival_of(node)).is_none());
         let known: BTreeSet<_> = before.unfinished().map(|action| action.id).collect();
         for action in after.unfinished().filter(|action| !known.contains(&action.id)) {
             let begins_upgrade = action.step == Step::GateBefore;

@@ -213,6 +213,7 @@ impl World {
                     self.breakage.owed_files.push((other, server.data));
                 }
             }
+            self.servers[at].deposed_by = None;
             self.forgive(at, data);
         }
     }

@@ -30,6 +30,7 @@ impl Round<'_> {
         };
         let sightings = self.node.sightings.lock().clone();
         Some(DataCopy {
+            is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: sightings.last.map(|(_, at)| self.agreed_ms(at)),
             led_at_ms: sightings.led_at.map(|at| self.agreed_ms(at)),

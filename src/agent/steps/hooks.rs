@@ -169,6 +169,10 @@ impl StepContext<'_> {
     }
 
     pub(super) fn data_plan(&self, generation: Generation) -> DataPlan {
+        let chosen = self.transaction.revival_of(&self.node.name).and_then(|revival| revival.chosen.as_ref());
+        if self.is_chosen() && chosen.is_some_and(|chosen| chosen.copy.is_original) {
+            return DataPlan::Keep;
+        }
         data_plan(self.driver, self.node.relay.protocol(), &self.transaction, generation)
     }
 }

@@ -87,6 +87,8 @@ pub struct DataCopy {
     pub complete_until_ms: Option<u64>,
     /// Whether it has every write that this server has executed.
     pub is_current: bool,
+    /// Whether the node has its original release, whose files need no conversion.
+    pub is_original: bool,
     /// Whether the server hangs, so that the copy in its files is all that can be had.
     pub is_hung: bool,
     /// Number of changes that this server had made, and that the copy is known to lack.
