@@ -120,7 +120,9 @@ impl World {
                 **name != action.node && topology.shard_of(name) == topology.shard_of(&action.node)
             };
             let mut others = topology.members.keys().filter(in_shard);
-            if action.step == Step::Stop && is_up(&action.node) && !others.all(is_up) {
+            let is_repair =
+                after.revival_of(&action.node).is_some() || after.restarts_out_of_turn(&action.node);
+            if action.step == Step::Stop && !is_repair && is_up(&action.node) && !others.all(is_up) {
                 return Err(format!("{action:?} begins while another node of the shard is down"));
             }
         }
