@@ -499,6 +499,12 @@ pub trait SwitchoverControl: Send + Sync {
         false
     }
 
+    /// Returns whether the successor is to get the master's settings. A replica that has stood in for a failed master has only its own.
+    #[doc(hidden)]
+    fn passes_settings_on(&self) -> bool {
+        true
+    }
+
     /// Returns the position of the replication stream to the replica, if the local sidecar rewrites that stream. In that case,
     /// the two servers' offsets differ.
     fn secondary_position(&self) -> Option<StreamPosition> {

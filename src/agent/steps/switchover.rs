@@ -410,6 +410,11 @@ impl SwitchoverControl for Mover<'_> {
         self.context.transaction.facts().is_some()
     }
 
+    fn passes_settings_on(&self) -> bool {
+        let StepContext { transaction, node, .. } = self.context;
+        transaction.repairs().is_none_or(|repairs| !repairs.revived.contains_key(&node.name))
+    }
+
     fn is_rolling_back(&self) -> bool {
         is_rolling_back(&self.context.transaction)
     }

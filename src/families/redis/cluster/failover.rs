@@ -88,7 +88,9 @@ impl Pair<'_> {
             waived: self.control.has_waivers().then(|| self.control.waived()),
         };
         let mut notes = promotion.permit(occasion, false)?;
-        notes.extend(promotion.copy_settings(&mut self.replica, occasion, false).await?);
+        if self.control.passes_settings_on() {
+            notes.extend(promotion.copy_settings(&mut self.replica, occasion, false).await?);
+        }
         Ok(notes)
     }
 

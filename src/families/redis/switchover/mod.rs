@@ -429,9 +429,11 @@ impl StorePair<'_> {
             .await?;
         self.direct_clients = applications.saturating_sub(self.links.connections().unwrap_or_default());
         let carries_clients = self.links.connections() > Some(0);
-        self.notes.extend(
-            promotion.copy_settings(&mut self.secondary.connection, occasion, carries_clients).await?,
-        );
+        if self.control.passes_settings_on() {
+            let notes =
+                promotion.copy_settings(&mut self.secondary.connection, occasion, carries_clients).await?;
+            self.notes.extend(notes);
+        }
         Ok(())
     }
 
