@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use segue_core::PeerName;
 use segue_store::{control::Store, failure::Presence, upkeep::Upkeep};
 use segue_upgrade::{
     roles::TIMERS,
@@ -171,10 +172,13 @@ impl Round<'_> {
     /// Returns whether this master's failing saves hold up the steps in its shard, and its log would allow a restart without one.
     fn blocks_rollback(&self) -> bool {
         let Transaction { topology, pending, .. } = self.transaction;
+        let is_in_shard = |node: &PeerName| topology.master_of(node) == Some(&self.node.name);
+        // The gates of the other shards wait for that too.
+        let lacks_replica = topology.members.iter().any(|(node, view)| is_in_shard(node) && !view.in_sync);
         let is_stalled = pending.iter().any(|pending| {
             let Action { node, id, .. } = &pending.action;
             let is_slow = id.attempt > 1 || pending.asked_at.after(STALLED_AFTER) <= self.mesh.now();
-            is_slow && topology.master_of(node) == Some(&self.node.name)
+            is_slow && (lacks_replica || is_in_shard(node))
         });
         // The revival withdraws that step.
         let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
