@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
 
-use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival};
+use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage};
 
 /// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
 const TIME_MARGIN_MS: u64 = 5000;
@@ -38,6 +38,10 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
 /// Returns the failed master's copy if that has all of its writes, and no other server has been written to since.
 fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     let own = revival.copies.get(&revival.master).filter(|own| own.is_current && own.obstacle.is_none())?;
+    // It is still serving, so any other server that has accepted writes is a second master.
+    if own.source == CopySource::Memory && revival.outage == ServerOutage::Failing {
+        return Some(own);
+    }
     let failed_at_ms = own.seen_at_ms?;
     let may_have_led = |other: &DataCopy| {
         let has_appended = other.source == CopySource::Log

@@ -1,5 +1,4 @@
 use super::*;
-use crate::rollback::repairs::ServerOutage;
 
 const FAILED_AT_S: u64 = 100;
 
@@ -119,4 +118,12 @@ fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
     let at_ms = Some((FAILED_AT_S - 1) * 1000);
     let replica = DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, ..memory(9) };
     assert_eq!(choice(&[after_reboot, replica, memory(8)]), r#"n2 Accepted ["n1"]"#);
+}
+
+#[test]
+fn a_failing_master_that_still_serves_is_newer_than_a_second_master() {
+    let serving = DataCopy { source: CopySource::Memory, ..log(FAILED_AT_S) };
+    let stray = DataCopy { led_at_ms: Some(u64::MAX), complete_until_ms: Some(u64::MAX), ..memory(9) };
+    let revival = Revival { outage: ServerOutage::Failing, ..revival(&[serving, stray]) };
+    assert_eq!(&*select(&revival, &shard()).chosen.unwrap().node, "n1");
 }
