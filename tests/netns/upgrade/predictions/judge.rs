@@ -53,11 +53,13 @@ pub struct Judge<'a> {
     wanted: Vec<Settings>,
     /// The settings whose difference between the nodes the operator has accepted, or has been warned of.
     excused: Vec<String>,
+    /// The entries of `ignore_settings`.
+    ignored: Vec<String>,
 }
 
 impl<'a> Judge<'a> {
     pub fn new(deployment: &'a Deployment<'a>) -> Result<Self> {
-        Ok(Self { deployment, wanted: deployment.settings()?, excused: Vec::new() })
+        Ok(Self { deployment, wanted: deployment.settings()?, excused: Vec::new(), ignored: Vec::new() })
     }
 
     /// Records that the operator has changed a setting on all servers.
@@ -68,7 +70,12 @@ impl<'a> Judge<'a> {
         Ok(())
     }
 
-    pub fn excuse(&mut self, name: &str) {
+    pub fn ignore(&mut self, name: &str) {
+        self.excuse(name);
+        self.ignored.push(canonical(name));
+    }
+
+    fn excuse(&mut self, name: &str) {
         self.excused.push(canonical(name));
     }
 
@@ -180,13 +187,15 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns whether a restart may undo a setting that the operator has set only at run time, as it would without Segue. Only
-    /// the built-in steps promise to write such a setting to the files.
+    /// the built-in steps promise to write such a setting to the files, unless they are told to ignore it.
     fn may_revert(&self, node: usize, name: &str) -> bool {
         let Deployment { case, settings_in_files, .. } = self.deployment;
         let is_unsaved = |node: usize| self.wanted[node].get(name) != settings_in_files[node].get(name);
         let is_copied =
             OF_MASTER.contains(&canonical(name).as_str()) && is_unsaved(node % case.layout.shards());
-        matches!(case.means, Means::SampleHooks | Means::HandOver) && (is_unsaved(node) || is_copied)
+        let is_left_alone = matches!(case.means, Means::SampleHooks | Means::HandOver)
+            || self.ignored.contains(&canonical(name));
+        is_left_alone && (is_unsaved(node) || is_copied)
     }
 
     /// A server that has turned its append-only file off only at run time would restart from that outdated file, which is the

@@ -187,7 +187,7 @@ impl<'a> Operator<'a> {
             }
             Remedy::Ignore(name) => {
                 site.reconfigure(|config| with_ignored_setting(config, &name))?;
-                self.judge.excuse(&name);
+                self.judge.ignore(&name);
             }
             Remedy::Enable(commands) => return Ok(Err(Interruption::NeedsCommands(commands))),
             // These become part of the next command.
