@@ -29,6 +29,9 @@ use crate::{
     routes::client_route::ClientRoute,
 };
 
+/// The settings that decide how a server keeps its data.
+const PERSISTENCE: [&str; 2] = ["appendonly", "save"];
+
 /// Maximum number of unsuccessful cluster failover requests per step. Retries are needed because elections in two shards can
 /// collide once or twice.
 const FAILOVER_REQUESTS_MAX: u32 = 3;
@@ -399,7 +402,14 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn ignored_settings(&self) -> Vec<String> {
-        self.context.upgrade.ignore_settings.clone()
+        let mut ignored = self.context.upgrade.ignore_settings.clone();
+        // A node that gets its role back has the persistence that it had as the master, whatever its stand-in has.
+        let is_return =
+            self.context.transaction.options().is_some_and(|options| options.return_to.contains(self.target));
+        if is_return && !self.is_rolling_back() {
+            ignored.extend(PERSISTENCE.map(str::to_owned));
+        }
+        ignored
     }
 
     fn waived(&self) -> Vec<CauseCode> {
