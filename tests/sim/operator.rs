@@ -68,14 +68,14 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
     world.repair(at, pause.is_some());
+    if pause.is_some() && is_rolling_back && world.setup.bad_release.is_none() {
+        world.start_stopped_servers();
+    }
     let command = match (&phase, pause) {
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
         // Any other failure passes, and the rollback then continues by itself.
-        _ if awaits_choice && world.setup.bad_release.is_none() => {
-            world.start_stopped_servers();
-            return Next::Wait;
-        }
+        _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
         (_, Some(_)) if is_stalled || awaits_choice => {
             world.operator.accepts_losses = true;
             return roll_back(leader, handle, &world);
@@ -185,9 +185,12 @@ fn withdraw(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
 }
 
 impl World {
-    /// Starts the servers whose files a hook might discard, as the pause advises.
+    /// Starts the servers whose files a hook might discard while there is no master, as the pause advises.
     fn start_stopped_servers(&mut self) {
         for at in 0..self.servers.len() {
+            if self.servers[self.ledger.master(self.servers[at].shard)].is_master() {
+                continue;
+            }
             let server = &self.servers[at];
             let is_startable =
                 !server.is_running && server.files <= Some(server.installed) && !self.is_gone(at);

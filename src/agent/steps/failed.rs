@@ -245,8 +245,7 @@ impl StepContext<'_> {
         run.is_only_copy = true;
         let is_waived = self.transaction.waives(CauseCode::ONLY_COPY);
         if self.node.host.adapter(&self.upgrade.hooks.set_aside) == Adapter::OtherHook && !is_waived {
-            let why =
-                "no master answers, so the hook set_aside might discard the only copy: start the master";
+            let why = "no master answers, so the hook set_aside might discard the only copy: start the master, or else this server";
             return Err(StepError::waits(CauseCode::ONLY_COPY, why));
         }
         Ok(())
