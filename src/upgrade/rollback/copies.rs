@@ -8,6 +8,8 @@ use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, Serve
 
 /// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
 const TIME_MARGIN_MS: u64 = 5000;
+/// An append this long after the master's last one may be that of a new master, which failed before its sidecar saw it.
+const FAILOVER_TIME_MIN_MS: u64 = 2000;
 
 type Copies = BTreeMap<PeerName, DataCopy>;
 
@@ -43,9 +45,10 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
         return Some(own);
     }
     let failed_at_ms = own.seen_at_ms?;
+    let replicated_until_ms =
+        failed_at_ms.max(own.written_at_ms.unwrap_or_default()).saturating_add(FAILOVER_TIME_MIN_MS);
     let may_have_led = |other: &DataCopy| {
-        let has_appended = other.source == CopySource::Log
-            && other.written_at_ms > Some(failed_at_ms.saturating_add(TIME_MARGIN_MS));
+        let has_appended = other.source == CopySource::Log && other.written_at_ms > Some(replicated_until_ms);
         has_appended || other.led_at_ms > Some(failed_at_ms)
     };
     let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);

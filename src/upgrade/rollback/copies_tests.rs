@@ -54,6 +54,7 @@ fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writ
     assert_eq!(choice(&[log(FAILED_AT_S), log(FAILED_AT_S), memory(7)]), "n1 Complete []");
     assert_eq!(choice(&[log(FAILED_AT_S)]), "n1 Complete []");
     assert_eq!(choice(&[log(FAILED_AT_S), log(FAILED_AT_S + 30), log(FAILED_AT_S)]), "n2 Newest []");
+    assert!(choice(&[log(FAILED_AT_S), log(FAILED_AT_S + 3), log(FAILED_AT_S)]).contains("Accepted"));
     let promoted = DataCopy { led_at_ms: Some(FAILED_AT_S * 1000 + 1), ..log(FAILED_AT_S) };
     assert!(choice(&[log(FAILED_AT_S), promoted, log(0)]).contains("Accepted"));
 }
