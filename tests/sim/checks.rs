@@ -4,7 +4,7 @@
 //! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover to a server that
 //! Segue hasn't emptied, or a config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
-use segue_upgrade::{roles::TIMERS, transaction::Phase};
+use segue_upgrade::{format, roles::TIMERS, transaction::Phase};
 
 use crate::{
     managers::Sentinels,
@@ -432,8 +432,18 @@ impl World {
 
     /// Returns whether the old master of an uncommitted switchover and a majority of the sidecars are healthy.
     fn could_restore(&self, from: usize) -> bool {
+        // Only the old master's own sidecar restores it while the successor is silent.
+        let may_restore = |node: usize| {
+            let answers = |other: usize| self.servers[other].answers(self.now) && self.connects(node, other);
+            let is_held =
+                |other: &usize| self.transaction().is_some_and(|it| it.is_held(&self.names[*other]));
+            node == from
+                || self.setup.format < format::REPAIRS
+                || (0..self.servers.len()).filter(is_held).all(answers)
+        };
         let is_able = |node: usize| {
             self.is_in_mesh(node)
+                && may_restore(node)
                 && self.servers[node].answers(self.now)
                 && self.connects(node, from)
                 && self.sentinels.as_ref().is_none_or(|sentinels| sentinels.is_known_to(node))
