@@ -19,6 +19,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use segue_api::code::Code;
 use segue_config::StoreAddress;
@@ -40,7 +41,9 @@ use health::Answer;
 pub use view::{View, unserved};
 
 /// Timeout for fetching a node's cluster ID. Once fetched, the ID is cached.
-const ID_TIME_MAX: Duration = Duration::from_millis(200);
+const ID_TIME_MAX: Duration = Duration::from_millis(500);
+/// Number of IDs that are fetched at the same time, so that a node that doesn't answer doesn't delay the others.
+const ID_QUERIES_MAX: usize = 16;
 
 /// The cluster driver for this node's server. It reports no shards if the server isn't in cluster mode.
 pub struct RedisCluster {
@@ -59,16 +62,17 @@ impl ClusterDriver for RedisCluster {
             return Ok(Vec::new());
         }
         let view = read_view(&self.directory.own_options().await?).await?;
-        let mut names = HashMap::new();
-        for (name, store) in nodes {
-            // One that doesn't answer must not delay the others.
-            if let Ok(Some(id)) = timeout(ID_TIME_MAX, self.id_in(&view, store)).await {
-                names.insert(id, name.clone());
-            }
-        }
+        let names = self.identify(&view, nodes).await;
         *self.empty_masters.lock() =
             view.empty_masters().filter_map(|node| names.get(&node.id).cloned()).collect();
-        Ok(shards(&view, &names))
+        let shards = shards(&view, &names);
+        // An empty list would mean that the server belongs to no cluster.
+        if shards.is_empty() {
+            return Err(DriverError::NotYet(
+                "no master of the cluster has reported its ID in time".to_owned(),
+            ));
+        }
+        Ok(shards)
     }
 
     fn empty_masters(&self) -> Vec<PeerName> {
@@ -161,6 +165,18 @@ impl RedisCluster {
     /// Records whether this node's server is in cluster mode, so that standalone servers aren't sent cluster queries.
     pub fn record_mode(&self, is_node: bool) {
         self.is_node.store(is_node, Relaxed);
+    }
+
+    /// Maps the IDs in `view` to the names of those `nodes` that are known or answer.
+    async fn identify(&self, view: &View, nodes: &[ClusterNode]) -> HashMap<String, PeerName> {
+        let query = async |(name, store): &ClusterNode| {
+            Some((timeout(ID_TIME_MAX, self.id_in(view, store)).await.ok()??, name.clone()))
+        };
+        let mut names = HashMap::new();
+        for some in nodes.chunks(ID_QUERIES_MAX) {
+            names.extend(join_all(some.iter().map(&query)).await.into_iter().flatten());
+        }
+        names
     }
 
     /// Returns the cluster node ID of `store`, or `None` if it can't be fetched or isn't in `view`.
