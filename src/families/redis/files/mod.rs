@@ -13,6 +13,7 @@
 //! | [`decide`] | chooses what to convert, as a pure function |
 //! | `refit` | carries that out on a host |
 //! | `remains` | examines and keeps the files of a server that has failed |
+//! | `second_names` | links data files into a new directory |
 //! | `header` | detects which release wrote a snapshot, and when |
 
 pub mod access;
@@ -29,6 +30,7 @@ pub mod modules;
 mod refit;
 mod remains;
 pub(crate) mod role_file;
+pub(crate) mod second_names;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, written_bytes};

@@ -9,7 +9,10 @@ use std::{
 use anyhow::{Context, Result};
 use segue_store::failure::StoredData;
 
-use super::{DataFiles, header, link_or_copy};
+use super::{
+    DataFiles, header,
+    second_names::{Fallback, link_all},
+};
 
 impl DataFiles {
     /// Describes the files in `dir` that have the newest data.
@@ -39,8 +42,7 @@ impl DataFiles {
         Ok(StoredData::Snapshot { age, position: header::position(&snapshot) })
     }
 
-    /// Gives all data files, including those that were set aside, second names in a new directory, and returns that. Servers and
-    /// conversions replace a file or append to it, so its content survives there.
+    /// Gives all data files, including those that were set aside, second names in a new directory, and returns that.
     ///
     /// # Errors
     /// A file can be neither linked nor copied.
@@ -50,16 +52,8 @@ impl DataFiles {
         if names.is_empty() {
             return Ok(None);
         }
-        let mut unused = (1..).map(|number| dir.join(format!("kept-by-rollback-{number}")));
-        let kept = unused.find(|path| !path.exists()).unwrap_or_default();
-        for name in names {
-            let to = kept.join(&name);
-            let parent = to.parent().unwrap_or(&kept);
-            fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-            link_or_copy(&dir.join(name), &to)?;
-            fs::File::open(parent)?.sync_all()?;
-        }
-        fs::File::open(dir)?.sync_all()?;
+        let kept = link_all(dir, &names, "kept-by-rollback", Fallback::Copy)
+            .with_context(|| format!("cannot link or copy the files in {}", dir.display()))?;
         Ok(Some(kept))
     }
 }

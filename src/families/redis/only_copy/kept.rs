@@ -4,13 +4,15 @@
 //! meanwhile, which removes nothing from it.
 
 use std::{
-    fs,
-    io::{self, ErrorKind},
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-use crate::files::DataFiles;
+use crate::files::{
+    DataFiles,
+    second_names::{Fallback, link_all},
+};
 
 /// Links the data files in `dir` into a new subdirectory, and returns that. Returns `None` if there are no files, or if one of the
 /// `earlier` directories has them.
@@ -22,29 +24,8 @@ pub fn link(dir: &Path, files: &DataFiles, earlier: &[PathBuf]) -> io::Result<Op
     if names.is_empty() || earlier.iter().any(has_all) {
         return Ok(None);
     }
-    let kept = create_unused(dir)?;
-    let linked = names.iter().try_for_each(|name| {
-        let link = kept.join(name);
-        link.parent().map(fs::create_dir_all).transpose()?;
-        fs::hard_link(dir.join(name).canonicalize()?, link)
-    });
-    if linked.is_err() {
-        let _has_only_links = fs::remove_dir_all(&kept);
-    }
-    linked.map(|()| Some(kept))
-}
-
-/// An existing directory may have the only copy of data that an earlier start didn't load, or belong to another server.
-fn create_unused(dir: &Path) -> io::Result<PathBuf> {
-    let mut number = 0_u64;
-    loop {
-        number += 1;
-        let kept = dir.join(format!("before-restart-{number}"));
-        match fs::create_dir(&kept) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-            created => return created.map(|()| kept),
-        }
-    }
+    // A copy would prolong the outage.
+    link_all(dir, &names, "before-restart", Fallback::Fail).map(Some)
 }
 
 #[cfg(test)]
