@@ -106,6 +106,13 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         reasons
             .push((DataLoss::Unknown, format!("{masters} restarted as master without an append-only file")));
     }
+    if !repairs.unkept.is_empty() {
+        let nodes = names(repairs.unkept.keys());
+        reasons.push((
+            DataLoss::Unknown,
+            format!("the data of {nodes} may have been newer, and couldn't be kept"),
+        ));
+    }
     if reasons.is_empty() && repairs.omissions.is_empty() && !repairs.kept_files.is_empty() {
         let nodes = names(repairs.kept_files.keys());
         reasons.push((

@@ -38,6 +38,16 @@ fn kept_files_are_listed_and_cast_doubt() {
 }
 
 #[test]
+fn data_that_could_not_be_kept_is_identified() {
+    let repairs =
+        Repairs { unkept: [("n3".into(), "the disk is full".to_owned())].into(), ..Repairs::default() };
+    assert_eq!(
+        last_line(&repairs),
+        "It is not known whether data was lost: the data of n3 may have been newer, and couldn't be kept."
+    );
+}
+
+#[test]
 fn an_upgrade_that_is_not_rolled_back_has_no_result() {
     assert_eq!(judge(&upgrading(), None), None);
 }

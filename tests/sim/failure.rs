@@ -94,7 +94,14 @@ impl FailureControl for Handle {
     }
 
     async fn save(&self) -> Result<(), DriverError> {
-        self.read(self.node, |world| world.servers[self.node].save()).await
+        let save = |world: &mut World| {
+            if !world.can_save(self.node) {
+                return Err(DriverError::Failed("the server can't save".to_owned()));
+            }
+            world.servers[self.node].save();
+            Ok(())
+        };
+        self.read(self.node, save).await?
     }
 
     async fn kill(&self) -> Result<(), DriverError> {

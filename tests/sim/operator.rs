@@ -161,7 +161,10 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
 }
 
 fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
-    let terms = Terms { accept_losses: world.operator.accepts_losses, ..Terms::default() };
+    let has_unkept_copy =
+        world.transaction().unwrap().repairs().is_some_and(|repairs| !repairs.unkept.is_empty());
+    let waive = Vec::from_iter(has_unkept_copy.then_some(CauseCode::ONLY_COPY));
+    let terms = Terms { accept_losses: world.operator.accepts_losses, waive, ..Terms::default() };
     note!(world, "the operator rolls back on {terms:?}");
     let is_first = !matches!(world.transaction().unwrap().phase, Phase::RollingBack { .. });
     let must_be_refused = is_first && !terms.accept_losses && world.is_newer_content_evident();

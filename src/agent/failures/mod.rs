@@ -204,15 +204,18 @@ impl Round<'_> {
         if !transaction.running_copies_to_keep(&node.name).contains(&&node.name) {
             return;
         }
-        let Ok(_no_step) = self.failures.step.try_lock() else { return };
-        let has_log = upkeep.last_known().is_some_and(|known| known.has_current_log);
-        if !has_log && let Err(error) = upkeep.save().await {
-            tracing::warn!(%error, "only the server's earlier snapshot can be kept");
+        let has_failed = transaction.repairs().is_some_and(|repairs| repairs.unkept.contains_key(&node.name));
+        if has_failed {
+            return;
         }
-        // The operator has accepted their loss, so a failure doesn't hold up the master.
-        let kept = files::keep(node, *upkeep, transaction, self.old_store()).await;
-        let directory = kept.inspect_err(|error| tracing::error!(error, "the server's files can't be kept"));
-        self.report(ServerReport::KeptFiles(directory.unwrap_or_default())).await;
+        let Ok(_no_step) = self.failures.step.try_lock() else { return };
+        let kept = async {
+            if !upkeep.last_known().is_some_and(|known| known.has_current_log) {
+                upkeep.save().await.map_err(|error| error.to_string())?;
+            }
+            files::keep(node, *upkeep, transaction, self.old_store()).await
+        };
+        self.report(kept.await.map_or_else(ServerReport::CannotKeep, ServerReport::KeptFiles)).await;
     }
 
     /// Has a sharded cluster promote this node's server once it serves the chosen copy. Elsewhere, the role loop does that.

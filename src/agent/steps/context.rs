@@ -11,6 +11,7 @@ use segue_store::{
     driver::StoreStatus,
 };
 use segue_upgrade::{
+    rollback::outages::ServerReport,
     steps::{Action, Generation, Step},
     transaction::Transaction,
 };
@@ -50,8 +51,8 @@ pub struct StepRun<'a> {
     pub is_only_copy: bool,
     /// Whether the server that is being stopped may have writes that its master lacks.
     pub may_be_ahead: bool,
-    /// The directory in which this attempt has kept the server's files, which is `Some(None)` if there were none.
-    pub kept_files: Option<Option<String>>,
+    /// What has come of this attempt to keep the server's files.
+    pub kept_files: Option<ServerReport>,
     /// Where the original files are kept, if their conversion has omitted content.
     pub originals: Option<String>,
     /// Set once the restarted server's settings have been restored.

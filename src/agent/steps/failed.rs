@@ -190,25 +190,11 @@ impl StepContext<'_> {
         if self.is_chosen() {
             return Ok(());
         }
-        if run.kept_files.is_none() {
-            run.kept_files = Some(
-                match files::keep(self.node, upkeep, &self.transaction, self.old_store()).await {
-                    Ok(directory) => directory,
-                    Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) => {
-                        run.output.push(format!("{WARNING}the server's files are not kept: {why}"));
-                        None
-                    }
-                    Err(why) => {
-                        let why = format!(
-                            "the server's files may have writes that the master lacks, and can't be kept: {why}; copy them yourself, \
-                         and run segue upgrade rollback --waive only-copy"
-                        );
-                        return Err(StepError::fails(CauseCode::ONLY_COPY, why));
-                    }
-                },
-            );
-        }
-        let report = ServerReport::KeptFiles(run.kept_files.clone().flatten());
+        let report = match run.kept_files.clone() {
+            Some(report) => report,
+            None => self.try_to_keep_files(upkeep, run).await?,
+        };
+        run.kept_files = Some(report.clone());
         if !failures::report_server(self.node, self.mesh, &self.transaction, report).await {
             return Err(StepError::waits(
                 CauseCode::AWAITING_MESH,
@@ -217,6 +203,27 @@ impl StepContext<'_> {
         }
         run.may_be_ahead = false;
         Ok(())
+    }
+
+    async fn try_to_keep_files(
+        &self,
+        upkeep: &dyn Upkeep,
+        run: &mut StepRun<'_>,
+    ) -> Result<ServerReport, StepError> {
+        match files::keep(self.node, upkeep, &self.transaction, self.old_store()).await {
+            Ok(directory) => Ok(ServerReport::KeptFiles(directory)),
+            Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) => {
+                run.output.push(format!("{WARNING}the server's files are not kept: {why}"));
+                Ok(ServerReport::CannotKeep(why))
+            }
+            Err(why) => {
+                let why = format!(
+                    "the server's files may have writes that the master lacks, and can't be kept: {why}; copy them yourself, \
+                     and run segue upgrade rollback --waive only-copy"
+                );
+                Err(StepError::fails(CauseCode::ONLY_COPY, why))
+            }
+        }
     }
 
     pub(super) async fn report_omissions(&self, run: &StepRun<'_>) -> Result<(), StepError> {

@@ -23,6 +23,8 @@ pub enum ServerReport {
     Restarted,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
     KeptFiles(Option<String>),
+    /// Data that may have newer writes can't be kept, for this reason.
+    CannotKeep(String),
     /// A conversion has omitted content, and the originals are kept at this path.
     Omitted(String),
 }
@@ -65,6 +67,10 @@ impl Transaction {
             ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
             ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
+            ServerReport::CannotKeep(why) => {
+                repairs.unkept.insert(node.clone(), why.clone());
+                self.notice(&node, format!("its data may have newer writes, and can't be kept: {why}"));
+            }
             ServerReport::Omitted(originals) => {
                 repairs.kept_files.entry(node.clone()).or_default().insert(originals);
                 repairs.omissions.insert(node);

@@ -31,6 +31,9 @@ pub struct Repairs {
     /// The nodes whose files may have writes that their master lacks, and have yet to be kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub files_to_keep: BTreeSet<PeerName>,
+    /// The nodes that have failed to keep such data, with the reason. Once that is waived, they leave `files_to_keep`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unkept: BTreeMap<PeerName, String>,
     /// The nodes whose files were converted without the content that the old release can't hold.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub omissions: BTreeSet<PeerName>,

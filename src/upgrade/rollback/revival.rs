@@ -95,6 +95,7 @@ impl Transaction {
 
     /// Begins, advances and ends the revivals of a rollback.
     pub(super) fn revive_shards(&mut self, index: &mut Index, now: Timestamp) {
+        self.give_up_unkept_copies();
         let mut awaited = None;
         for revival in self.repairs().map(|repairs| repairs.revivals.clone()).unwrap_or_default() {
             match self.advance_revival(&revival, index, now) {
@@ -107,6 +108,21 @@ impl Transaction {
             self.begin_revival(master, outage, index, now);
         }
         self.pause_for_operator(awaited);
+    }
+
+    /// Returns a running server in a node's shard that has failed to keep its data, with the reason.
+    pub(crate) fn unkept_copy(&self, node: &PeerName) -> Option<(&PeerName, &String)> {
+        let unkept = &self.repairs()?.unkept;
+        self.running_copies_to_keep(node).into_iter().find_map(|other| unkept.get_key_value(other))
+    }
+
+    /// Stops waiting for the data that can't be kept, if the operator has accepted its loss.
+    fn give_up_unkept_copies(&mut self) {
+        if self.waives(CauseCode::ONLY_COPY)
+            && let Some(Repairs { files_to_keep, unkept, .. }) = self.repairs_mut()
+        {
+            files_to_keep.retain(|node| !unkept.contains_key(node));
+        }
     }
 
     /// Returns the masters that have reported an outage, unless their shards are being revived already.
@@ -173,7 +189,15 @@ impl Transaction {
         if self.has_master_recovered(revival) {
             return Progress::Obsolete;
         }
-        if chosen.is_some() || self.is_paused_by_operator() {
+        if self.is_paused_by_operator() {
+            return Progress::Continues;
+        }
+        if let Some((node, why)) = self.unkept_copy(&revival.master) {
+            return Progress::AwaitsOperator(format!(
+                "the running server of {node} may have newer writes than the chosen copy, and they can't be kept: {why}"
+            ));
+        }
+        if chosen.is_some() {
             return Progress::Continues;
         }
         self.choose_copy(revival, index, now)
@@ -358,10 +382,11 @@ impl Transaction {
         true
     }
 
-    /// Lets the revivals in which a copy has failed begin anew, because the operator may have repaired it or accepted losses.
+    /// Retries the copies that couldn't be converted or kept, because the operator may have repaired them or accepted losses.
     pub(crate) fn retry_failed_copies(&mut self) {
-        if let Some(repairs) = self.repairs_mut() {
-            repairs.revivals.retain(|revival| !revival.has_failed_copy || revival.chosen.is_some());
+        if let Some(Repairs { revivals, unkept, files_to_keep, .. }) = self.repairs_mut() {
+            revivals.retain(|revival| !revival.has_failed_copy || revival.chosen.is_some());
+            unkept.retain(|node, _| !files_to_keep.contains(node));
         }
     }
 

@@ -88,6 +88,24 @@ fn without_proof_the_rollback_waits_for_consent_and_keeps_the_doubtful_files() {
 }
 
 #[test]
+fn a_running_server_that_cannot_keep_its_doubtful_data_holds_the_revival_until_that_is_waived() {
+    let of_other_history = DataCopy { position: Some(("other".to_owned(), 1)), ..memory(1) };
+    let mut window = Window::with_failed_master(&[snapshot(1), of_other_history, memory(2)]);
+    let mut terms = Terms { accept_losses: true, ..Terms::default() };
+    window.roll_back(&terms);
+    window.finish_step();
+    window.report(1, ServerReport::CannotKeep("the server can't save".to_owned()));
+    assert!(window.upgrade.awaits_choice_of_copy());
+    assert!(!window.upgrade.is_due_for_promotion(&window.nodes[2]));
+
+    terms.waive.push(CauseCode::ONLY_COPY);
+    window.roll_back(&terms);
+    window.report(1, ServerReport::CannotKeep("the server can't save".to_owned()));
+    assert!(window.upgrade.paused.is_none() && window.upgrade.is_due_for_promotion(&window.nodes[2]));
+    assert!(window.upgrade.repairs().unwrap().unkept.contains_key(&window.nodes[1]));
+}
+
+#[test]
 fn a_master_that_comes_back_ends_the_revival() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
     window.report(0, ServerReport::Outage(None));

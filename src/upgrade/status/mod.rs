@@ -366,6 +366,8 @@ fn advice_on_copies(pause: &Pause, transaction: &Transaction) -> String {
     let mut copies = revival.into_iter().flat_map(|revival| revival.copies.values());
     let advice = if revival.is_some_and(|revival| !revival.copies.contains_key(&revival.master)) {
         "start that sidecar; the rollback then continues by itself"
+    } else if revival.is_some_and(|revival| transaction.unkept_copy(&revival.master).is_some()) {
+        "fix that and run segue upgrade resume, or give that data up with segue upgrade rollback --accept-losses --waive only-copy"
     } else if copies.any(|copy| copy.obstacle.is_none() && copy.source != CopySource::Nothing) {
         "to continue from the best copy, run segue upgrade rollback --accept-losses, which keeps the files of the others. If the \
          shard gets a master in another way, the rollback continues by itself"
