@@ -8,8 +8,10 @@ use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, Serve
 
 /// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
 const TIME_MARGIN_MS: u64 = 5000;
-/// An append this long after the master's last one may be that of a new master, which failed before its sidecar saw it.
-const FAILOVER_TIME_MIN_MS: u64 = 2000;
+/// No manager replaces a master sooner than this after its last sign of life.
+const FAILOVER_TIME_MIN_MS: u64 = 500;
+/// How long after that a server that was later seen as a replica may still have been appending its master's writes.
+const APPEND_LAG_MAX_MS: u64 = 2000;
 
 type Copies = BTreeMap<PeerName, DataCopy>;
 
@@ -45,10 +47,13 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
         return Some(own);
     }
     let failed_at_ms = own.seen_at_ms?;
-    let replicated_until_ms =
-        failed_at_ms.max(own.written_at_ms.unwrap_or_default()).saturating_add(FAILOVER_TIME_MIN_MS);
+    let alive_until_ms = failed_at_ms.max(own.written_at_ms.unwrap_or_default());
     let may_have_led = |other: &DataCopy| {
-        let has_appended = other.source == CopySource::Log && other.written_at_ms > Some(replicated_until_ms);
+        // A new master may have failed before its sidecar saw it.
+        let margin_ms =
+            if other.written_at_ms > other.seen_at_ms { FAILOVER_TIME_MIN_MS } else { APPEND_LAG_MAX_MS };
+        let has_appended = other.source == CopySource::Log
+            && other.written_at_ms > Some(alive_until_ms.saturating_add(margin_ms));
         has_appended || other.led_at_ms > Some(failed_at_ms)
     };
     let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);

@@ -60,6 +60,19 @@ fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writ
 }
 
 #[test]
+fn an_append_that_no_poll_has_followed_may_be_that_of_a_new_master() {
+    let appended =
+        |after_ms: u64| DataCopy { written_at_ms: Some(FAILED_AT_S * 1000 + after_ms), ..log(FAILED_AT_S) };
+    assert_eq!(choice(&[log(FAILED_AT_S), appended(FAILOVER_TIME_MIN_MS)]), "n1 Complete []");
+    assert!(choice(&[log(FAILED_AT_S), appended(FAILOVER_TIME_MIN_MS + 1)]).contains("Accepted"));
+    assert_eq!(
+        choice(&[log(FAILED_AT_S), log(FAILED_AT_S + 1)]),
+        "n1 Complete []",
+        "it was seen as a replica"
+    );
+}
+
+#[test]
 fn the_highest_offset_of_one_history_is_the_newest_copy() {
     assert_eq!(choice(&[snapshot(5), memory(9), memory(8)]), "n2 Newest []");
     assert_eq!(choice(&[snapshot(5), memory(8), snapshot(9)]), "n3 Newest []");
