@@ -1,6 +1,9 @@
 //! What a sidecar can find out about its own server once that has failed, and what it can do without the server's help.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
@@ -25,6 +28,12 @@ pub trait FailureControl: Send + Sync {
 
     /// Kills the server's process, which saves nothing.
     async fn kill(&self) -> Result<(), DriverError>;
+
+    /// Returns the running server's config file, if that decides its role and this process sees the same file.
+    async fn role_file(&self) -> Option<PathBuf>;
+
+    /// Edits the [`Self::role_file`] of a stopped master with these `settings`, so that it starts without accepting writes.
+    async fn depose(&self, role_file: &Path, settings: &Settings) -> Result<(), DriverError>;
 
     /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
     async fn bar_promotion(&self) -> Result<(), DriverError>;

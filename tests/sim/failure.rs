@@ -1,6 +1,9 @@
 //! The part of the driver that deals with a server once it has failed.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use segue_store::{
@@ -11,6 +14,8 @@ use segue_store::{
 
 use crate::{
     checks::{Data, Seen},
+    server::Role,
+    setup::ConfigWriter,
     world::{Handle, Ms, World},
 };
 
@@ -106,6 +111,17 @@ impl FailureControl for Handle {
 
     async fn kill(&self) -> Result<(), DriverError> {
         self.lock().kill(self.node);
+        Ok(())
+    }
+
+    async fn role_file(&self) -> Option<PathBuf> {
+        let world = self.lock();
+        (world.setup.config_writer == ConfigWriter::Sidecar && world.setup.shape.shards == 1)
+            .then(|| "redis.conf".into())
+    }
+
+    async fn depose(&self, _: &Path, _: &Settings) -> Result<(), DriverError> {
+        self.lock().save_role(self.node, Role::Parked);
         Ok(())
     }
 

@@ -20,7 +20,7 @@ use segue_upgrade::{
     steps::Step,
 };
 
-use super::{StepContext, StepRun};
+use super::{StepContext, StepRun, old_store::OldStore};
 use crate::{
     failures::{self, HUNG_AFTER, files},
     node::change::is_rolling_back,
@@ -72,8 +72,31 @@ impl StepContext<'_> {
             Presence::Hangs | Presence::Unknown => return Err(StepError::NotYet(Cause::StillRuns)),
         }
         if !self.is_chosen() {
-            self.steps.roles.file.forget();
-            self.run_task(Task::Depose, self.node.target_generation(&self.transaction), run).await?;
+            self.depose(upkeep, run).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the stopped master from starting as one, because another server is about to replace it.
+    async fn depose(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        self.steps.roles.file.forget();
+        let generation = self.node.target_generation(&self.transaction);
+        if self.upgrade.hooks.start.is_built_in() {
+            return self.run_task(Task::Depose, generation, run).await;
+        }
+        if !self.node.saves_roles() {
+            return Ok(());
+        }
+        let deposed = match self.old_store() {
+            _ if self.upgrade.host.is_some() => self.run_task(Task::Depose, generation, run).await,
+            Some(OldStore { role_file: Some(file), settings, .. }) => {
+                upkeep.depose(&file, &settings).await.map_err(StepError::from)
+            }
+            _ => Ok(()),
+        };
+        // The operator's hook may set the role in another way, and the role loop demotes a second master.
+        if let Err(error) = deposed {
+            run.output.push(format!("{WARNING}the server's config still starts it as a master: {error}"));
         }
         Ok(())
     }

@@ -27,6 +27,9 @@ pub struct OldStore {
     transaction: u64,
     /// The config file paths, as reported by the server.
     pub files: Vec<PathBuf>,
+    /// The config file in which the sidecar can change the role of the stopped server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) role_file: Option<PathBuf>,
     /// The permissions of the server's users. See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
     /// The version string as reported by the server. Missing in records written by earlier Segue releases.
@@ -101,6 +104,9 @@ impl StepContext<'_> {
         match OptionFuture::from(self.node.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
             Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
+        }
+        if let Some(upkeep) = self.node.upkeep() {
+            old.role_file = upkeep.role_file().await.or(old.role_file);
         }
         if let Err(error) = old.write(&self.node.config().state.dir) {
             run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));

@@ -8,7 +8,10 @@ use segue_api::code::Code;
 use segue_base::net::is_own_ip;
 use segue_config::StoreAddress;
 use segue_hosts::{account::Account, process::Process};
-use segue_store::{driver::ConnectOptions, finding::Finding, switchover::Party, upkeep::Settings};
+use segue_store::{
+    driver::ConnectOptions, finding::Finding, switchover::Party, switchover::parking_address,
+    upkeep::Settings,
+};
 
 use crate::{
     connection::{Connection, StoreError},
@@ -118,12 +121,28 @@ pub async fn edit(
 
 /// Reads the config files of a server that is known to be on this host.
 pub fn read(info: &Info, settings: &Settings) -> Result<ConfigFiles> {
+    read_from(main_file(info)?, settings)
+}
+
+/// Returns the path of the config file of a server that is known to be on this host.
+pub fn main_file(info: &Info) -> Result<&Path> {
     let main =
         info.get("config_file").filter(|file| !file.is_empty()).context("the server has no config file")?;
     // In a container, the server has other files under the same names.
     ensure!(process_of(info).is_some(), "the sidecar can't see the server's process");
+    Ok(Path::new(main))
+}
+
+fn read_from(main: &Path, settings: &Settings) -> Result<ConfigFiles> {
     let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
-    Ok(ConfigFiles::locate(Path::new(main), dir)?.0)
+    Ok(ConfigFiles::locate(main, dir)?.0)
+}
+
+/// Makes the config files of a stopped server start it as a replica of no master.
+pub fn park_stopped(main: &Path, settings: &Settings) -> Result<()> {
+    let mut files = read_from(main, settings)?;
+    files.set_role(Some(&parking_address()));
+    replace_changed(&files, &Account::own(), false)
 }
 
 /// Returns the process with the ID that a server reports, unless that is another one, because the server is in a container.
@@ -145,6 +164,10 @@ pub async fn write(
     is_trusted: bool,
 ) -> Result<()> {
     ensure!(server.info().await?.is_master() == expects_master, "the server's role has changed meanwhile");
+    replace_changed(files, account, is_trusted)
+}
+
+fn replace_changed(files: &ConfigFiles, account: &Account, is_trusted: bool) -> Result<()> {
     for (file, content, is_changed) in files.contents() {
         if is_changed {
             account.replace_revision(file, files.revision(file), &content, is_trusted)?;

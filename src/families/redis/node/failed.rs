@@ -41,7 +41,7 @@ impl Node<'_> {
     /// that from the others.
     pub(super) async fn depose(&self) -> Result<()> {
         let record = self.record().await?;
-        if record.is_of_cluster || !self.upgrade.hooks.start.is_built_in() {
+        if record.is_of_cluster {
             return Ok(());
         }
         record.server()?.set_role(Some(&parking_address()))

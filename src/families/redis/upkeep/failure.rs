@@ -21,7 +21,7 @@ use super::set;
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError, pool},
-    files::{DataFiles, path_of},
+    files::{DataFiles, path_of, role_file},
     info::Info,
     server::effective::{config_command, read_settings},
 };
@@ -129,6 +129,15 @@ impl FailureControl for RedisDriver {
             process.context("its process doesn't belong to the sidecar's user and host")?.kill()
         };
         killed.await.map_err(|why| DriverError::Failed(format!("{why:#}")))
+    }
+
+    async fn role_file(&self) -> Option<PathBuf> {
+        let info = self.on_own(async |mut own| own.info().await).await.ok()?;
+        role_file::main_file(&info).ok().filter(|_| !info.is_of_cluster()).map(Path::to_owned)
+    }
+
+    async fn depose(&self, role_file: &Path, settings: &Settings) -> Result<(), DriverError> {
+        role_file::park_stopped(role_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
     }
 
     async fn bar_promotion(&self) -> Result<(), DriverError> {
