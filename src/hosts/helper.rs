@@ -77,6 +77,9 @@ pub struct Request {
     /// Whether the server may not have loaded all of its data, so that the files from before its restart must never be deleted.
     #[serde(default)]
     pub doubts_load: bool,
+    /// Whether no failover manager may promote the server that is started, because its data may be outdated.
+    #[serde(default)]
+    pub bars_promotion: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,6 +169,7 @@ impl Request {
             waives_proof: false,
             waives_disk: false,
             doubts_load: false,
+            bars_promotion: false,
         }
     }
 

@@ -38,6 +38,10 @@ pub trait FailureControl: Send + Sync {
     /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
     async fn bar_promotion(&self) -> Result<(), DriverError>;
 
+    /// Prepares for a start with which the host bars the server itself. Returns false if [`Self::allow_promotion`] couldn't
+    /// undo that, judging by the `settings` from before the stop.
+    fn expect_bar(&self, settings: &Settings) -> Result<bool, DriverError>;
+
     async fn allow_promotion(&self) -> Result<(), DriverError>;
 }
 

@@ -129,6 +129,10 @@ impl FailureControl for Handle {
         self.read(self.node, |world| world.servers[self.node].is_barred = true).await
     }
 
+    fn expect_bar(&self, _: &Settings) -> Result<bool, DriverError> {
+        unreachable!("the simulated nodes have hooks")
+    }
+
     async fn allow_promotion(&self) -> Result<(), DriverError> {
         if !self.lock().servers[self.node].is_barred {
             return Ok(());

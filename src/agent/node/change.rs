@@ -38,6 +38,7 @@ impl Node {
             is_only_copy: false,
             needs_room: false,
             doubts_load: false,
+            bars_promotion: false,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
             waives_disk: transaction.waives(Code::DiskFull),

@@ -313,12 +313,27 @@ impl StepContext<'_> {
         Ok(())
     }
 
-    /// Keeps managers from promoting a replica that may have started without its newest data, until it has synced.
-    pub(super) async fn bar_promotion(&self, own: &StoreStatus, run: &mut StepRun<'_>) {
+    /// Returns whether the server starts as a replica that may lack its newest data.
+    fn may_start_stale(&self, run: &StepRun<'_>) -> bool {
         let generation = self.node.target_generation(&self.transaction);
-        let may_be_stale = self.data_plan(generation) == DataPlan::SetAside
+        let may_lack_data = self.data_plan(generation) == DataPlan::SetAside
             || self.transaction.restarts_out_of_turn(&self.node.name);
-        let is_due = may_be_stale && !run.is_only_copy && !own.is_master && !own.link_up;
+        may_lack_data && !run.is_only_copy && !self.keeps_role()
+    }
+
+    /// Returns whether the built-in start is to keep managers from promoting the server, which then doesn't depend on the sidecar.
+    pub(super) fn bars_at_start(&self, run: &StepRun<'_>) -> bool {
+        let (Some(upkeep), Some(old)) = (self.node.upkeep(), self.old_store()) else { return false };
+        self.may_start_stale(run)
+            && upkeep.expect_bar(&old.settings).unwrap_or_else(|error| {
+                tracing::warn!(%error, "a failover could promote the restarted server before it has synced");
+                false
+            })
+    }
+
+    /// Keeps managers from promoting a replica that a hook has started, until it has synced.
+    pub(super) async fn bar_promotion(&self, own: &StoreStatus, run: &StepRun<'_>) {
+        let is_due = self.may_start_stale(run) && !own.is_master && !own.link_up;
         let Some(upkeep) = self.node.upkeep().filter(|_| is_due) else { return };
         if let Err(error) = upkeep.bar_promotion().await {
             tracing::warn!(%error, "a failover could promote the restarted server before it has synced");

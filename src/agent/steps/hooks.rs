@@ -109,6 +109,7 @@ impl StepContext<'_> {
             needs_room: self.needs_room_in_place(),
             is_only_copy: run.is_only_copy,
             doubts_load: self.doubts_load(),
+            bars_promotion: task == Task::Start && self.bars_at_start(run),
             ..self.node.host_request(task, generation, transaction)
         };
         let limit = self.hook_limit(run.action);

@@ -30,6 +30,7 @@ use crate::{
         effective::{is_ignored, set},
         permissions,
     },
+    upkeep::failure::BARS,
 };
 
 /// Timeout for stopping or starting a Sentinel.
@@ -189,6 +190,11 @@ impl Node<'_> {
             }
             if may_use_snapshot && record.data.has_fresh_snapshot(&server.dir) {
                 more.extend(["--appendonly", "no"]);
+            }
+            let (name, barred) = BARS[usize::from(record.is_of_cluster)];
+            let option = format!("--{name}");
+            if self.request.bars_promotion && record.config_command.is_some() {
+                more.extend([&*option, barred]);
             }
             server.service.adopt_limits();
             launch = Some(server.service.launch(&build.program, &[&server.config], &more, &server.cwd)?);

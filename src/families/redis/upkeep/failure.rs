@@ -154,6 +154,16 @@ impl FailureControl for RedisDriver {
         self.on_own(async |mut own| set(&mut own, name, barred.as_bytes()).await).await
     }
 
+    fn expect_bar(&self, settings: &Settings) -> Result<bool, DriverError> {
+        let (name, _) =
+            BARS[usize::from(settings.get("cluster-enabled").is_some_and(|value| value == b"yes"))];
+        // Without `CONFIG`, the settings are only those from `INFO`.
+        let has_config = settings.contains_key("dir");
+        let Some(original) = settings.get(name).filter(|_| has_config) else { return Ok(false) };
+        self.change_unsaved(|unsaved| unsaved.before_bar = Some((name.to_owned(), original.clone())))?;
+        Ok(true)
+    }
+
     async fn allow_promotion(&self) -> Result<(), DriverError> {
         let Some((name, original)) = self.unsaved().before_bar else { return Ok(()) };
         self.on_own(async |mut own| set(&mut own, &name, &original).await).await?;

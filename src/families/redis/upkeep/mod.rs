@@ -2,7 +2,7 @@
 //! `[upgrade.host]` do the restart.
 
 mod failed_saves;
-mod failure;
+pub(crate) mod failure;
 mod hooked_stop;
 mod outside_replicas;
 mod readiness;
