@@ -144,17 +144,21 @@ impl Round<'_> {
             |since: Option<Duration>| since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         let is_master = self.transaction.topology.is_master(&self.node.name);
         if lasted(sightings.absent_since) >= DOWN_AFTER {
-            return match self.upkeep.presence().await {
-                Presence::Gone => Some(ServerOutage::Down),
-                Presence::Hangs if lasted(sightings.absent_since) >= HUNG_AFTER => Some(ServerOutage::Hung),
-                Presence::Answers => {
-                    // A replica also loads in a full sync.
-                    let own = self.node.query_status(self.driver, &self.node.name).await?;
-                    (own.loading && (own.is_master || sightings.is_other_process(&own)))
-                        .then_some(ServerOutage::Down)
+            match self.upkeep.presence().await {
+                Presence::Gone => return Some(ServerOutage::Down),
+                Presence::Hangs if lasted(sightings.absent_since) >= HUNG_AFTER => {
+                    return Some(ServerOutage::Hung);
                 }
-                Presence::Hangs | Presence::Unknown => None,
-            };
+                Presence::Hangs | Presence::Unknown => return None,
+                Presence::Answers => {
+                    let own = self.node.query_status(self.driver, &self.node.name).await?;
+                    if own.loading {
+                        // A replica also loads in a full sync.
+                        return (own.is_master || sightings.is_other_process(&own))
+                            .then_some(ServerOutage::Down);
+                    }
+                }
+            }
         }
         if lasted(sightings.demoted_since) >= DEMOTED_AFTER {
             return is_master.then_some(ServerOutage::Demoted);

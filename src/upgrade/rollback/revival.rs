@@ -364,7 +364,7 @@ impl Transaction {
             // A running server that can't save is still the newest copy, and serves with the new release.
             (Step::Stop, CopySource::Memory) => {
                 chosen.copy.restarts = false;
-                if revival.outage == ServerOutage::Failing {
+                if revival.outage == ServerOutage::Failing && revival.master == *name {
                     let number = revival.number;
                     if let Some(repairs) = self.repairs_mut() {
                         repairs.spared.insert(name.clone());
@@ -382,10 +382,11 @@ impl Transaction {
         true
     }
 
-    /// Retries the copies that couldn't be converted or kept, because the operator may have repaired them or accepted losses.
+    /// Retries the copies that couldn't be saved, converted or kept, because the operator may have repaired them or accepted losses.
     pub(crate) fn retry_failed_copies(&mut self) {
-        if let Some(Repairs { revivals, unkept, files_to_keep, .. }) = self.repairs_mut() {
+        if let Some(Repairs { revivals, spared, unkept, files_to_keep, .. }) = self.repairs_mut() {
             revivals.retain(|revival| !revival.has_failed_copy || revival.chosen.is_some());
+            spared.clear();
             unkept.retain(|node, _| !files_to_keep.contains(node));
         }
     }

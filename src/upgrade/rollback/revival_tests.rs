@@ -106,6 +106,23 @@ fn a_running_server_that_cannot_keep_its_doubtful_data_holds_the_revival_until_t
 }
 
 #[test]
+fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_consented() {
+    let mut window = Window::new();
+    window.report(0, ServerReport::Outage(Some(ServerOutage::Failing)));
+    window.roll_back(&Terms::default());
+    let serving = DataCopy { is_current: true, restarts: true, ..memory(2) };
+    for (node, copy) in [serving, memory(1), memory(1)].into_iter().enumerate() {
+        window.report(node, ServerReport::Copy { revival: 1, copy: Box::new(copy) });
+    }
+    let stop = window.upgrade.pending[0].action.id;
+    window.upgrade.handle(Event::Ended(stop, Outcome::Failed("newer content".to_owned())), NOW);
+    assert_eq!(window.upgrade.revival_of(&window.nodes[0]), None);
+
+    window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
+    assert!(window.upgrade.revival_of(&window.nodes[0]).is_some());
+}
+
+#[test]
 fn a_master_that_comes_back_ends_the_revival() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
     window.report(0, ServerReport::Outage(None));

@@ -552,7 +552,7 @@ impl Node<'_> {
             let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
             let fitted = service.account.run(|| refit.for_only_copy(record.skips_save, original.as_deref()));
             return fitted.map_err(|why| {
-                anyhow!("the master would start empty, because {why:#}; its files are intact")
+                anyhow!("the master would start empty, because {why:#}; its files are unchanged")
             });
         }
         let uses_snapshot = self.may_start_from_snapshot(record);

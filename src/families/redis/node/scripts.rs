@@ -274,7 +274,7 @@ fn convert_only_copy(release: &Release, dir: &Path) -> Result<()> {
     data.appends = !data.append_only(dir).is_empty();
     let refit = refit(release, dir, data, &reporter);
     Account::own().run(|| refit.for_only_copy_of_either_kind()).map_err(|why| {
-        anyhow!("the master would start empty, because {why:#}; its files are intact, so start it with its last release again")
+        anyhow!("the master would start empty, because {why:#}; its files are unchanged, so start it with its last release again")
     })
 }
 
