@@ -20,7 +20,7 @@ use segue_upgrade::{
 use super::{StepContext, StepRun, hooks::REPORT_TIME};
 use crate::node::{
     change::{is_rolling_back, release_of},
-    is_release,
+    is_release, node_at,
 };
 
 /// How long a server may stay unreachable before the start hook is run again. The server may have crashed or never come up.
@@ -222,19 +222,31 @@ impl StepContext<'_> {
     }
 
     /// During a rollback, waits for all managers (such as Sentinels) to come back, since the hooks may have restarted them along
-    /// with the server. The wait has a timeout, because a missing manager must not fail a rollback. During an upgrade, a health
+    /// with the server, and to learn of a restored master. The wait has a timeout, because a missing manager must not fail a rollback. During an upgrade, a health
     /// gate waits for them instead.
     fn await_managers(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let Some(hook_ended_at) = self.hook_ended_at() else { return Ok(()) };
         if self.node.target_generation(&self.transaction) == Generation::New {
             return Ok(());
         }
-        let Some(why) = self.driver.managers().silent(Some(hook_ended_at)) else { return Ok(()) };
+        let silent = self.driver.managers().silent(Some(hook_ended_at));
+        let Some(why) = silent.or_else(|| self.uninformed_manager()) else { return Ok(()) };
         if self.node.clock.since(hook_ended_at) < MANAGER_TIME_MAX {
             return Err(StepError::NotYet(Cause::Family(Code::GateManager, why)));
         }
         run.output.push(why);
         Ok(())
+    }
+
+    /// Describes a manager that still leads clients to a master which the rollback has replaced. The role loop informs it, but only
+    /// while the rollback lasts.
+    fn uninformed_manager(&self) -> Option<String> {
+        let master = self.transaction.topology.master()?;
+        self.transaction.repairs()?.revived.get(master)?;
+        self.driver.managers().known().into_iter().find_map(|manager| {
+            let named = node_at(&self.node.config(), &manager.master).filter(|named| named != master)?;
+            Some(format!("{} still report {named} as the master, instead of {master}", manager.description))
+        })
     }
 
     /// Returns the server's status after the start hook has run. Reruns the hook if the server stays unreachable for too long.

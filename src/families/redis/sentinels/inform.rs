@@ -28,8 +28,9 @@ use super::{
 /// The increment over the highest Sentinel epoch seen, used when announcing a new master. It skips one epoch, which a concurrent
 /// Sentinel failover would use.
 const EPOCH_STEP: u64 = 2;
-/// Timeout for every Sentinel to confirm the new master in its own hello. Each sends one every 2 s.
-const ADOPTION_TIME_MAX: Duration = Duration::from_secs(4);
+/// Timeout for every Sentinel to confirm the new master in its own hello.
+const ADOPTION_TIME_MAX: Duration = HELLO_PERIOD.saturating_mul(2);
+const HELLO_PERIOD: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 /// Timeout for a Sentinel to reconnect to this node's server after a switchover has closed all client connections. Sentinels
 /// retry once a second.
@@ -76,6 +77,16 @@ impl SentinelGroup {
         }
         "they have not confirmed it".to_owned()
     }
+}
+
+/// Waits briefly for the hellos of the known Sentinels if none is recent. They can't be informed before they have reconnected to a
+/// server that has just started.
+pub async fn await_hellos(watch: &SentinelWatch) {
+    if !watch.groups().is_empty() {
+        return;
+    }
+    let poller = Poller::new(RECONNECT_TIME_MAX + HELLO_PERIOD, POLL_PERIOD);
+    while watch.is_any_missed() && poller.again().await {}
 }
 
 /// Announces the new master to every Sentinel group by publishing hellos on that server, in a single round trip.

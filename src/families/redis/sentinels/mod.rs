@@ -28,7 +28,7 @@ use super::connection::{Connection, StoreError, subscribe_uncounted};
 pub use adoption::Adoption;
 pub use check::count;
 pub use hello::{CHANNEL, Hello};
-pub use inform::{check_way, confirm, tell};
+pub use inform::{await_hellos, check_way, confirm, tell};
 use liveness::Liveness;
 pub use priority::OldPriority;
 pub use processes::{hosts, processes};
@@ -169,6 +169,11 @@ impl SentinelWatch {
         heard.values().find(|heard| heard.is_expected() && heard.spoke_at < since).map(not_heard)
     }
 
+    /// Returns whether a Sentinel that is expected to be running is missing from [`Self::groups`].
+    fn is_any_missed(&self) -> bool {
+        self.heard.lock().values().any(|heard| heard.is_expected() && heard.at.elapsed() > HELLO_AGE_MAX)
+    }
+
     /// Returns whether a Sentinel runs on the same host as this node's server.
     pub fn are_on_own_host(&self) -> bool {
         let heard = self.heard.lock();
@@ -299,7 +304,7 @@ mod tests {
             let before = Instant::now().checked_sub(HELLO_AGE_MAX * 2).unwrap();
             (heard.at, heard.spoke_at) = (before, Some(before));
         }
-        assert!(watch.managers().is_empty() && watch.silent(None).is_some());
+        assert!(watch.managers().is_empty() && watch.silent(None).is_some() && watch.is_any_missed());
     }
 
     #[test]

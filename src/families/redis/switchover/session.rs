@@ -152,6 +152,9 @@ impl Session for RedisSession<'_> {
     async fn announce(&mut self) -> Result<(), DriverError> {
         let watch = self.shared.sentinels;
         let own = self.shared.directory.own_options().await?;
+        if self.is_own {
+            sentinels::await_hellos(watch).await;
+        }
         let groups = watch.groups();
         let Some(group) = groups.first() else { return Ok(()) };
         let run_id = self.info().await?.get("run_id").unwrap_or_default().to_owned();

@@ -23,7 +23,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 13] = [
+const SAMPLE: [u64; 14] = [
     40,   // A hook kills a single server that has no persistence.
     31,   // A fixed address.
     12,   // Sentinel.
@@ -37,6 +37,7 @@ const SAMPLE: [u64; 13] = [
     23,   // No server of a cluster starts, and their append-only files have to be joined for 6.0.
     7001, // The master doesn't start, and has the oldest snapshot. Its replicas have another setting.
     1,    // All servers hang.
+    7022, // No server starts, and the Sentinels have to learn of another master.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
