@@ -14,8 +14,8 @@ use segue_store::{
 
 use crate::{
     checks::{Data, Seen},
+    disk::ConfigWriter,
     server::Role,
-    setup::ConfigWriter,
     world::{Handle, Ms, World},
 };
 

@@ -405,7 +405,7 @@ fn the_sample_hook_converts_the_only_copy() -> Result<()> {
 
 #[test]
 fn no_hook_empties_a_server_that_is_down() -> Result<()> {
-    for (before, refusal) in [("", "its files are intact"), (r#""sh","#, "start it again")] {
+    for (before, refusal) in [("", "its files are unchanged"), (r#""sh","#, "start it again")] {
         let site = upgraded_with_sample_hook(SAVE_POINTS, before)?;
         let server = &site.nodes[0];
         server.ask::<()>("HSETEX session EX 9999 FIELDS 1 field value")?;
