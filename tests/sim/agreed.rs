@@ -22,6 +22,7 @@ impl World {
         let before = self.mesh.state.clone();
         let mut state = State::clone(&before);
         let answer = state.apply(entry.clone());
+        self.mesh.log.push(entry.clone());
         if !matches!(entry, Entry::Register(_) | Entry::Claim { .. }) {
             note!(self, "{answer:?} for {entry:?}");
         }

@@ -20,6 +20,7 @@ const SPLIT_VOTES_MAX: u32 = 4;
 
 pub struct Mesh {
     pub state: Arc<State>,
+    pub log: Vec<Entry>,
     pub leader: Option<usize>,
     /// The ticks since the last election in which no leader has emerged.
     split_votes: u32,
@@ -54,6 +55,7 @@ impl Mesh {
         Self {
             members: names.iter().map(member).collect(),
             state,
+            log: Vec::new(),
             leader: None,
             split_votes: 0,
             timed_out_gates: Vec::new(),

@@ -15,6 +15,7 @@ use std::{
 use parking_lot::Mutex;
 use segue_agent::{Agent, Metrics, environment::Environment, reports::loss_counter::LossCounters};
 use segue_config::{Additions, Config};
+use segue_upgrade::state::Entry;
 use tempfile::TempDir;
 
 use crate::{
@@ -46,6 +47,7 @@ pub struct Outcome {
     pub reported_interruption: Option<Ms>,
     /// The tasks that have ended in the first node's last process, or have never been polled there.
     pub idle_tasks: Vec<&'static str>,
+    pub log: Vec<Entry>,
 }
 
 struct Process {
@@ -195,6 +197,7 @@ impl Runner {
                 .unwrap_or_default(),
             reported_interruption: world.transaction().and_then(|transaction| transaction.interruption_ms()),
             idle_tasks: processes[0].as_ref().map(Process::idle_tasks).unwrap_or_default(),
+            log: std::mem::take(&mut world.mesh.log),
         };
         let violation = world.violation.take();
         // The tasks lock the world when they are dropped.

@@ -20,6 +20,7 @@ mod managers;
 mod mesh;
 mod operator;
 mod outside;
+mod recorded_logs;
 mod relay;
 mod run;
 mod scenarios;
@@ -49,6 +50,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         11_603,
         13_511,
         27_485,
+        35_168,
         38_404,
         56_470,
         57_144,
