@@ -16,7 +16,7 @@ use segue_upgrade::{
     format,
     plan::Command,
     rollback::consent::{Terms, Verdict},
-    state::{Entry, added::AddedEntry},
+    state::{Entry, proposal::Proposal},
     steps::Outcome,
 };
 
@@ -61,7 +61,7 @@ fn cause(rng: &mut Rng, key: &str) -> Cause {
     }
 }
 
-fn add(control: &FakeControl, entry: &AddedEntry) {
+fn add(control: &FakeControl, entry: &Proposal) {
     control.apply(entry.wrap(control.now()).unwrap());
 }
 
@@ -83,7 +83,7 @@ fn report(
         output: vec![output.to_string()],
     };
     if is_typed {
-        [why, output].into_iter().for_each(|message| add(control, &AddedEntry::Message(message)));
+        [why, output].into_iter().for_each(|message| add(control, &Proposal::Message(message)));
     }
     control.apply(entry);
 }
@@ -101,7 +101,7 @@ fn upgrade(rng: &mut Rng, key: &str) -> Arc<FakeControl> {
         let content = Some(if rng.bool() { Ok(content) } else { Err(refusal(key)) });
         let evidence =
             Box::new(Evidence { content, build_problem: Some(refusal(key)), ..Evidence::default() });
-        add(&control, &AddedEntry::Evidence { transaction: 1, node: node.into(), answers: None, evidence });
+        add(&control, &Proposal::Evidence { transaction: 1, node: node.into(), answers: None, evidence });
     }
     for _ in 0..rng.usize(1..6) {
         let outcome = if rng.bool() { Outcome::NotYet } else { Outcome::Failed };
@@ -112,7 +112,7 @@ fn upgrade(rng: &mut Rng, key: &str) -> Arc<FakeControl> {
         let terms = Terms { accept_losses: true, force: true, ..Terms::default() };
         match rng.u8(..4) {
             0 => control.time_out(),
-            1 => add(&control, &AddedEntry::RollBack { who, terms, verdict: Some(Verdict::of(running)) }),
+            1 => add(&control, &Proposal::RollBack { who, terms, verdict: Some(Verdict::of(running)) }),
             2 => {
                 control.apply(Entry::Command { at, who, command: Command::Rollback { accept_losses: true } })
             }

@@ -9,7 +9,7 @@
 //! | [`rollback`] | the evidence on a rollback, the operator's consent, its order, and the repair of failed servers |
 //! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
 //! | [`status`], [`journal`] | what operators see: status, forecast, report and journal |
-//! | [`format`] | format levels, which let sidecars of different releases share the state |
+//! | [`compat`] | format levels, which let sidecars of different releases share the state |
 //!
 //! This crate does no I/O, never reads a clock and uses no randomness, because every sidecar must reach the same decision and
 //! simulations must replay exactly.
@@ -21,7 +21,7 @@
     deny(clippy::disallowed_methods, clippy::disallowed_types, clippy::iter_over_hash_type)
 )]
 
-pub mod format;
+pub mod compat;
 pub mod journal;
 mod legacy;
 pub mod plan;
@@ -34,6 +34,7 @@ pub mod steps;
 pub mod topology;
 pub mod transaction;
 
+pub use compat as format;
 pub use segue_api::strategy;
 
 #[doc(hidden)]

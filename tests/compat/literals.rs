@@ -295,7 +295,7 @@ fn lines_of_the_tap() {
 
 #[test]
 fn the_entries_of_format_10_keep_their_form() {
-    pinned::<segue_upgrade::state::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::proposal::Proposal>(&[
         r#"{"forget":{"who":"operator","node":"n3"}}"#,
         r#"{"clock":{"time_of_day":1700000000000}}"#,
         r#"{"repeat-gate":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
@@ -304,7 +304,7 @@ fn the_entries_of_format_10_keep_their_form() {
 
 #[test]
 fn the_entries_of_format_11_keep_their_form() {
-    pinned::<segue_upgrade::state::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::proposal::Proposal>(&[
         r#"{"obstructed":{"id":{"transaction":1,"step":7,"attempt":2},"outcome":"done","output":["a line"],"code":"route-broken"}}"#,
         r#"{"waive":{"who":"operator","checks":["min-replicas"],"start":null}}"#,
         r#"{"measured":{"node":"n1","measurement":{"stopped":{"ms":120}}}}"#,
@@ -337,7 +337,7 @@ fn an_unfinished_move_to_another_unit_keeps_its_form() {
 
 #[test]
 fn the_entries_of_format_12_keep_their_form() {
-    pinned::<segue_upgrade::state::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::proposal::Proposal>(&[
         r#"{"touch":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
         r#"{"untouch":{"stop":{"transaction":1,"step":7,"attempt":2}}}"#,
         r#"{"hand-over":{"from":"n1","stage":"begins"}}"#,
@@ -356,7 +356,7 @@ fn the_entries_of_format_12_keep_their_form() {
 
 #[test]
 fn the_entries_of_format_13_keep_their_form() {
-    pinned::<segue_upgrade::state::added::AddedEntry>(&[
+    pinned::<segue_upgrade::state::proposal::Proposal>(&[
         r#"{"server":{"transaction":1,"node":"n1","report":{"outage":"hung"}}}"#,
         r#"{"server":{"transaction":1,"node":"n1","report":{"outage":null}}}"#,
         r#"{"server":{"transaction":1,"node":"n1","report":"restarted"}}"#,

@@ -6,7 +6,7 @@ use segue_consensus::StateMachine;
 use segue_core::PeerName;
 use segue_upgrade::{
     plan::Command,
-    state::{Entry, EntryResponse, State, added::AddedEntry},
+    state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::{Action, ActionId, Outcome, Step},
     transaction::{PauseCause, Phase, Transaction},
 };
@@ -27,8 +27,8 @@ impl World {
             note!(self, "{answer:?} for {entry:?}");
         }
         // The checks don't depend on how an outcome's code is transported.
-        let entry = match AddedEntry::inside(&entry) {
-            Some((AddedEntry::Obstructed { id, outcome, output, .. }, at)) => {
+        let entry = match Proposal::inside(&entry) {
+            Some((Proposal::Obstructed { id, outcome, output, .. }, at)) => {
                 Entry::Ended { at, id, outcome, output }
             }
             _ => entry,
@@ -144,7 +144,7 @@ impl World {
             _ => None,
         };
         // Wider terms resume a rollback.
-        let is_rollback = matches!(AddedEntry::inside(entry), Some((AddedEntry::RollBack { .. }, _)));
+        let is_rollback = matches!(Proposal::inside(entry), Some((Proposal::RollBack { .. }, _)));
         let resumed = *answer == EntryResponse::Done && (command == Some(&Command::Resume) || is_rollback);
         if resumed || is_back(after) && !is_back(before) {
             self.mesh.timed_out_gates.clear();

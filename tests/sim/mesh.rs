@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, RawReport};
 use segue_core::PeerName;
-use segue_upgrade::state::{Entry, EntryResponse, State, added::AddedEntry};
+use segue_upgrade::state::{Entry, EntryResponse, State, proposal::Proposal};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -167,7 +167,7 @@ impl Consensus<State> for Handle {
         {
             let (mut world, node) = (self.lock(), self.node);
             let is_routine = matches!(entry, Entry::Register(_) | Entry::Observe { .. })
-                || AddedEntry::inside(&entry).is_some();
+                || Proposal::inside(&entry).is_some();
             let delay = if is_routine { 0 } else { world.operate(Operation::Propose, node, node) };
             world.after(2 + delay, move |world| world.receive(node, entry, answer));
         }

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 use segue_upgrade::{
-    state::{EntryResponse, added::AddedEntry},
+    state::{EntryResponse, proposal::Proposal},
     steps::{Generation, Timestamp},
     transaction::Phase,
 };
@@ -174,7 +174,7 @@ impl World {
         if !is_due {
             return;
         }
-        let forget = AddedEntry::Forget { who: "operator".to_owned(), node: self.names[node].clone() };
+        let forget = Proposal::Forget { who: "operator".to_owned(), node: self.names[node].clone() };
         if self.agree(forget.wrap(at).unwrap()) != EntryResponse::Done {
             return;
         }

@@ -11,7 +11,7 @@ use segue_upgrade::{
     plan::{Command, options::Options},
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     rollback::consent::{Terms, Verdict},
-    state::{Entry, EntryResponse, added::AddedEntry},
+    state::{Entry, EntryResponse, proposal::Proposal},
     status,
     transaction::Transaction,
 };
@@ -157,7 +157,7 @@ impl Commands<'_> {
     pub async fn assess(&self, precedes_rollback: bool) -> Result {
         let why = match self.control.state().running() {
             Some(running) if running.assess_rollback().is_some() => {
-                return self.add(AddedEntry::Inquire { precedes_rollback }).await;
+                return self.add(Proposal::Inquire { precedes_rollback }).await;
             }
             Some(running) if running.facts().is_none() => {
                 "this upgrade began with an older sidecar, so use segue rehearse instead"
@@ -198,13 +198,13 @@ impl Commands<'_> {
         }
         let state = control.state();
         let verdict = if state.format >= format::VERDICTS { state.running().map(Verdict::of) } else { None };
-        self.add(AddedEntry::RollBack { who, terms, verdict }).await
+        self.add(Proposal::RollBack { who, terms, verdict }).await
     }
 
     async fn await_assessment(&self) -> Result {
         let number = |running: &Transaction| running.inquiry().map(|inquiry| inquiry.number);
         let previous = self.control.state().running().and_then(number);
-        let response = self.add(AddedEntry::Inquire { precedes_rollback: true }).await?;
+        let response = self.add(Proposal::Inquire { precedes_rollback: true }).await?;
         let is_open = |running: &Transaction| number(running) == previous || running.is_assessing();
         while response == EntryResponse::Done && self.control.state().running().is_some_and(is_open) {
             self.clock.sleep(POLL_PERIOD).await;
@@ -268,7 +268,7 @@ impl Commands<'_> {
         Err(CommandError::Unavailable(message.to_owned()))
     }
 
-    async fn add(&self, entry: AddedEntry) -> Result {
+    async fn add(&self, entry: Proposal) -> Result {
         match entry.wrap(self.control.now()) {
             Ok(entry) => self.propose(entry).await,
             Err(error) => Err(CommandError::Unconfirmed(ProposeError::Failed(error.to_string()))),

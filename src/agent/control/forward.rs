@@ -22,7 +22,7 @@ use segue_upgrade::{
     format,
     plan::{Command, options::Options},
     request::StrategyOverride,
-    state::{Entry, EntryResponse, State, added::AddedEntry},
+    state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::Timestamp,
     strategy::{MasterRestart, UpgradeStrategy},
     topology::Topology,
@@ -158,7 +158,7 @@ impl UpgradeControl for Agent {
         if level < format::FACTS {
             return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_WAIVERS.to_owned()));
         }
-        let entry = AddedEntry::Waive { who, checks, start: start.map(Box::new) }.wrap(self.mesh.now());
+        let entry = Proposal::Waive { who, checks, start: start.map(Box::new) }.wrap(self.mesh.now());
         UpgradeControl::propose(self, entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
     }
 

@@ -4,7 +4,7 @@ use segue_consensus::ProposeError;
 use segue_upgrade::{
     format,
     plan::hand_over::Stage,
-    state::{EntryResponse, added::AddedEntry},
+    state::{EntryResponse, proposal::Proposal},
 };
 
 use crate::{mesh::Mesh, node::Node};
@@ -16,7 +16,7 @@ pub(crate) async fn record(node: &Node, mesh: &Mesh, is_over: bool) -> Result<En
     }
     let stage = if is_over { outcome(node).await } else { Some(Stage::Begins) };
     let Some(stage) = stage else { return Ok(EntryResponse::Stale) };
-    mesh.add(AddedEntry::HandOver { from: node.name.clone(), stage }).await
+    mesh.add(Proposal::HandOver { from: node.name.clone(), stage }).await
 }
 
 /// Returns `None` if the outcome isn't certain. The sidecars then notice any new master by themselves.

@@ -5,7 +5,7 @@ use segue_core::PeerName;
 use segue_upgrade::{
     format,
     plan::members::master_is_needed,
-    state::{EntryResponse, State, added::AddedEntry},
+    state::{EntryResponse, State, proposal::Proposal},
 };
 
 use crate::{mesh::Mesh, node::Node};
@@ -23,7 +23,7 @@ pub(crate) async fn forget(
         let why = "a sidecar of the mesh is too old to drop a node: install this release of Segue on the others first";
         return Ok(EntryResponse::Rejected(why.to_owned()));
     }
-    mesh.add(AddedEntry::Forget { who, node: lost }).await
+    mesh.add(Proposal::Forget { who, node: lost }).await
 }
 
 /// Checks that the `lost` node is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.

@@ -8,7 +8,7 @@ use segue_api::{
 use segue_core::{Mode, Release, Verdict};
 use segue_hosts::helper::{Event, Task};
 use segue_store::upkeep::Upkeep;
-use segue_upgrade::{state::added::AddedEntry, steps::Generation, transaction::Transaction};
+use segue_upgrade::{state::proposal::Proposal, steps::Generation, transaction::Transaction};
 
 use super::rehearsal;
 use crate::{checks::only_copy, environment::host::Rules, mesh::Mesh, node::Node};
@@ -215,7 +215,7 @@ impl Assessor<'_> {
 
     async fn propose(&self, answers: Option<u64>, evidence: Evidence) {
         let transaction = self.transaction;
-        let entry = AddedEntry::Evidence {
+        let entry = Proposal::Evidence {
             transaction: transaction.id,
             node: self.node.name.clone(),
             answers,

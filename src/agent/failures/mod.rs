@@ -21,7 +21,7 @@ use segue_upgrade::{
         outages::ServerReport,
         repairs::{DataCopy, Revival, ServerOutage},
     },
-    state::{Entry, EntryResponse, added::AddedEntry},
+    state::{Entry, EntryResponse, proposal::Proposal},
     steps::{Action, Generation},
     transaction::{Phase, Transaction},
 };
@@ -263,6 +263,6 @@ pub(crate) async fn report_server(
     transaction: &Transaction,
     report: ServerReport,
 ) -> bool {
-    let entry = AddedEntry::Server { transaction: transaction.id, node: node.name.clone(), report };
+    let entry = Proposal::Server { transaction: transaction.id, node: node.name.clone(), report };
     mesh.add(entry).await == Ok(EntryResponse::Done)
 }

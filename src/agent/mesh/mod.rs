@@ -19,7 +19,7 @@ use segue_core::PeerName;
 use segue_upgrade::{
     format,
     journal::Measurement,
-    state::{Entry, EntryResponse, State, added::AddedEntry},
+    state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::Timestamp,
     topology::Topology,
 };
@@ -110,14 +110,14 @@ impl Mesh {
     }
 
     /// Proposes one of the entries that were added to the released ones.
-    pub async fn add(&self, entry: AddedEntry) -> Result<EntryResponse, ProposeError> {
+    pub async fn add(&self, entry: Proposal) -> Result<EntryResponse, ProposeError> {
         self.propose(entry.wrap(self.now()).map_err(|error| ProposeError::Failed(error.to_string()))?).await
     }
 
     /// Journals a measurement, if the mesh's format level can store it.
     pub async fn journal(&self, measurement: Measurement) {
         if self.state().format >= format::FACTS {
-            let _logged = self.add(AddedEntry::Measured { node: self.node.name.clone(), measurement }).await;
+            let _logged = self.add(Proposal::Measured { node: self.node.name.clone(), measurement }).await;
         }
     }
 
@@ -132,7 +132,7 @@ impl Mesh {
         let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
         if has_drifted
             && (is_first || self.leads())
-            && let Ok(entry) = (AddedEntry::Clock { time_of_day }).wrap(at)
+            && let Ok(entry) = (Proposal::Clock { time_of_day }).wrap(at)
             && self.consensus.propose(entry).await.is_err()
         {
             self.has_compared_clock.store(false, Relaxed);

@@ -18,7 +18,7 @@ use segue_store::{
 use segue_upgrade::{
     format,
     roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
-    state::{added::AddedEntry, authority::RoleChange},
+    state::{authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
 };
 
@@ -126,7 +126,7 @@ impl RoleLoop<'_> {
                 "this node's server was a second master; it now replicates \
                 from the rightful one, and the writes that it accepted as a master are lost"
             );
-            self.journal(AddedEntry::Demoted { node: self.node.name.clone(), writes }).await;
+            self.journal(Proposal::Demoted { node: self.node.name.clone(), writes }).await;
         }
         Ok(())
     }
@@ -213,11 +213,11 @@ impl RoleLoop<'_> {
     }
 
     async fn journal_promotion(&self, master: &PeerName, diverged: Vec<PeerName>) {
-        self.journal(AddedEntry::Promoted { master: master.clone(), by: self.node.name.clone(), diverged })
+        self.journal(Proposal::Promoted { master: master.clone(), by: self.node.name.clone(), diverged })
             .await;
     }
 
-    async fn journal(&self, correction: AddedEntry) {
+    async fn journal(&self, correction: Proposal) {
         if self.mesh.state().format >= format::ROLE_CORRECTIONS {
             let _logged = self.mesh.add(correction).await;
         }

@@ -33,7 +33,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     plan::routes::describe_failures,
-    state::{State, added::AddedEntry},
+    state::{State, proposal::Proposal},
     transaction::{Phase, Transaction},
 };
 
@@ -130,7 +130,7 @@ impl Routes {
             return Ok(());
         }
         let ways: Vec<_> = routes.iter().map(|route| route.way.clone()).collect();
-        let entry = AddedEntry::Routes { transaction: transaction.id, node: self.node.name.clone(), routes };
+        let entry = Proposal::Routes { transaction: transaction.id, node: self.node.name.clone(), routes };
         self.mesh
             .add(entry)
             .await

@@ -19,7 +19,7 @@ use segue_store::clients::{Clients, Endpoint, Writer};
 use segue_upgrade::{
     format,
     roles::TIMERS,
-    state::added::AddedEntry,
+    state::proposal::Proposal,
     transaction::{Phase, Transaction},
 };
 
@@ -299,7 +299,7 @@ impl Probe<'_> {
 
     async fn propose(&self, probed: Probed) {
         let Route { node, way, .. } = self.route.clone();
-        let entry = AddedEntry::Probed { transaction: self.transaction, node, way, probed };
+        let entry = Proposal::Probed { transaction: self.transaction, node, way, probed };
         if self.mesh.add(entry).await.is_err() {
             self.node.clock.sleep(SLOW_PERIOD).await;
         }

@@ -11,7 +11,7 @@ use segue_api::{cause_code::CauseCode, code::Code, message::Message};
 use segue_store::cause::{Cause, StepError, typed_message};
 use segue_upgrade::{
     format,
-    state::{Entry, State, added::AddedEntry},
+    state::{Entry, State, proposal::Proposal},
     steps::{Action, ActionId, Outcome, Step},
     topology::Topology,
     transaction::Transaction,
@@ -160,7 +160,7 @@ impl Steps {
     async fn report_parts(&self, messages: &[Message]) {
         if self.mesh.state().format >= format::MESSAGES {
             for message in messages.iter().filter(|message| message.needs_parts()) {
-                let _logged = self.mesh.add(AddedEntry::Message(message.clone())).await;
+                let _logged = self.mesh.add(Proposal::Message(message.clone())).await;
             }
         }
     }
@@ -198,7 +198,7 @@ impl Steps {
                 Ok(Entry::Obstructed { at, id, outcome, output, code })
             }
             (_, Some(code)) if level >= format::FACTS => {
-                AddedEntry::Obstructed { id, outcome, output, code }.wrap(at)
+                Proposal::Obstructed { id, outcome, output, code }.wrap(at)
             }
             _ => Ok(Entry::Ended { at, id, outcome, output }),
         }

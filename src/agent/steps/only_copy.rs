@@ -14,7 +14,7 @@ use segue_store::{
     finding::Finding,
     upkeep::{Adapter, Restart, Upkeep},
 };
-use segue_upgrade::{format, state::added::AddedEntry, steps::Generation};
+use segue_upgrade::{format, state::proposal::Proposal, steps::Generation};
 
 use super::{StepContext, StepRun};
 use crate::checks::only_copy;
@@ -118,7 +118,7 @@ impl StepContext<'_> {
         } else if self.mesh.state().format >= format::REFUSALS
             && self.check_release(&own, Generation::Old).is_ok()
         {
-            let _logged = self.mesh.add(AddedEntry::Untouch { stop: run.action.id }).await;
+            let _logged = self.mesh.add(Proposal::Untouch { stop: run.action.id }).await;
         }
     }
 }

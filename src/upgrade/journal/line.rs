@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::steps::{Generation, Step};
 
-pub(super) const PHASE: &str = "the transaction is ";
-pub(super) const PAUSED: &str = "paused: ";
-pub(super) const RESUMED: &str = "no longer paused";
-pub(super) const APPOINTED: &str = "it is the agreed master now";
-pub(super) const FORGET: &str = "forget ";
-pub(super) const WAIVE: &str = "waive ";
+pub(crate) const PHASE: &str = "the transaction is ";
+pub(crate) const PAUSED: &str = "paused: ";
+pub(crate) const RESUMED: &str = "no longer paused";
+pub(crate) const APPOINTED: &str = "it is the agreed master now";
+pub(crate) const FORGET: &str = "forget ";
+pub(crate) const WAIVE: &str = "waive ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line<'a> {
@@ -157,7 +157,7 @@ impl<'a> Line<'a> {
     }
 }
 
-pub(super) fn step_labelled(label: &str) -> Option<Step> {
+pub(crate) fn step_labelled(label: &str) -> Option<Step> {
     let mut steps = Step::sequence(Generation::New).iter().chain(&[Step::Preflight, Step::Finalize]);
     steps.find(|step| step.label() == label).copied()
 }

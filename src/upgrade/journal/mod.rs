@@ -1,15 +1,14 @@
 //! The journal of the agreed state. Every line is stored as text, and from format level 11 on also with its type.
 
-mod line;
-mod untyped;
+pub(crate) mod line;
 
 use segue_api::{facts::LineType, upgrade::JournalLine};
 use segue_core::PeerName;
 
 pub use line::{Line, Measurement};
-use untyped::Scope;
 
 use super::{
+    compat::untyped::{self, Scope},
     format,
     state::{
         COMMANDS_KEPT_MAX, JOURNAL_BYTES_MAX, JOURNAL_LINE_BYTES_MAX, JOURNAL_LINES_MAX, JournalEntry, State,

@@ -8,7 +8,7 @@ use crate::{
     plan::{Command, Event, options::Options},
     request::{RequestError, UpgradeRequest},
     roles::TIMERS,
-    state::{Entry, EntryResponse, NodeRecord, State, added::AddedEntry},
+    state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
     status::report::report,
     steps::{Action, ActionId, Generation, Outcome, Step, Timestamp},
     strategy::{MasterRestart, OnFailure, UpgradeStrategy},
@@ -97,11 +97,11 @@ impl Cluster {
     }
 
     fn repeat_gate(&mut self, stop: ActionId) -> EntryResponse {
-        self.state.apply(AddedEntry::RepeatGate { stop }.wrap(self.now).unwrap())
+        self.state.apply(Proposal::RepeatGate { stop }.wrap(self.now).unwrap())
     }
 
     fn touch(&mut self, stop: ActionId) -> EntryResponse {
-        self.state.apply(AddedEntry::Touch { stop }.wrap(self.now).unwrap())
+        self.state.apply(Proposal::Touch { stop }.wrap(self.now).unwrap())
     }
 
     fn fail(&mut self, id: ActionId) {
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     fn forget(&mut self, node: &str) -> EntryResponse {
-        let entry = AddedEntry::Forget { who: "operator".to_owned(), node: node.into() };
+        let entry = Proposal::Forget { who: "operator".to_owned(), node: node.into() };
         self.state.apply(entry.wrap(self.now).unwrap())
     }
 
@@ -297,7 +297,7 @@ fn the_journal_has_the_time_of_day_and_deadlines_stay() {
     cluster.start(NEW, UpgradeStrategy::default()).unwrap();
     let pending = cluster.transaction().pending.clone();
     let time_of_day = Timestamp(cluster.now.0 + 3_600_000);
-    cluster.state.apply(AddedEntry::Clock { time_of_day }.wrap(cluster.now).unwrap());
+    cluster.state.apply(Proposal::Clock { time_of_day }.wrap(cluster.now).unwrap());
     assert_eq!(cluster.transaction().pending, pending);
     let stored = serde_json::to_string(&cluster.state).unwrap();
     assert_eq!(serde_json::from_str::<State>(&stored).unwrap(), cluster.state);
@@ -347,8 +347,7 @@ fn waivers_and_repeating_any_gate_need_format_level_11() {
         assert_eq!(cluster.repeat_gate(stop) == EntryResponse::Done, is_supported);
 
         let check = segue_api::cause_code::CauseCode::MIN_REPLICAS;
-        let waive =
-            AddedEntry::Waive { who: "operator".to_owned(), checks: vec![check.clone()], start: None };
+        let waive = Proposal::Waive { who: "operator".to_owned(), checks: vec![check.clone()], start: None };
         cluster.state.apply(waive.wrap(cluster.now).unwrap());
         let stored = serde_json::to_string(&cluster.state).unwrap();
         assert_eq!(stored.contains("facts"), is_supported);
@@ -396,7 +395,7 @@ fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
 #[test]
 fn a_stop_that_has_undone_its_changes_needs_no_recovery_unless_it_is_part_of_one() {
     let untouch = |cluster: &mut Cluster, stop| {
-        cluster.state.apply(AddedEntry::Untouch { stop }.wrap(cluster.now).unwrap());
+        cluster.state.apply(Proposal::Untouch { stop }.wrap(cluster.now).unwrap());
     };
     for is_recovering in [false, true] {
         let mut cluster = Cluster::running(&[OLD; 3]);

@@ -6,7 +6,6 @@ pub(crate) mod assessment;
 #[doc(hidden)]
 pub mod consent;
 mod copies;
-pub(crate) mod format_11;
 pub(crate) mod inquiry;
 #[doc(hidden)]
 pub mod outages;

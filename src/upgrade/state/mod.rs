@@ -3,9 +3,8 @@
 //! Any text that is written to the state, such as journal lines, must never change. Sidecars of different releases generate it
 //! independently and have to arrive at identical states.
 
-pub mod added;
 pub mod authority;
-pub(crate) mod stored;
+pub mod proposal;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -28,6 +27,7 @@ use super::{
     transaction::{Pending, Phase, SavedSnapshot, Transaction, by_name},
 };
 use crate::{
+    compat::format_11,
     plan::{
         members::{master_is_needed, start_or_forget},
         observed::Observed,
@@ -35,12 +35,11 @@ use crate::{
     },
     rollback::{
         consent::{Terms, Verdict},
-        format_11,
         repairs::Repairs,
     },
 };
-use added::AddedEntry;
 use authority::RoleChange;
+use proposal::Proposal;
 
 #[doc(hidden)]
 pub use crate::legacy::state::*;
@@ -198,7 +197,7 @@ pub enum Entry {
     /// downgraded sidecar stops here instead of applying the rest of the log with outdated rules.
     RequireFormat {
         at: Timestamp,
-        #[serde(deserialize_with = "self::stored::known_level")]
+        #[serde(deserialize_with = "crate::compat::stored::known_level")]
         format: u32,
         members: BTreeSet<PeerName>,
     },
@@ -228,7 +227,7 @@ impl StateMachine for State {
     }
 
     fn apply(&mut self, entry: Entry) -> EntryResponse {
-        if let Some((added, at)) = AddedEntry::inside(&entry) {
+        if let Some((added, at)) = Proposal::inside(&entry) {
             return added.apply(self, at);
         }
         match entry {

@@ -14,19 +14,23 @@
 //! | 7 | 0.3.0 | upgrading a master in place ([`UpgradeStrategy::master_restart`]) |
 //! | 8 | 0.3.0 | storing a large cluster's state as a log in etcd; omitting a large cluster's offsets while their master is reachable ([`Topology::level_offsets`]) |
 //! | 9 | 0.3.0 (`4e9183c9`) | cause codes ([`Entry::Obstructed`]); fenced switchovers ([`Entry::Role`]); transaction options ([`Entry::StartWith`], [`Entry::Progressed`]) |
-//! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`AddedEntry`]) |
+//! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`Proposal`]) |
 //! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
-//! | 12 | 0.6.0 (`39676a02`) | a stop that counts as begun only once its node has announced the first change ([`AddedEntry::Touch`], [`AddedEntry::Untouch`]); a rollback's verdict in its entry ([`AddedEntry::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`AddedEntry::HandOver`]); corrected roles ([`AddedEntry::Promoted`], [`AddedEntry::Demoted`]) |
-//! | 13 | 0.7.0 | failed servers, and a rollback that restores a master from the newest copy ([`AddedEntry::Server`]) |
+//! | 12 | 0.6.0 (`39676a02`) | a stop that counts as begun only once its node has announced the first change ([`Proposal::Touch`], [`Proposal::Untouch`]); a rollback's verdict in its entry ([`Proposal::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`Proposal::HandOver`]); corrected roles ([`Proposal::Promoted`], [`Proposal::Demoted`]) |
+//! | 13 | 0.7.0 | failed servers, and a rollback that restores a master from the newest copy ([`Proposal::Server`]) |
 //!
 //! A release adds at most one level.
 //!
 //! A sidecar announces its highest supported level as part of its version string (`0.2.0+format.2`). That string is part of the
 //! registry at every level, so even level 1 sidecars preserve it, including in the snapshots that they send.
 
+pub(crate) mod format_11;
+pub(crate) mod stored;
+pub(crate) mod untyped;
+
 #[cfg(doc)]
 use super::{
-    state::{Entry, State, added::AddedEntry},
+    state::{Entry, State, proposal::Proposal},
     strategy::UpgradeStrategy,
     topology::{NodeView, Topology},
     transaction::Transaction,

@@ -1,7 +1,7 @@
 //! Log entries that were added after the [`Entry`] enum was released.
 //!
 //! `Entry` can't gain a variant, because library users match on it exhaustively and it is the entry type of every
-//! `Consensus<State>`. New entries are therefore variants of [`AddedEntry`], and are tunneled inside an [`Entry::Progressed`]
+//! `Consensus<State>`. New entries are therefore variants of [`Proposal`], and are tunneled inside an [`Entry::Progressed`]
 //! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
 //! no older sidecar is still a member.
 
@@ -25,13 +25,13 @@ use crate::{
     steps::{ActionId, Outcome, Timestamp},
 };
 
-/// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`AddedEntry`]. No real action has this ID,
+/// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`Proposal`]. No real action has this ID,
 /// because transactions are numbered from 1.
 const NO_ACTION: ActionId = ActionId { transaction: 0, step: 0, attempt: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AddedEntry {
+pub enum Proposal {
     /// Removes a permanently lost node. Requires format level 10.
     Forget { who: String, node: PeerName },
     /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
@@ -78,7 +78,7 @@ pub enum AddedEntry {
     Server { transaction: u64, node: PeerName, report: ServerReport },
 }
 
-impl AddedEntry {
+impl Proposal {
     /// Wraps this entry in an [`Entry`] so that it can be proposed.
     ///
     /// # Errors
@@ -182,23 +182,22 @@ mod tests {
 
     #[test]
     fn an_added_entry_survives_the_log_and_no_real_action_is_taken_for_one() {
-        let (added, at) =
-            (AddedEntry::Forget { who: "operator".to_owned(), node: "n3".into() }, Timestamp(7));
+        let (added, at) = (Proposal::Forget { who: "operator".to_owned(), node: "n3".into() }, Timestamp(7));
         let text = r#"{"forget":{"who":"operator","node":"n3"}}"#.to_owned();
         assert_eq!(added.wrap(at).unwrap(), Entry::Progressed { at, id: NO_ACTION, text: text.clone() });
         let stored = serde_json::to_string(&added.wrap(at).unwrap()).unwrap();
-        assert_eq!(AddedEntry::inside(&serde_json::from_str(&stored).unwrap()), Some((added, at)));
+        assert_eq!(Proposal::inside(&serde_json::from_str(&stored).unwrap()), Some((added, at)));
         let progress = Entry::Progressed { at, id: ActionId { transaction: 1, ..NO_ACTION }, text };
-        assert_eq!(AddedEntry::inside(&progress), None);
+        assert_eq!(Proposal::inside(&progress), None);
     }
 
     #[test]
     fn a_corrected_role_is_journaled_with_the_writes_that_it_discards() {
         let mut state = State::default();
         let promoted =
-            AddedEntry::Promoted { master: "n2".into(), by: "n3".into(), diverged: vec!["n1".into()] };
+            Proposal::Promoted { master: "n2".into(), by: "n3".into(), diverged: vec!["n1".into()] };
         promoted.apply(&mut state, Timestamp(7));
-        AddedEntry::Demoted { node: "n3".into(), writes: Some(4) }.apply(&mut state, Timestamp(8));
+        Proposal::Demoted { node: "n3".into(), writes: Some(4) }.apply(&mut state, Timestamp(8));
         let lines: Vec<_> =
             state.journal.iter().map(|line| (line.node.as_deref().unwrap(), &*line.text)).collect();
         assert_eq!(

@@ -4,8 +4,7 @@
 //! the verdict of Segue 0.5, with the same words, because its concerns become part of the agreed state. Today's assessment still
 //! does, which the test below ensures. Before you change a threshold or a finding of that assessment, copy it here as it is.
 
-use super::consent::Verdict;
-use crate::transaction::Transaction;
+use crate::{rollback::consent::Verdict, transaction::Transaction};
 
 pub(crate) fn verdict(transaction: &Transaction) -> Verdict {
     Verdict::of(transaction)

@@ -2,8 +2,10 @@
 
 use segue_api::upgrade::JournalLine;
 
-use super::line::{APPOINTED, FORGET, Line, PAUSED, PHASE, RESUMED, WAIVE, step_labelled};
-use crate::plan::Command;
+use crate::{
+    journal::line::{APPOINTED, FORGET, Line, PAUSED, PHASE, RESUMED, WAIVE, step_labelled},
+    plan::Command,
+};
 
 /// What a line is about.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use serde::{
 };
 use std::fmt;
 
-use super::State;
-use crate::format::{FIRST, NEWEST};
+use super::{FIRST, NEWEST};
+use crate::state::State;
 
 /// The first field of a serialized state from format level 2 on. Level 1 sidecars don't recognize it, so they reject such a state
 /// instead of misreading it.
