@@ -13,7 +13,7 @@ use segue_base::process::Fault;
 use segue_core::{Grade, Loss, Refusal};
 use segue_store::cause::{Cause, typed_message};
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules, wire},
     plan::Command,
     rollback::consent::{Terms, Verdict},
     state::{Entry, proposal::Proposal},
@@ -62,7 +62,7 @@ fn cause(rng: &mut Rng, key: &str) -> Cause {
 }
 
 fn add(control: &FakeControl, entry: &Proposal) {
-    control.apply(entry.wrap(control.now()).unwrap());
+    control.apply(wire::encode(entry.clone(), FormatRules::NEWEST, control.now()).unwrap());
 }
 
 /// Reports the outcome of a pending step as a sidecar does, with the parts of its messages if `is_typed`.
@@ -92,7 +92,11 @@ fn report(
 fn upgrade(rng: &mut Rng, key: &str) -> Arc<FakeControl> {
     let control = FakeControl::new();
     let is_typed = rng.bool();
-    control.set_format(if is_typed { format::MESSAGES } else { format::FACTS });
+    control.set_format(if is_typed {
+        FormatRules::first_with(Feature::Messages).level()
+    } else {
+        FormatRules::first_with(Feature::Facts).level()
+    });
     control.start("redis-8.0");
     control.complete(rng.usize(..16));
     control.problems.lock().push(NodeProblem { reason: "loss".to_owned(), peer: None, detail: refusal(key) });
@@ -154,7 +158,7 @@ async fn the_name_of_a_sentinel_group_stays_in_a_typed_message() {
         [(true, r#"a Sentinel of \"cache\" is silent"#), (false, "a Sentinel of [hidden")]
     {
         let control = FakeControl::new();
-        control.set_format(format::MESSAGES);
+        control.set_format(FormatRules::first_with(Feature::Messages).level());
         control.start("redis-8.0");
         report(&control, Outcome::NotYet, typed_message(&silent), Message::default(), is_typed);
         let status = serve("", control).await.get("/v1/upgrade").await.body;

@@ -10,7 +10,7 @@ use segue_api::{
 };
 use segue_ops::{escape_control, leave};
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     status::phase_kind::PhaseKind,
     steps::{Generation, Step},
     transaction::PauseCause,
@@ -77,7 +77,7 @@ pub fn no_master(status: &FullStatus) -> Option<Cause> {
     let has_failed_master = failed_upgraded_nodes(status).any(|node| is_master(&node))
         || status.nodes.iter().any(is_being_restored);
     // Below that level, a rollback waits for a master.
-    if has_failed_master && status.format_level >= format::REPAIRS {
+    if has_failed_master && FormatRules::at_level(status.format_level).has(Feature::Repairs) {
         let transaction = running(status)?;
         cause.remedy = match (PhaseKind::of(&transaction.phase), &transaction.paused) {
             (PhaseKind::RollingBack, None) => {

@@ -28,7 +28,7 @@ pub mod forecast {
 }
 
 pub mod format {
-    pub use segue_upgrade::format::{
+    pub use segue_upgrade::compat::released::{
         CODES, ETCD_LOG, FENCING, FIRST, KEPT_COMMANDS, LEVEL_OFFSETS, MANAGERS, MASTER_RESTARTS, NEWEST,
         OBSERVE, OPTIONS, PAUSES, RAN, REQUIRED, ROLLBACK_ONLY, SAVED, SHARDS, SNAPSHOTS, TERMS,
         TOO_OLD_FOR_OPTIONS, TOO_OLD_FOR_TERMS, own_version, split_version,

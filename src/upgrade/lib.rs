@@ -34,7 +34,6 @@ pub mod steps;
 pub mod topology;
 pub mod transaction;
 
-pub use compat as format;
 pub use segue_api::strategy;
 
 #[doc(hidden)]

@@ -6,7 +6,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    format,
+    compat::{Feature, FormatRules},
     plan::Rejected,
     state::{Entry, State},
     steps::Timestamp,
@@ -150,7 +150,10 @@ impl UpgradeRequest {
         }
         let members = topology.members.keys().cloned().collect();
         let is_mixed = from.short() != to.short() && running.iter().any(is_upgraded);
-        if let Some(node) = state.too_old_for(format::OBSERVED, &members).filter(|_| is_mixed) {
+        if let Some(node) = FormatRules::first_with(Feature::ObservedReleases)
+            .first_too_old(state, &members)
+            .filter(|_| is_mixed)
+        {
             return Err(RequestError::Runs(format!(
                 "some nodes run {to} already, and the sidecar of {node} is too old to start from there: install this release of \
                  Segue on all nodes first"

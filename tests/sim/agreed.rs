@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use segue_consensus::StateMachine;
 use segue_core::PeerName;
 use segue_upgrade::{
+    compat::wire,
     plan::Command,
     state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::{Action, ActionId, Outcome, Step},
@@ -27,7 +28,7 @@ impl World {
             note!(self, "{answer:?} for {entry:?}");
         }
         // The checks don't depend on how an outcome's code is transported.
-        let entry = match Proposal::inside(&entry) {
+        let entry = match wire::decode(&entry) {
             Some((Proposal::Obstructed { id, outcome, output, .. }, at)) => {
                 Entry::Ended { at, id, outcome, output }
             }
@@ -144,7 +145,7 @@ impl World {
             _ => None,
         };
         // Wider terms resume a rollback.
-        let is_rollback = matches!(Proposal::inside(entry), Some((Proposal::RollBack { .. }, _)));
+        let is_rollback = matches!(wire::decode(entry), Some((Proposal::RollBack { .. }, _)));
         let resumed = *answer == EntryResponse::Done && (command == Some(&Command::Resume) || is_rollback);
         if resumed || is_back(after) && !is_back(before) {
             self.mesh.timed_out_gates.clear();

@@ -4,7 +4,7 @@
 //! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover to a server that
 //! Segue hasn't emptied, or a config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
-use segue_upgrade::{format, roles::TIMERS, transaction::Phase};
+use segue_upgrade::{compat::Feature, roles::TIMERS, transaction::Phase};
 
 use crate::{
     managers::Sentinels,
@@ -438,7 +438,7 @@ impl World {
             let is_held =
                 |other: &usize| self.transaction().is_some_and(|it| it.is_held(&self.names[*other]));
             node == from
-                || self.setup.format < format::REPAIRS
+                || !self.setup.has(Feature::Repairs)
                 || (0..self.servers.len()).filter(is_held).all(answers)
         };
         let is_able = |node: usize| {

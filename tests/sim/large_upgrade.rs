@@ -16,7 +16,7 @@ use segue_consensus::{ConsensusStatus, StateMachine};
 use segue_core::PeerName;
 use segue_store::driver::Shard;
 use segue_upgrade::{
-    format,
+    compat::{FormatRules, own_version},
     plan::Command,
     state::{Entry, EntryResponse, NodeRecord, State},
     status,
@@ -205,7 +205,7 @@ impl Cluster {
             steps_done: 0,
             cost: Cost::default(),
         };
-        cluster.state.format = format::NEWEST;
+        cluster.state.format = FormatRules::NEWEST.level();
         topology.members.keys().for_each(|name| cluster.register(name));
         cluster.agree(Entry::Start {
             at: cluster.now,
@@ -283,7 +283,7 @@ impl Cluster {
             master: node.running.then_some(node.is_master),
             in_sync: node.running,
             number: None,
-            sidecar: format::own_version(),
+            sidecar: own_version(),
         }));
     }
 

@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, RawReport};
 use segue_core::PeerName;
-use segue_upgrade::state::{Entry, EntryResponse, State, proposal::Proposal};
+use segue_upgrade::{
+    compat::wire,
+    state::{Entry, EntryResponse, State, proposal::Proposal},
+};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -166,8 +169,8 @@ impl Consensus<State> for Handle {
         let (answer, answered) = oneshot::channel();
         {
             let (mut world, node) = (self.lock(), self.node);
-            let is_routine = matches!(entry, Entry::Register(_) | Entry::Observe { .. })
-                || Proposal::inside(&entry).is_some();
+            let is_routine =
+                matches!(entry, Entry::Register(_) | Entry::Observe { .. }) || wire::decode(&entry).is_some();
             let delay = if is_routine { 0 } else { world.operate(Operation::Propose, node, node) };
             world.after(2 + delay, move |world| world.receive(node, entry, answer));
         }

@@ -14,7 +14,7 @@ use segue_agent::{
 use segue_api::cause_code::CauseCode;
 use segue_consensus::Consensus;
 use segue_upgrade::{
-    format,
+    compat::Feature,
     plan::Command,
     request::UpgradeRequest,
     rollback::consent::Terms,
@@ -140,7 +140,7 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
         return Next::Wait;
     };
     // Sidecars of these levels start an upgrade without options.
-    if world.setup.format < format::OBSERVED {
+    if !world.setup.has(Feature::ObservedReleases) {
         let (from, to, strategy) = (OLD.parse().unwrap(), NEW.parse().unwrap(), world.setup.strategy.clone());
         world.agree(Entry::Start { at, who: WHO.to_owned(), from, to, strategy, topology });
         return Next::Wait;

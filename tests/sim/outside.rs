@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 use segue_upgrade::{
+    compat::{FormatRules, wire},
     state::{EntryResponse, proposal::Proposal},
     steps::{Generation, Timestamp},
     transaction::Phase,
@@ -175,7 +176,7 @@ impl World {
             return;
         }
         let forget = Proposal::Forget { who: "operator".to_owned(), node: self.names[node].clone() };
-        if self.agree(forget.wrap(at).unwrap()) != EntryResponse::Done {
+        if self.agree(wire::encode(forget, FormatRules::NEWEST, at).unwrap()) != EntryResponse::Done {
             return;
         }
         self.seen.insert(Seen::Dropped);

@@ -5,7 +5,7 @@ use std::{fmt::Write, fs, path::PathBuf};
 
 use segue_consensus::StateMachine;
 use segue_upgrade::{
-    format,
+    compat::FormatRules,
     state::{Entry, State},
 };
 
@@ -37,7 +37,7 @@ fn apply(state: &mut State, entry: Entry) -> u32 {
 
 #[test]
 fn the_recorded_logs_of_every_level_replay_to_the_same_bytes() {
-    for level in format::FIRST..=format::NEWEST {
+    for level in FormatRules::OLDEST.level()..=FormatRules::NEWEST.level() {
         let mut state = empty_state(level);
         let log = fs::read_to_string(file_of(level)).unwrap();
         assert!(!log.is_empty(), "level {level} has no log");
@@ -60,7 +60,9 @@ fn the_recorded_logs_of_every_level_replay_to_the_same_bytes() {
 #[test]
 #[ignore = "records the levels that have no file; only that of an unreleased level may be deleted"]
 fn take_logs() {
-    for level in (format::FIRST..=format::NEWEST).filter(|level| !file_of(*level).exists()) {
+    for level in
+        (FormatRules::OLDEST.level()..=FormatRules::NEWEST.level()).filter(|level| !file_of(*level).exists())
+    {
         let mut text = String::new();
         for log in runs_at(level) {
             let mut state = empty_state(level);

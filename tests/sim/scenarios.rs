@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use segue_config::SaveRoles;
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     steps::Generation,
     strategy::{Finalize, MasterRestart, Order, UpgradeStrategy},
 };
@@ -19,6 +19,9 @@ use crate::{
     setup::{Setup, Shape},
     world::TICK,
 };
+
+/// The last format level whose switchovers have no commit point.
+const UNFENCED: u32 = FormatRules::first_with(Feature::Fencing).level() - 1;
 
 const INTERLEAVINGS: u64 = 20;
 
@@ -93,7 +96,7 @@ fn a_sidecar_that_thaws_after_a_failover_promotes_nothing() {
     let setup = faults! { At(Park) => Suspend Actor, 15; };
     run(&Setup { down_after: Some(3000), ..setup.clone() }, Seen::Failover);
     let setup = faults! { At(Park) => FreezeSidecar Actor, 15; };
-    run(&Setup { down_after: Some(3000), format: format::FENCING - 1, ..setup }, Seen::Failover);
+    run(&Setup { down_after: Some(3000), format: UNFENCED, ..setup }, Seen::Failover);
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn another_sidecar_finishes_a_committed_switchover() {
 fn an_old_master_that_restarts_as_a_master_is_demoted() {
     let setup = unsaved_roles! { At(Follow) => Nothing Actor, 0; At(Announce) => Reboot Actor, 3; };
     run(&setup, Seen::StrayDemoted);
-    run(&Setup { format: format::FENCING - 1, ..setup }, Seen::StrayDemoted);
+    run(&Setup { format: UNFENCED, ..setup }, Seen::StrayDemoted);
 }
 
 #[test]
@@ -220,7 +223,7 @@ fn a_rollback_waits_for_a_crashed_server_that_an_operator_has_promoted() {
 fn an_old_master_that_boots_first_does_not_overwrite_its_successor() {
     let setup = faults! { At(Announce) => Reboot Target, 6; After(0) => Reboot Node(0), 1; };
     for config_writer in [ConfigWriter::Sidecar, ConfigWriter::Server] {
-        for format in [format::NEWEST, format::FENCING - 1] {
+        for format in [FormatRules::NEWEST.level(), UNFENCED] {
             run(&Setup { config_writer, format, ..setup.clone() }, Seen::DeposedBootedFirst);
         }
     }
@@ -236,7 +239,7 @@ fn no_write_in_an_append_only_file_is_lost_if_the_power_fails_at_any_step() {
 #[test]
 fn no_successor_is_promoted_if_the_old_master_dies_before_it_has_saved_its_role() {
     let setup = faults! { At(SaveRole) => KillServer Actor, 10; After(0) => Reboot Master, 1; };
-    for format in [format::NEWEST, format::FENCING - 1] {
+    for format in [FormatRules::NEWEST.level(), UNFENCED] {
         run(&Setup { config_writer: ConfigWriter::Server, format, ..setup.clone() }, Seen::Done);
     }
 }
@@ -480,7 +483,7 @@ fn an_unrecorded_successor_wins_the_election_after_its_step_is_given_up() {
     setup.strategy.order = Order::MasterFirst;
     setup.strategy.attempts_max = 1;
     setup.strategy.step_time_max = Duration::from_secs(10);
-    run(&Setup { format: format::FENCING - 1, has_outsider: true, ..setup }, Seen::Elected);
+    run(&Setup { format: UNFENCED, has_outsider: true, ..setup }, Seen::Elected);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use segue_config::StoreAddress;
 use segue_store::{driver::StoreStatus, switchover::parking_address};
-use segue_upgrade::{format, steps::Generation};
+use segue_upgrade::{compat::Feature, steps::Generation};
 
 use crate::{
     checks::{Data, Seen},
@@ -349,7 +349,7 @@ impl World {
                     && !self.can_save_role(at);
                 // A full sync replaces the snapshot, even if the master has restarted too quickly for the link to show it.
                 let is_replaced = self.ledger.common(replica.data, data) != replica.data;
-                let is_preventable = self.setup.format >= format::REPAIRS && self.can_save_role(at);
+                let is_preventable = self.setup.has(Feature::Repairs) && self.can_save_role(at);
                 if source.is_stray || is_misled && !is_preventable || has_outdated_file {
                     self.forgive(at, data);
                 }

@@ -7,7 +7,7 @@ use segue_config::{Config, SaveRoles};
 use segue_core::Protocol;
 use segue_redis::Redis;
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     steps::Generation,
     strategy::{Finalize, MasterRestart, OnFailure, Order, UpgradeStrategy},
 };
@@ -87,7 +87,7 @@ impl Setup {
         Self {
             seed: 0,
             shape: Shape { servers: 3, shards: 1 },
-            format: format::NEWEST,
+            format: FormatRules::NEWEST.level(),
             down_after: None,
             failover_time_max: 1500,
             is_durable: true,
@@ -131,7 +131,11 @@ impl Setup {
             seed,
             shape,
             // Earlier levels are those of a mesh with older sidecars.
-            format: if rng.u8(..5) == 0 { rng.u32(format::ETCD_LOG..format::NEWEST) } else { format::NEWEST },
+            format: if rng.u8(..5) == 0 {
+                rng.u32(FormatRules::first_with(Feature::EtcdLog).level()..FormatRules::NEWEST.level())
+            } else {
+                FormatRules::NEWEST.level()
+            },
             down_after: is_watched.then(|| rng.choice([3000, 5000, 30_000]).unwrap()),
             failover_time_max: if seed.is_multiple_of(4) { 8000 } else { 1500 },
             is_durable: rng.u8(..3) > 0,
@@ -160,13 +164,13 @@ impl Setup {
             strategy,
             faults: (0..rng.usize(1..=4)).map(|_| Fault::random(&mut rng, shape.nodes())).collect(),
         };
-        let allows_outsider = setup.format >= format::OBSERVED && setup.strategy.master_restart.is_none();
+        let allows_outsider = setup.has(Feature::ObservedReleases) && setup.strategy.master_restart.is_none();
         if allows_outsider && rng.u8(..3) == 0 {
             return setup.with_outsider(&mut rng);
         }
         let setup = setup.with_clients(&mut rng);
         let is_one_way = setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
-        if setup.format >= format::REPAIRS && !is_one_way && rng.u8(..4) == 0 {
+        if setup.has(Feature::Repairs) && !is_one_way && rng.u8(..4) == 0 {
             let faults = setup.faults[..rng.usize(..=setup.faults.len().min(2))].to_vec();
             return Self { faults, ..setup }.with_bad_release(BadRelease::random(&mut rng, shape));
         }
@@ -182,7 +186,7 @@ impl Setup {
 
     /// Adds what depends on recent format levels to some setups: a single server, applications, and newer content.
     fn with_clients(mut self, rng: &mut Rng) -> Self {
-        if self.format < format::VERDICTS || self.shape.shards > 1 {
+        if !self.has(Feature::Verdicts) || self.shape.shards > 1 {
             return self;
         }
         if rng.u8(..8) == 0 {
@@ -200,6 +204,10 @@ impl Setup {
             self.strategy.gate_time_max = self.strategy.gate_time_max.min(Duration::from_secs(60));
         }
         self
+    }
+
+    pub const fn has(&self, feature: Feature) -> bool {
+        FormatRules::at_level(self.format).has(feature)
     }
 
     /// Leaves one server, which restarts in place.
@@ -284,7 +292,7 @@ impl Setup {
     }
 
     pub const fn is_fenced(&self) -> bool {
-        self.format >= format::FENCING && self.shape.shards == 1 && !self.has_exec_driver
+        self.has(Feature::Fencing) && self.shape.shards == 1 && !self.has_exec_driver
     }
 }
 

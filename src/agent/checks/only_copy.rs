@@ -8,7 +8,12 @@ use segue_store::{
     finding::{Finding, Occasion, decide},
     upkeep::{Restart, Upkeep},
 };
-use segue_upgrade::{rollback::revival::RevivalPart, steps::Generation, transaction::Transaction};
+use segue_upgrade::{
+    compat::{Feature, FormatRules},
+    rollback::revival::RevivalPart,
+    steps::Generation,
+    transaction::Transaction,
+};
 
 use crate::{
     environment::host::Host,
@@ -78,5 +83,5 @@ pub(crate) async fn stop_refusal(
         return None;
     }
     let finding = judge(&*node.host, upgrade, upkeep, &restart).await?;
-    refusal(finding.waivable_if(transaction.facts().is_some()), &restart)
+    refusal(finding.waivable_if(FormatRules::of_upgrade(transaction).has(Feature::Waivers)), &restart)
 }

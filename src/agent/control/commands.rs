@@ -7,7 +7,7 @@ use segue_consensus::ProposeError;
 use segue_core::{LossPolicy, Mode, PeerName, Protocol, Release};
 use segue_relay::ChangeError;
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules, wire},
     plan::{Command, options::Options},
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     rollback::consent::{Terms, Verdict},
@@ -159,7 +159,7 @@ impl Commands<'_> {
             Some(running) if running.assess_rollback().is_some() => {
                 return self.add(Proposal::Inquire { precedes_rollback }).await;
             }
-            Some(running) if running.facts().is_none() => {
+            Some(running) if !FormatRules::of_upgrade(running).has(Feature::Assessments) => {
                 "this upgrade began with an older sidecar, so use segue rehearse instead"
             }
             Some(_) => {
@@ -186,8 +186,12 @@ impl Commands<'_> {
             let command = Command::Rollback { accept_losses: terms.accept_losses };
             return self.propose(Entry::Command { at: control.now(), who, command }).await;
         }
-        if state.running().map_or(state.format < format::FACTS, |running| running.facts().is_none()) {
-            return Err(CommandError::Refused(format::TOO_OLD_FOR_WAIVERS.to_owned()));
+        if !state
+            .running()
+            .map_or(FormatRules::of_mesh(&state), FormatRules::of_upgrade)
+            .has(Feature::Waivers)
+        {
+            return Err(CommandError::Refused(wire::TOO_OLD_FOR_WAIVERS.to_owned()));
         }
         if !is_assessed && !terms.force && state.running().and_then(Transaction::assess_rollback).is_some() {
             // Without a result, the earlier evidence decides.
@@ -196,8 +200,7 @@ impl Commands<'_> {
                 Some(failed) => return failed,
             }
         }
-        let state = control.state();
-        let verdict = if state.format >= format::VERDICTS { state.running().map(Verdict::of) } else { None };
+        let verdict = control.state().running().map(Verdict::of);
         self.add(Proposal::RollBack { who, terms, verdict }).await
     }
 
@@ -268,10 +271,10 @@ impl Commands<'_> {
         Err(CommandError::Unavailable(message.to_owned()))
     }
 
-    async fn add(&self, entry: Proposal) -> Result {
-        match entry.wrap(self.control.now()) {
+    async fn add(&self, proposal: Proposal) -> Result {
+        match wire::encode(proposal, FormatRules::of_mesh(&self.control.state()), self.control.now()) {
             Ok(entry) => self.propose(entry).await,
-            Err(error) => Err(CommandError::Unconfirmed(ProposeError::Failed(error.to_string()))),
+            Err(response) => Ok(response),
         }
     }
 

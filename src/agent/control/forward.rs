@@ -19,7 +19,7 @@ use segue_consensus::{ConsensusStatus, ProposeError};
 use segue_core::{PeerName, Release};
 use segue_store::control::ManagerProcess;
 use segue_upgrade::{
-    format,
+    compat::{FormatRules, wire},
     plan::{Command, options::Options},
     request::StrategyOverride,
     state::{Entry, EntryResponse, State, proposal::Proposal},
@@ -154,30 +154,17 @@ impl UpgradeControl for Agent {
                 "no upgrade is running: add --waive to segue upgrade start".to_owned(),
             ));
         }
-        let level = if start.is_some() { self.mesh.raise_format(None).await } else { state.format };
-        if level < format::FACTS {
-            return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_WAIVERS.to_owned()));
-        }
-        let entry = Proposal::Waive { who, checks, start: start.map(Box::new) }.wrap(self.mesh.now());
-        UpgradeControl::propose(self, entry.map_err(|error| ProposeError::Failed(error.to_string()))?).await
+        let rules =
+            if start.is_some() { self.mesh.raise_format(None).await } else { FormatRules::of_mesh(&state) };
+        self.submit(Proposal::Waive { who, checks, start: start.map(Box::new) }, rules).await
     }
 
-    async fn propose(&self, mut entry: Entry) -> Result<EntryResponse, ProposeError> {
+    async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        let mut rules = self.mesh.rules();
         match &entry {
-            Entry::StartWith { start, options } if self.mesh.raise_format(None).await < format::OPTIONS => {
-                if !options.return_to.is_empty() || !options.empty_masters.is_empty() {
-                    return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_OPTIONS.to_owned()));
-                }
-                entry = (**start).clone();
-            }
-            Entry::Start { .. } => {
-                self.mesh.raise_format(None).await;
-            }
-            // Older sidecars could not read the entry.
-            Entry::Translate { change, .. }
-                if change.for_s.is_some() && self.mesh.raise_format(None).await < format::TERMS =>
-            {
-                return Ok(EntryResponse::Rejected(format::TOO_OLD_FOR_TERMS.to_owned()));
+            Entry::Start { .. } | Entry::StartWith { .. } => rules = self.mesh.raise_format(None).await,
+            Entry::Translate { change, .. } if change.for_s.is_some() => {
+                rules = self.mesh.raise_format(None).await
             }
             // Content that a client has written a moment ago may prevent the rollback.
             Entry::Command { command: Command::Rollback { accept_losses: false }, .. } => {
@@ -190,6 +177,18 @@ impl UpgradeControl for Agent {
             }
             _ => {}
         }
+        self.submit(entry.into(), rules).await
+    }
+}
+
+impl Agent {
+    /// Proposes an operator's command. The operator sees any failure, so unlike [`Mesh::propose`](crate::mesh::Mesh::propose),
+    /// this doesn't log it.
+    async fn submit(&self, proposal: Proposal, rules: FormatRules) -> Result<EntryResponse, ProposeError> {
+        let entry = match wire::encode(proposal, rules, self.mesh.now()) {
+            Ok(entry) => entry,
+            Err(response) => return Ok(response),
+        };
         self.mesh.report_clock().await;
         self.mesh.consensus.propose(entry).await
     }

@@ -2,7 +2,7 @@
 
 use segue_consensus::ProposeError;
 use segue_upgrade::{
-    format,
+    compat::Feature,
     plan::hand_over::Stage,
     state::{EntryResponse, proposal::Proposal},
 };
@@ -10,13 +10,12 @@ use segue_upgrade::{
 use crate::{mesh::Mesh, node::Node};
 
 pub(crate) async fn record(node: &Node, mesh: &Mesh, is_over: bool) -> Result<EntryResponse, ProposeError> {
-    let state = mesh.state();
-    if state.running().is_none() || state.format < format::HAND_OVERS {
+    if mesh.state().running().is_none() || !mesh.rules().has(Feature::HandOvers) {
         return Ok(EntryResponse::Stale);
     }
     let stage = if is_over { outcome(node).await } else { Some(Stage::Begins) };
     let Some(stage) = stage else { return Ok(EntryResponse::Stale) };
-    mesh.add(Proposal::HandOver { from: node.name.clone(), stage }).await
+    mesh.propose(Proposal::HandOver { from: node.name.clone(), stage }).await
 }
 
 /// Returns `None` if the outcome isn't certain. The sidecars then notice any new master by themselves.

@@ -3,7 +3,6 @@
 use segue_consensus::ProposeError;
 use segue_core::PeerName;
 use segue_upgrade::{
-    format,
     plan::members::master_is_needed,
     state::{EntryResponse, State, proposal::Proposal},
 };
@@ -19,11 +18,8 @@ pub(crate) async fn forget(
     if let Err(why) = check_gone(node, mesh, &lost).await {
         return Ok(EntryResponse::Rejected(why));
     }
-    if mesh.raise_format(Some(&lost)).await < format::OBSERVED {
-        let why = "a sidecar of the mesh is too old to drop a node: install this release of Segue on the others first";
-        return Ok(EntryResponse::Rejected(why.to_owned()));
-    }
-    mesh.add(Proposal::Forget { who, node: lost }).await
+    let rules = mesh.raise_format(Some(&lost)).await;
+    mesh.propose_under(rules, Proposal::Forget { who, node: lost }).await
 }
 
 /// Checks that the `lost` node is safe to remove: neither its sidecar nor its server responds, and the remaining nodes have a master.

@@ -7,7 +7,7 @@ use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
 use segue_store::driver::{ClusterNode, JOIN_REMEDY};
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     plan::options::Options,
     request::StrategyOverride,
     roles::TIMERS,
@@ -43,7 +43,7 @@ pub fn topology(node: &Node, mesh: &Mesh) -> Result<Topology, String> {
     shards::check_placed(&topology, cluster.map_or(JOIN_REMEDY, |cluster| cluster.join_remedy()))?;
     // The level rises when an upgrade starts, if all members know it.
     let members = mesh.members(&state);
-    if state.format >= format::MANAGERS || state.too_old_for(format::MANAGERS, &members).is_none() {
+    if FormatRules::of_mesh(&state).max(FormatRules::common(&state, &members)).has(Feature::ManagerHosts) {
         leader::mark_manager_hosts(&mut topology, &reports, None);
     }
     Ok(topology)
@@ -107,7 +107,7 @@ fn returns_master(node: &Node, mesh: &Mesh, topology: &Topology) -> bool {
     let reported = mesh.supplements().into_values().filter_map(|other| other.settings?.returns_master).max();
     reported.unwrap_or_else(|| {
         let state = mesh.state();
-        !topology.has_shards() && state.common_format(&mesh.members(&state)) >= format::OPTIONS
+        !topology.has_shards() && FormatRules::common(&state, &mesh.members(&state)).has(Feature::Options)
     })
 }
 

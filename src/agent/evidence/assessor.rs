@@ -8,7 +8,12 @@ use segue_api::{
 use segue_core::{Mode, Release, Verdict};
 use segue_hosts::helper::{Event, Task};
 use segue_store::upkeep::Upkeep;
-use segue_upgrade::{state::proposal::Proposal, steps::Generation, transaction::Transaction};
+use segue_upgrade::{
+    compat::{Feature, FormatRules},
+    state::proposal::Proposal,
+    steps::Generation,
+    transaction::Transaction,
+};
 
 use super::rehearsal;
 use crate::{checks::only_copy, environment::host::Rules, mesh::Mesh, node::Node};
@@ -221,8 +226,8 @@ impl Assessor<'_> {
             answers,
             evidence: Box::new(evidence),
         };
-        if transaction.facts().is_some() {
-            let _logged = self.mesh.add(entry).await;
+        if FormatRules::of_upgrade(transaction).has(Feature::Assessments) {
+            let _logged = self.mesh.propose(entry).await;
         }
     }
 }

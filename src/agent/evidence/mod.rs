@@ -8,7 +8,11 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use futures_util::future::select;
 use parking_lot::Mutex;
 use segue_api::assessment::Usage;
-use segue_upgrade::{state::State, transaction::Transaction};
+use segue_upgrade::{
+    compat::{Feature, FormatRules},
+    state::State,
+    transaction::Transaction,
+};
 use tokio::sync::Notify;
 
 use crate::{PERIOD, mesh::Mesh, node::Node};
@@ -98,7 +102,8 @@ impl Recorder {
     /// Returns `None` unless the running transaction needs this node's evidence.
     fn assessor_in<'a>(&'a self, state: &'a State) -> Option<Assessor<'a>> {
         let transaction = state.running()?;
-        let is_needed = transaction.facts().is_some() && transaction.would_return(&self.node.name);
+        let is_needed = FormatRules::of_upgrade(transaction).has(Feature::Assessments)
+            && transaction.would_return(&self.node.name);
         if self.mesh.is_current() && is_needed { self.assessor(transaction) } else { None }
     }
 }

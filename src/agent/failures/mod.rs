@@ -16,6 +16,7 @@ use std::{
 use segue_core::PeerName;
 use segue_store::{control::Store, failure::Presence, upkeep::Upkeep};
 use segue_upgrade::{
+    compat::{Feature, FormatRules},
     roles::TIMERS,
     rollback::{
         outages::ServerReport,
@@ -80,8 +81,9 @@ impl Failures {
         let mut judged_restart = None;
         while mesh.next_round(&mut states).await {
             let state = mesh.state();
-            let is_open =
-                |running: &&Transaction| running.repairs().is_some() && running.phase != Phase::Finalizing;
+            let is_open = |running: &&Transaction| {
+                FormatRules::of_upgrade(running).has(Feature::Repairs) && running.phase != Phase::Finalizing
+            };
             let Some(transaction) = state.running().filter(is_open).filter(|_| mesh.is_current()) else {
                 judged_restart = node.sightings.lock().last_restart();
                 continue;
@@ -264,5 +266,5 @@ pub(crate) async fn report_server(
     report: ServerReport,
 ) -> bool {
     let entry = Proposal::Server { transaction: transaction.id, node: node.name.clone(), report };
-    mesh.add(entry).await == Ok(EntryResponse::Done)
+    mesh.propose(entry).await == Ok(EntryResponse::Done)
 }

@@ -12,7 +12,7 @@ use std::{
 use segue_core::PeerName;
 use segue_store::driver::Shard;
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules, wire::observation},
     plan::Event,
     state::{Entry, State},
     steps::{Step, Timestamp},
@@ -25,7 +25,7 @@ use outages::Outages;
 use crate::{
     PERIOD,
     mesh::{
-        Mesh, observation,
+        Mesh,
         report::{NodeReport, REPORT_AGE_MAX, ReceivedReport, StoreReport},
     },
     node::Node,
@@ -152,12 +152,12 @@ impl Observer {
         let reports = round.reports;
         let mut topology = topology(reports, state, round.lag_bytes_max, round.at);
         shards::place(&mut topology, round.shards, Some(&running.topology));
-        if state.format >= format::MANAGERS {
+        if FormatRules::of_mesh(state).has(Feature::ManagerHosts) {
             mark_manager_hosts(&mut topology, reports, Some(&running.topology));
         }
         shards::adopt_roles(&mut topology, reports, &running.topology, round.is_settled);
 
-        if state.format >= format::LEVEL_OFFSETS {
+        if FormatRules::of_mesh(state).has(Feature::OmittedOffsets) {
             topology.level_offsets();
         }
         let is_due = |period| self.proposed_at.is_none_or(|at| now.duration_since(at) >= period);
@@ -241,7 +241,7 @@ pub fn topology(reports: &[ReceivedReport], state: &State, lag_bytes_max: u64, n
         };
         topology.losses = losses(|report| report.losses);
         // Sidecars of earlier levels don't know this field, and must come to the same state.
-        if state.format >= format::ROLLBACK_ONLY {
+        if FormatRules::of_mesh(state).has(Feature::RollbackOnlyLosses) {
             topology.rollback_only = losses(|report| report.rollback_only);
         }
         topology.merge_losses(&running.topology);
@@ -361,7 +361,7 @@ mod tests {
                 master: Some(false),
                 in_sync: true,
                 number: None,
-                sidecar: format::own_version(),
+                sidecar: segue_upgrade::compat::own_version(),
             })
         };
         let mut state = running();
@@ -429,7 +429,7 @@ mod tests {
         let forward =
             |state: &State| observe(&sent, state).forward_losses().map(|(_, count)| count).sum::<u64>();
         assert_eq!(forward(&state), 3);
-        state.format = format::ROLLBACK_ONLY;
+        state.format = FormatRules::first_with(Feature::RollbackOnlyLosses).level();
         assert_eq!(forward(&state), 2);
         let observed = observe(&sent, &state);
         assert!(differ(&observed, &Topology { rollback_only: BTreeMap::new(), ..observed.clone() }));

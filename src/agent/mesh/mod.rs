@@ -17,11 +17,10 @@ use std::{
 use segue_consensus::{Consensus, ConsensusStatus, ProposeError};
 use segue_core::PeerName;
 use segue_upgrade::{
-    format,
+    compat::{FormatRules, wire},
     journal::Measurement,
     state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::Timestamp,
-    topology::Topology,
 };
 use tokio::sync::watch;
 
@@ -96,7 +95,25 @@ impl Mesh {
         self.is_current.load(Relaxed)
     }
 
-    pub async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+    pub fn rules(&self) -> FormatRules {
+        FormatRules::of_mesh(&self.state())
+    }
+
+    /// Proposes something in the form that all members can read. If there is none, the response says so.
+    pub async fn propose(&self, proposal: impl Into<Proposal>) -> Result<EntryResponse, ProposeError> {
+        self.propose_under(self.rules(), proposal.into()).await
+    }
+
+    /// Like [`Self::propose`], with the result of [`Self::raise_format`], which the local copy of the state may still lack.
+    pub async fn propose_under(
+        &self,
+        rules: FormatRules,
+        proposal: Proposal,
+    ) -> Result<EntryResponse, ProposeError> {
+        let entry = match wire::encode(proposal, rules, self.now()) {
+            Ok(entry) => entry,
+            Err(response) => return Ok(response),
+        };
         if !matches!(entry, Entry::Register(_)) {
             self.report_clock().await;
         }
@@ -109,16 +126,8 @@ impl Mesh {
         response
     }
 
-    /// Proposes one of the entries that were added to the released ones.
-    pub async fn add(&self, entry: Proposal) -> Result<EntryResponse, ProposeError> {
-        self.propose(entry.wrap(self.now()).map_err(|error| ProposeError::Failed(error.to_string()))?).await
-    }
-
-    /// Journals a measurement, if the mesh's format level can store it.
     pub async fn journal(&self, measurement: Measurement) {
-        if self.state().format >= format::FACTS {
-            let _logged = self.add(Proposal::Measured { node: self.node.name.clone(), measurement }).await;
-        }
+        let _logged = self.propose(Proposal::Measured { node: self.node.name.clone(), measurement }).await;
     }
 
     /// Proposes a correction if the wall-clock time in the agreed state has drifted from this host's clock. Because host clocks
@@ -132,7 +141,7 @@ impl Mesh {
         let has_drifted = running.time_of_day(at).0.abs_diff(time_of_day.0) > DRIFT_MS_MAX;
         if has_drifted
             && (is_first || self.leads())
-            && let Ok(entry) = (Proposal::Clock { time_of_day }).wrap(at)
+            && let Ok(entry) = wire::encode(Proposal::Clock { time_of_day }, FormatRules::of_mesh(&state), at)
             && self.consensus.propose(entry).await.is_err()
         {
             self.has_compared_clock.store(false, Relaxed);
@@ -156,53 +165,49 @@ impl Mesh {
         }
     }
 
-    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far. Does nothing if the agreed
-    /// state's format level is too old to store it.
+    /// Records how long a switchover paused writes, if this is the upgrade's longest pause so far.
     pub async fn record_pause(&self, pause: Duration) {
         let state = self.state();
         let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         let longest_ms = state.running().and_then(|running| running.longest_pause_ms);
-        if Some(pause_ms) > longest_ms && state.format >= format::PAUSES {
+        if Some(pause_ms) > longest_ms {
             let _logged = self.propose(Entry::Paused { at: self.now(), pause_ms }).await;
         }
     }
 
     /// Raises the agreed state's format level to the highest one that all mesh members except `leaving` support, and returns the
-    /// resulting level. This is called only when an upgrade starts or a log entry requires a higher level, so that until then an
+    /// resulting rules. This is called only when an upgrade starts or a log entry requires a higher level, so that until then an
     /// operator can still downgrade Segue.
-    pub async fn raise_format(&self, leaving: Option<&PeerName>) -> u32 {
+    pub async fn raise_format(&self, leaving: Option<&PeerName>) -> FormatRules {
         let state = self.state();
-        if state.format >= format::NEWEST {
-            return state.format;
+        let present = FormatRules::of_mesh(&state);
+        if present >= FormatRules::NEWEST {
+            return present;
         }
         let mut members = self.members(&state);
         members.retain(|member| Some(member) != leaving);
-        let level = state.common_format(&members);
-        if let Some(member) = state.too_old_for(state.format.max(level) + 1, &members) {
+        let common = FormatRules::common(&state, &members);
+        let level = common.level();
+        if let Some(member) = present.max(common).first_limiting(&state, &members) {
             tracing::info!(
                 member = &**member,
                 level,
                 "this member's sidecar does not know higher format levels"
             );
         }
-        if level <= state.format {
-            return state.format;
+        if common <= present {
+            return present;
         }
-        let at = self.now();
-        let raise = match level {
-            ..format::REQUIRED => Entry::RaiseFormat { at, format: level, members },
-            _ => Entry::RequireFormat { at, format: level, members },
-        };
-        match self.consensus.propose(raise).await {
+        match self.consensus.propose(wire::raise(common, members, self.now())).await {
             Ok(EntryResponse::Done) => {
                 tracing::info!(level, "the format level was raised");
-                return level;
+                return common;
             }
             Ok(EntryResponse::Rejected(why)) => tracing::info!(why, "the format level stays"),
             Ok(EntryResponse::Stale) => tracing::info!("the format level stays: it was raised already"),
             Err(error) => tracing::warn!(%error, "the format level stays"),
         }
-        state.format
+        present
     }
 
     /// Returns the participating sidecars: all mesh members, plus registered nodes that are listed in this node's config.
@@ -213,16 +218,5 @@ impl Mesh {
         let registered = state.nodes.keys().filter(is_configured).cloned();
         let status = self.status();
         registered.chain(status.members.iter().map(|member| member.name.clone())).collect()
-    }
-}
-
-/// Builds the log entry that publishes `topology`, in a format that every sidecar in the mesh can read.
-pub fn observation(state: &State, topology: Topology) -> Entry {
-    let at = topology.seen_at;
-    match state.running() {
-        Some(running) if state.format >= format::OBSERVE => {
-            Entry::Observe { at, changes: topology.changes_since(&running.topology) }
-        }
-        _ => Entry::Seen { at, topology },
     }
 }

@@ -19,7 +19,7 @@ use segue_store::{
     driver::{Manager, StoreStatus},
 };
 use segue_upgrade::{
-    format,
+    compat::own_version,
     roles::TIMERS,
     state::{Entry, EntryResponse, NodeRecord, State},
 };
@@ -204,7 +204,7 @@ impl Reporter {
             }
             None => (None, None),
         };
-        let sidecar = format::own_version();
+        let sidecar = own_version();
         let follows = status.as_ref().and_then(|status| self.node.followed_node(status));
         let problems = self.problems(status.as_ref());
         let ended_circle = self.sources.roles.report.lock().has_ended_ring;

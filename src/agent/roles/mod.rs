@@ -28,6 +28,7 @@ use segue_store::{
     driver::{DriverError, StoreStatus},
 };
 use segue_upgrade::{
+    compat::wire::observation,
     roles::{Memory, View, outage::Outage},
     state::{Entry, EntryResponse, State, authority::RoleChange},
     transaction::Transaction,
@@ -40,11 +41,7 @@ use role_file::RoleFile;
 use switchover_record::SwitchoverRecord;
 use view::announced;
 
-use crate::{
-    mesh::{Mesh, observation},
-    metrics::Metrics,
-    node::Node,
-};
+use crate::{mesh::Mesh, metrics::Metrics, node::Node};
 
 type Result<T = ()> = std::result::Result<T, DriverError>;
 /// The status of each queried server, or `None` if it is unreachable.

@@ -16,7 +16,7 @@ use segue_store::{
     switchover::{Session, parking_address},
 };
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
     state::{authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
@@ -218,9 +218,7 @@ impl RoleLoop<'_> {
     }
 
     async fn journal(&self, correction: Proposal) {
-        if self.mesh.state().format >= format::ROLE_CORRECTIONS {
-            let _logged = self.mesh.add(correction).await;
-        }
+        let _logged = self.mesh.propose(correction).await;
     }
 
     /// Parks the servers other than `master` that a failed switchover has left as held masters. The config file of `master` may
@@ -243,8 +241,8 @@ impl RoleLoop<'_> {
                     node = &**node,
                     "the held successor of a failed switchover can't be demoted yet"
                 );
-                // Below format level 13, the promotion goes ahead regardless.
-                require(view.transaction.repairs().is_none())?;
+                // An upgrade that began with older sidecars goes ahead regardless.
+                require(!FormatRules::of_upgrade(&view.transaction).has(Feature::Repairs))?;
             }
             require(self.node.is_within_lease(view.at))?;
         }

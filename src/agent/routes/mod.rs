@@ -32,6 +32,7 @@ use segue_store::{
     finding::{Occasion, decide},
 };
 use segue_upgrade::{
+    compat::{Feature, FormatRules},
     plan::routes::describe_failures,
     state::{State, proposal::Proposal},
     transaction::{Phase, Transaction},
@@ -126,13 +127,13 @@ impl Routes {
         };
         let mut routes = self.routes_to_probe(survey.routes.clone(), transaction);
         routes.retain(|route| survey.is_unambiguous(&route.way) && !is_known(transaction, &route.way));
-        if routes.is_empty() || transaction.facts().is_none() {
+        if routes.is_empty() || !FormatRules::of_upgrade(transaction).has(Feature::Probes) {
             return Ok(());
         }
         let ways: Vec<_> = routes.iter().map(|route| route.way.clone()).collect();
         let entry = Proposal::Routes { transaction: transaction.id, node: self.node.name.clone(), routes };
         self.mesh
-            .add(entry)
+            .propose(entry)
             .await
             .map_err(|error| StepError::waits(CauseCode::AWAITING_MESH, error.to_string()))?;
         // This sidecar may apply the entry later than the majority.
@@ -188,5 +189,6 @@ impl Routes {
 /// Like [`Transaction::waives`]. A mesh with older sidecars has no waivers, so its checks of routes only warn.
 pub fn is_waived(code: &CauseCode, transaction: &Transaction) -> bool {
     let is_about_routes = [CauseCode::STRANDED_CLIENTS, CauseCode::FLOATING_ADDRESS].contains(code);
-    transaction.waives(code.clone()) || is_about_routes && transaction.facts().is_none()
+    transaction.waives(code.clone())
+        || is_about_routes && !FormatRules::of_upgrade(transaction).has(Feature::Probes)
 }

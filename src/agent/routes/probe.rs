@@ -17,7 +17,7 @@ use segue_config::StoreAddress;
 use segue_core::PeerName;
 use segue_store::clients::{Clients, Endpoint, Writer};
 use segue_upgrade::{
-    format,
+    compat::Feature,
     roles::TIMERS,
     state::proposal::Proposal,
     transaction::{Phase, Transaction},
@@ -175,7 +175,7 @@ impl Probe<'_> {
     async fn keep_writing(&self, gaps: &Mutex<Gaps>, mut keys: Option<Arc<Keys>>) {
         let clock = &self.node.clock;
         let detects_losses =
-            self.route.way == RouteKind::Master && self.mesh.state().format >= format::LIGHT_PROBES;
+            self.route.way == RouteKind::Master && self.mesh.rules().has(Feature::LightProbes);
         let mut writer = self.clients.writer(detects_losses);
         let mut running_at = clock.now();
         while clock.since(running_at) < TIMERS.aftercare {
@@ -293,14 +293,14 @@ impl Probe<'_> {
 
     /// Omits what an older sidecar in the mesh couldn't store.
     fn storable(&self, mut probed: Probed) -> Probed {
-        probed.is_incomplete &= self.mesh.state().format >= format::LIGHT_PROBES;
+        probed.is_incomplete &= self.mesh.rules().has(Feature::LightProbes);
         probed
     }
 
     async fn propose(&self, probed: Probed) {
         let Route { node, way, .. } = self.route.clone();
         let entry = Proposal::Probed { transaction: self.transaction, node, way, probed };
-        if self.mesh.add(entry).await.is_err() {
+        if self.mesh.propose(entry).await.is_err() {
             self.node.clock.sleep(SLOW_PERIOD).await;
         }
     }

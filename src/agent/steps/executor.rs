@@ -10,15 +10,15 @@ use futures_util::future::select;
 use segue_api::{cause_code::CauseCode, code::Code, message::Message};
 use segue_store::cause::{Cause, StepError, typed_message};
 use segue_upgrade::{
-    format,
+    compat::wire::observation,
     state::{Entry, State, proposal::Proposal},
-    steps::{Action, ActionId, Outcome, Step},
+    steps::{Action, Outcome, Step},
     topology::Topology,
     transaction::Transaction,
 };
 
 use super::{StepContext, StepRun, Steps, converge, hooks::REPORT_TIME, progress};
-use crate::{PERIOD, mesh::observation};
+use crate::PERIOD;
 
 /// Maximum delay before retrying a failed step, which gives a transient cause time to clear.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -158,10 +158,8 @@ impl Steps {
 
     /// Proposes the typed parts of the messages that an outcome is about to report, where they make a difference.
     async fn report_parts(&self, messages: &[Message]) {
-        if self.mesh.state().format >= format::MESSAGES {
-            for message in messages.iter().filter(|message| message.needs_parts()) {
-                let _logged = self.mesh.add(Proposal::Message(message.clone())).await;
-            }
+        for message in messages.iter().filter(|message| message.needs_parts()) {
+            let _logged = self.mesh.propose(Proposal::Message(message.clone())).await;
         }
     }
 
@@ -174,33 +172,15 @@ impl Steps {
         output: Vec<String>,
     ) {
         while self.mesh.is_pending(action) {
-            if let Ok(entry) = self.outcome_entry(action.id, outcome.clone(), code.clone(), output.clone())
-                && self.mesh.propose(entry).await.is_ok()
-            {
+            let (id, outcome, output) = (action.id, outcome.clone(), output.clone());
+            let proposal = match code.clone() {
+                Some(code) => Proposal::Obstructed { id, outcome, output, code },
+                None => Entry::Ended { at: self.mesh.now(), id, outcome, output }.into(),
+            };
+            if self.mesh.propose(proposal).await.is_ok() {
                 return;
             }
             self.node.clock.sleep(PERIOD).await;
-        }
-    }
-
-    /// Returns the entry for an outcome, with its code if the mesh's format level can store that.
-    fn outcome_entry(
-        &self,
-        id: ActionId,
-        outcome: Outcome,
-        code: Option<CauseCode>,
-        output: Vec<String>,
-    ) -> serde_json::Result<Entry> {
-        let at = self.mesh.now();
-        let level = self.mesh.state().format;
-        match (code.as_ref().and_then(CauseCode::released), code) {
-            (Some(code), _) if level >= format::CODES => {
-                Ok(Entry::Obstructed { at, id, outcome, output, code })
-            }
-            (_, Some(code)) if level >= format::FACTS => {
-                Proposal::Obstructed { id, outcome, output, code }.wrap(at)
-            }
-            _ => Ok(Entry::Ended { at, id, outcome, output }),
         }
     }
 

@@ -12,6 +12,7 @@ use segue_store::{
     upkeep::{Adapter, Upkeep},
 };
 use segue_upgrade::{
+    compat::{Feature, FormatRules},
     rollback::{
         outages::ServerReport,
         repairs::{CopySource, Revival, ServerOutage},
@@ -37,7 +38,7 @@ impl StepContext<'_> {
 
     /// Returns whether this is a rollback that repairs failed servers.
     pub(super) fn repairs_servers(&self) -> bool {
-        is_rolling_back(&self.transaction) && self.transaction.repairs().is_some()
+        is_rolling_back(&self.transaction) && FormatRules::of_upgrade(&self.transaction).has(Feature::Repairs)
     }
 
     /// Returns the status of this node's master if that is another server, and accepts writes.

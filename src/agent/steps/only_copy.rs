@@ -14,7 +14,11 @@ use segue_store::{
     finding::Finding,
     upkeep::{Adapter, Restart, Upkeep},
 };
-use segue_upgrade::{format, state::proposal::Proposal, steps::Generation};
+use segue_upgrade::{
+    compat::{Feature, FormatRules},
+    state::proposal::Proposal,
+    steps::Generation,
+};
 
 use super::{StepContext, StepRun};
 use crate::checks::only_copy;
@@ -46,7 +50,7 @@ impl StepContext<'_> {
         only_copy::refusal(
             Finding::harm(CauseCode::ONLY_COPY, why)
                 .with_remedy("start it again")
-                .waivable_if(transaction.facts().is_some()),
+                .waivable_if(FormatRules::of_upgrade(transaction).has(Feature::Waivers)),
             &restart,
         )
         .map_or(Ok(()), Err)
@@ -115,10 +119,8 @@ impl StepContext<'_> {
         let generation = self.node.target_generation(&self.transaction);
         if let Err(why) = self.run_task(Task::Withdraw, generation, run).await {
             run.output.push(format!("the preparations for the stop can't be undone: {why}"));
-        } else if self.mesh.state().format >= format::REFUSALS
-            && self.check_release(&own, Generation::Old).is_ok()
-        {
-            let _logged = self.mesh.add(Proposal::Untouch { stop: run.action.id }).await;
+        } else if self.check_release(&own, Generation::Old).is_ok() {
+            let _logged = self.mesh.propose(Proposal::Untouch { stop: run.action.id }).await;
         }
     }
 }

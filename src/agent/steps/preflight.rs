@@ -9,7 +9,7 @@ use segue_store::{
     finding::{Occasion, decide},
 };
 use segue_upgrade::{
-    format,
+    compat::Feature,
     state::Entry,
     steps::{Generation, Step},
     transaction::{SavedSnapshot, Transaction},
@@ -81,7 +81,7 @@ impl StepContext<'_> {
     /// The order of the nodes depends on the managers, which a sidecar that was just started has discovered only in its checks.
     fn await_known_managers(&self) -> Result<(), StepError> {
         if self.driver.managers().are_on_own_host()
-            && self.mesh.state().format >= format::MANAGERS
+            && self.mesh.rules().has(Feature::ManagerHosts)
             && !self.transaction.topology.hosts_manager(&self.node.name)
         {
             let why = "the other sidecars don't know yet that a manager runs on this node's host";
@@ -160,12 +160,9 @@ impl StepContext<'_> {
         Ok(())
     }
 
-    /// Records the snapshot's location, which is the last output line of the `save_snapshot` hook, in the agreed state. Does
-    /// nothing if the mesh's format level is too low for that entry.
+    /// Records the snapshot's location, which is the last output line of the `save_snapshot` hook, in the agreed state.
     async fn record_snapshot(&self, run: &StepRun<'_>) {
-        if let Some(place) = run.output.last()
-            && self.mesh.state().format >= format::SAVED
-        {
+        if let Some(place) = run.output.last() {
             let snapshot = SavedSnapshot { node: self.node.name.clone(), place: place.clone() };
             let _logged = self.mesh.propose(Entry::Saved { at: self.mesh.now(), snapshot }).await;
         }

@@ -12,7 +12,11 @@ use segue_store::{
     cause::{Cause, StepError},
     finding::{Finding, Occasion, decide},
 };
-use segue_upgrade::{steps::Generation, transaction::Transaction};
+use segue_upgrade::{
+    compat::{Feature, FormatRules},
+    steps::Generation,
+    transaction::Transaction,
+};
 
 use super::{StepContext, StepRun};
 use crate::{evidence::rehearsal, node::change::is_rolling_back};
@@ -163,7 +167,7 @@ fn overflow(context: &StepContext<'_>, node: &PeerName, replica: &Usage, master:
     let transaction = &context.transaction;
     let mut why = format!("{node} {}", replica.overflow(master)?);
     // The general advice for this cause offers only the waiver.
-    if transaction.facts().is_none() {
+    if !FormatRules::of_upgrade(transaction).has(Feature::Waivers) {
         why = format!("{why}: raise its maxmemory, or {EXEMPTION}");
     }
     Some(Cause::Coded(memory_code(transaction), why))

@@ -12,7 +12,6 @@ use segue_store::{
     position::Progress,
 };
 use segue_upgrade::{
-    format,
     journal::Measurement,
     steps::{Generation, Step},
 };
@@ -200,9 +199,7 @@ impl StepContext<'_> {
 
     /// Journals the absence of the server, whose restart is complete.
     async fn journal_absence(&self) {
-        if let Some(absence) = self.steps.absence.end(self.node.clock.now())
-            && self.mesh.state().format >= format::ABSENCES
-        {
+        if let Some(absence) = self.steps.absence.end(self.node.clock.now()) {
             self.mesh
                 .journal(Measurement::Absent { ms: absence.as_millis().try_into().unwrap_or(u64::MAX) })
                 .await;

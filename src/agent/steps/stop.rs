@@ -82,7 +82,7 @@ impl StepContext<'_> {
         if node.is_some_and(|node| node.touched) {
             return Ok(());
         }
-        if self.mesh.add(Proposal::Touch { stop: run.action.id }).await == Ok(EntryResponse::Done) {
+        if self.mesh.propose(Proposal::Touch { stop: run.action.id }).await == Ok(EntryResponse::Done) {
             return Ok(());
         }
         Err(StepError::waits(CauseCode::AWAITING_MESH, "the other sidecars have not confirmed the stop"))
@@ -271,7 +271,7 @@ impl StepContext<'_> {
     }
 
     async fn repeat_gate(&self, run: &StepRun<'_>) {
-        let _logged = self.mesh.add(Proposal::RepeatGate { stop: run.action.id }).await;
+        let _logged = self.mesh.propose(Proposal::RepeatGate { stop: run.action.id }).await;
     }
 
     async fn observe_master(&self) -> Option<Master> {

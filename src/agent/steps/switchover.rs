@@ -13,7 +13,7 @@ use segue_store::{
     switchover::{Agreement, Party, parking_address},
 };
 use segue_upgrade::{
-    format,
+    compat::{Feature, FormatRules},
     roles::{self, TIMERS},
     state::authority::RoleChange,
     steps::Action,
@@ -215,7 +215,9 @@ impl Mover<'_> {
                 Some(report.problems.iter().any(|problem| problem.reason == CauseCode::RULES_MISSING.label()))
             }
             // Older sidecars never report this, and explicit links need no rules.
-            None if self.mesh.state().format < format::FACTS || self.node.config().intercept.is_none() => {
+            None if !self.mesh.rules().has(Feature::MissingRules)
+                || self.node.config().intercept.is_none() =>
+            {
                 Some(false)
             }
             None => None,
@@ -417,7 +419,7 @@ impl SwitchoverControl for Mover<'_> {
     }
 
     fn has_waivers(&self) -> bool {
-        self.context.transaction.facts().is_some()
+        FormatRules::of_upgrade(&self.context.transaction).has(Feature::Waivers)
     }
 
     fn passes_settings_on(&self) -> bool {

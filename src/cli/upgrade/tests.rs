@@ -478,7 +478,7 @@ fn the_rollback_is_offered_when_an_upgraded_server_is_down() {
     let control = started();
     control.complete_all();
     let mut status = status_of(&control);
-    status.main.format_level = segue_upgrade::format::REPAIRS;
+    status.main.format_level = segue_upgrade::compat::FormatRules::NEWEST.level();
     let offers_rollback = |status: &FullStatus| {
         let causes = crate::diagnosis::obstacles::obstacles(status);
         let mut outages = causes.iter().filter(|cause| ["store-silent", "no-master"].contains(&&*cause.code));

@@ -9,7 +9,6 @@ use std::{
 use segue_api::upgrade::TransactionStatus;
 use segue_config::{ADMIN_DEFAULT, StoreAddress, admin::TOKEN_FILE};
 use segue_hosts::command::{run, tool};
-use segue_upgrade::format;
 
 use super::{
     Change, Cluster, DeployOptions, Deployment, Destination, Fleet, Host, Intent, Job, Planned,
@@ -27,6 +26,7 @@ use crate::{
     init::{self, CA_DIRECTORY, CONFIG_FILE, Context, keys::MeshCa},
     scrape,
 };
+use segue_upgrade::compat::{Feature, FormatRules};
 
 /// Discovers the cluster and works out what each host needs.
 ///
@@ -278,7 +278,9 @@ impl Deployment {
         else {
             return Ok(Intent::Deploy(Box::new(self)));
         };
-        if self.plans(Change::AddPeers) && status.format_level < format::OBSERVED {
+        if self.plans(Change::AddPeers)
+            && !FormatRules::at_level(status.format_level).has(Feature::ObservedReleases)
+        {
             return Err(Error::failed(
                 "the running upgrade began with an earlier Segue, so no node can join: finalize it or roll it back first",
             ));

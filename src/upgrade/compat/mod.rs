@@ -1,7 +1,8 @@
 //! Format levels of the agreed state.
 //!
 //! Each sidecar applies the agreed entries independently, so all of them must be able to parse every entry and must derive the
-//! same state from it. New entries and rules are therefore enabled only at a level that every member supports.
+//! same state from it. New entries and rules are therefore enabled only at a level that every member supports. Only this
+//! module knows the levels: other code asks [`FormatRules`] for a [`Feature`], and has [`wire`] encode its proposals.
 //!
 //! | level | since | adds |
 //! |---|---|---|
@@ -25,114 +26,26 @@
 //! registry at every level, so even level 1 sidecars preserve it, including in the snapshots that they send.
 
 pub(crate) mod format_11;
+pub mod released;
+mod rules;
 pub(crate) mod stored;
 pub(crate) mod untyped;
+pub mod wire;
+
+pub use rules::{Feature, FormatRules};
 
 #[cfg(doc)]
 use super::{
-    state::{Entry, State, proposal::Proposal},
+    state::{Entry, proposal::Proposal},
     strategy::UpgradeStrategy,
     topology::{NodeView, Topology},
     transaction::Transaction,
 };
 
 /// The level assumed for a state that doesn't specify one.
-pub const FIRST: u32 = 1;
+const FIRST: u32 = 1;
 /// The highest format level that this sidecar supports.
-pub const NEWEST: u32 = 13;
-
-/// First level at which [`Entry::Observe`] replaces [`Entry::Seen`].
-pub const OBSERVE: u32 = 2;
-
-/// First level at which a topology distinguishes the losses that occur only in a rollback.
-pub const ROLLBACK_ONLY: u32 = 3;
-
-/// First level at which a transaction records the patch release that the nodes were running before it.
-pub const RAN: u32 = 3;
-
-/// First level that supports upgrading sharded clusters.
-pub const SHARDS: u32 = 4;
-/// First level at which sidecars report the duration of write pauses. The location of the pre-upgrade snapshot ([`SAVED`]) is
-/// reported from the same level.
-pub const PAUSES: u32 = 4;
-pub const SAVED: u32 = 4;
-
-/// First level at which a transaction can record more than one snapshot location.
-pub const SNAPSHOTS: u32 = 5;
-
-/// First level at which a topology records which nodes host a manager process, such as a Sentinel.
-pub const MANAGERS: u32 = 6;
-
-/// First level that supports temporary translation changes, which expire automatically.
-pub const TERMS: u32 = 6;
-/// The error message for a temporary translation change when the mesh is below [`TERMS`].
-pub const TOO_OLD_FOR_TERMS: &str = "a sidecar of the mesh is too old for temporary changes: install this release of Segue there first, \
-     or omit --for";
-
-/// First level at which a master can be upgraded in place, without a switchover.
-pub const MASTER_RESTARTS: u32 = 7;
-
-/// First level at which the journal retains recent operator commands while it drops other old lines.
-pub const KEPT_COMMANDS: u32 = 7;
-
-/// First level at which the state can be stored in etcd as a snapshot plus a log.
-pub const ETCD_LOG: u32 = 8;
-
-/// First level at which a large cluster stores offsets in the agreed state only for shards whose master is down. Older sidecars
-/// would display the omitted offsets as zero lag.
-pub const LEVEL_OFFSETS: u32 = 8;
-
-/// First level at which a transaction stores cause codes alongside its free-text reasons.
-pub const CODES: u32 = 9;
-
-/// First level at which a switchover has a commit point in the agreed state.
-pub const FENCING: u32 = 9;
-
-/// First level at which a transaction has [`Options`](crate::plan::options::Options).
-pub const OPTIONS: u32 = 9;
-/// The error message for an upgrade that requires transaction options when the mesh is below [`OPTIONS`].
-pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to return the master role or to upgrade a master without slots: \
-     install this release of Segue on all nodes first";
-
-/// First level that the mesh switches to with [`Entry::RequireFormat`], which older sidecars can't parse, rather than with
-/// `RaiseFormat`.
-pub const REQUIRED: u32 = 9;
-
-/// First level at which a transaction tracks the releases that the servers actually run, and at which nodes can be dropped.
-pub const OBSERVED: u32 = 10;
-
-/// First level at which a transaction has [`Facts`](segue_api::facts::Facts).
-pub const FACTS: u32 = 11;
-
-/// The error message for a waiver below [`FACTS`].
-pub const TOO_OLD_FOR_WAIVERS: &str =
-    "a check can be waived only if all sidecars run Segue 0.5 or later when the upgrade starts";
-
-/// First level at which a stop that its node refuses leaves that node untouched.
-pub const REFUSALS: u32 = 12;
-
-/// First level at which the entry of a rollback carries the verdict of its assessment.
-pub const VERDICTS: u32 = 12;
-
-/// First level at which the return of a master role gets several attempts.
-pub const RETURNS: u32 = 12;
-
-/// First level at which the journal has a node's measured absence, and an operator's hand-over.
-pub const ABSENCES: u32 = 12;
-pub const HAND_OVERS: u32 = 12;
-
-/// First level at which the journal has the promotions and demotions that a sidecar makes outside a switchover.
-pub const ROLE_CORRECTIONS: u32 = 12;
-
-/// First level at which the probe's counter is a string, which an older sidecar would take for its hash, and at which a probe
-/// records that it has missed some time.
-pub const LIGHT_PROBES: u32 = 12;
-
-/// First level at which a message can have typed parts.
-pub const MESSAGES: u32 = 12;
-
-/// First level at which a transaction has [`Repairs`](crate::rollback::repairs::Repairs).
-pub const REPAIRS: u32 = 13;
+const NEWEST: u32 = 13;
 
 const SUFFIX: &str = "+format.";
 

@@ -8,8 +8,10 @@ use segue_core::PeerName;
 pub use line::{Line, Measurement};
 
 use super::{
-    compat::untyped::{self, Scope},
-    format,
+    compat::{
+        Feature, FormatRules,
+        untyped::{self, Scope},
+    },
     state::{
         COMMANDS_KEPT_MAX, JOURNAL_BYTES_MAX, JOURNAL_LINE_BYTES_MAX, JOURNAL_LINES_MAX, JournalEntry, State,
     },
@@ -102,7 +104,7 @@ impl State {
         self.make_room(text.len());
         let transaction = self.transaction.as_ref().map_or(0, |transaction| transaction.id);
         self.journal.push_back(JournalEntry { at, transaction, node, action, text });
-        if self.format >= format::FACTS {
+        if FormatRules::of_mesh(self).has(Feature::Facts) {
             self.journal_types.push_back(line_type);
         }
     }
@@ -124,7 +126,7 @@ impl State {
 
     /// Returns the index of the line to drop next, which is the oldest one that isn't a retained operator command.
     fn first_to_drop(&self) -> usize {
-        if self.format < format::KEPT_COMMANDS {
+        if !FormatRules::of_mesh(self).has(Feature::KeptCommands) {
             return 0;
         }
         let is_command = |at: &usize| self.cluster_line(*at).is_some_and(|(_, line)| line.author().is_some());
@@ -199,8 +201,8 @@ mod tests {
         let commands = ["before", "after"].map(|who| Line::Command { who, label: "pause" });
         let lookalike = Line::Notice("root: finalize");
         let mut state = State::default();
-        for (level, command) in [format::OBSERVED, format::FACTS].into_iter().zip(commands) {
-            state.format = level;
+        for (feature, command) in [Feature::ObservedReleases, Feature::Facts].into_iter().zip(commands) {
+            state.format = FormatRules::first_with(feature).level();
             state.journal(Timestamp(0), None, None, Line::Resumed);
             state.journal(Timestamp(0), None, None, command);
         }

@@ -39,6 +39,7 @@ use super::{
     topology::{Role, Topology},
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
+use crate::compat::Feature;
 use index::Index;
 use observed::Observed;
 use options::Options;
@@ -258,7 +259,7 @@ impl Transaction {
                 self.check_rollback(accept_losses)?;
                 self.roll_back("the operator asked for it".to_owned());
                 // Whatever state a failed release has left behind, this one command is the answer.
-                if self.repairs().is_some() && self.paused.is_some() && !self.is_paused_by_operator() {
+                if self.has(Feature::Repairs) && self.paused.is_some() && !self.is_paused_by_operator() {
                     self.resume()?;
                 }
             }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{hand_over::HandOver, index::Index};
 use crate::{
+    compat::{Feature, FormatRules},
     journal::Line,
     rollback::{consent::Checkpoint, repairs::Repairs},
     state::NodeRecord,
@@ -39,17 +40,14 @@ pub(crate) struct Observed {
     pub broken_since: Option<Timestamp>,
     /// The wall-clock time minus the agreed time. The two drift apart because the agreed clock stops while no sidecar is running.
     pub clock_lag_ms: i64,
-    /// Present from format level 11 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     facts: Option<Facts>,
-    /// Present from format level 13 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repairs: Option<Repairs>,
-    /// Whether a node counts as changed only once it has announced that, rather than when it is told to stop. True from format
-    /// level 12 on.
+    /// Records [`Feature::Refusals`] in the stored state. Ask [`Transaction::has`] instead of reading it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_touch: bool,
-    /// Whether the return of a master role gets `attempts_max` attempts instead of one. True from format level 12 on.
+    /// Records [`Feature::RetriedReturns`] in the same way.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub retries_returns: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -180,9 +178,9 @@ impl Transaction {
         }
     }
 
-    /// Returns whether the plan may apply the rules that format level 12 has added. That level is the first to set `awaits_touch`.
-    pub(crate) fn has_level_12_rules(&self) -> bool {
-        self.observed.as_ref().is_some_and(|observed| observed.awaits_touch)
+    /// Returns whether the rules that this transaction began with have a feature.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        FormatRules::of_upgrade(self).has(feature)
     }
 
     /// If a node's release was changed outside Segue, returns the release that the latest such change installed.
@@ -252,7 +250,7 @@ impl Transaction {
         let is_stuck = node.blocked.is_some() && matches!(progress.next(), Some(Step::Stop | Step::SetAside));
         let serves = self.topology.answers(master)
             && classify(release, &self.from, &self.to) == Runs::Known(Generation::New);
-        (self.has_level_12_rules() && !restart.is_one_way && is_recovering && is_stuck && serves)
+        (self.has(Feature::KeptMasters) && !restart.is_one_way && is_recovering && is_stuck && serves)
             .then_some(master)
     }
 

@@ -4,7 +4,7 @@
 use segue_api::agreement::StateMachine;
 
 use crate::{
-    format,
+    compat::{Feature, FormatRules, own_version, wire},
     plan::{Command, Event, options::Options},
     request::{RequestError, UpgradeRequest},
     roles::TIMERS,
@@ -31,7 +31,7 @@ impl Cluster {
     fn running(releases: &[&str]) -> Self {
         let topology = Topology::of_nodes(releases.len() as u32);
         let mut cluster = Self { state: State::default(), topology, now: Timestamp(1000) };
-        cluster.state.format = format::NEWEST;
+        cluster.state.format = FormatRules::NEWEST.level();
         for (number, release) in (1..).zip(releases) {
             cluster.register(&format!("n{number}"), release);
         }
@@ -61,7 +61,7 @@ impl Cluster {
             master: Some(false),
             in_sync: true,
             number: None,
-            sidecar: format::own_version(),
+            sidecar: own_version(),
         }));
         self.state.apply(Entry::Tick { at: self.now });
     }
@@ -97,11 +97,11 @@ impl Cluster {
     }
 
     fn repeat_gate(&mut self, stop: ActionId) -> EntryResponse {
-        self.state.apply(Proposal::RepeatGate { stop }.wrap(self.now).unwrap())
+        self.state.apply(wire::encode(Proposal::RepeatGate { stop }, FormatRules::NEWEST, self.now).unwrap())
     }
 
     fn touch(&mut self, stop: ActionId) -> EntryResponse {
-        self.state.apply(Proposal::Touch { stop }.wrap(self.now).unwrap())
+        self.state.apply(wire::encode(Proposal::Touch { stop }, FormatRules::NEWEST, self.now).unwrap())
     }
 
     fn fail(&mut self, id: ActionId) {
@@ -115,7 +115,7 @@ impl Cluster {
 
     fn forget(&mut self, node: &str) -> EntryResponse {
         let entry = Proposal::Forget { who: "operator".to_owned(), node: node.into() };
-        self.state.apply(entry.wrap(self.now).unwrap())
+        self.state.apply(wire::encode(entry, FormatRules::NEWEST, self.now).unwrap())
     }
 
     fn transaction(&self) -> &Transaction {
@@ -297,7 +297,9 @@ fn the_journal_has_the_time_of_day_and_deadlines_stay() {
     cluster.start(NEW, UpgradeStrategy::default()).unwrap();
     let pending = cluster.transaction().pending.clone();
     let time_of_day = Timestamp(cluster.now.0 + 3_600_000);
-    cluster.state.apply(Proposal::Clock { time_of_day }.wrap(cluster.now).unwrap());
+    cluster
+        .state
+        .apply(wire::encode(Proposal::Clock { time_of_day }, FormatRules::NEWEST, cluster.now).unwrap());
     assert_eq!(cluster.transaction().pending, pending);
     let stored = serde_json::to_string(&cluster.state).unwrap();
     assert_eq!(serde_json::from_str::<State>(&stored).unwrap(), cluster.state);
@@ -310,7 +312,7 @@ fn the_journal_has_the_time_of_day_and_deadlines_stay() {
 #[test]
 fn a_stop_returns_to_its_gate_if_another_node_is_lost() {
     let mut cluster = Cluster::running(&[OLD; 3]);
-    cluster.state.format = format::OBSERVED;
+    cluster.state.format = FormatRules::first_with(Feature::ObservedReleases).level();
     cluster.start(NEW, UpgradeStrategy::default()).unwrap();
     let stop = cluster.run_until_stop();
     assert_eq!(cluster.repeat_gate(stop), EntryResponse::Stale);
@@ -339,7 +341,10 @@ fn a_lost_node_does_not_hold_up_the_stops_of_a_rollback() {
 
 #[test]
 fn waivers_and_repeating_any_gate_need_format_level_11() {
-    for (level, is_supported) in [(format::OBSERVED, false), (format::FACTS, true)] {
+    for (level, is_supported) in [
+        (FormatRules::first_with(Feature::ObservedReleases).level(), false),
+        (FormatRules::first_with(Feature::Facts).level(), true),
+    ] {
         let mut cluster = Cluster::running(&[OLD; 3]);
         cluster.state.format = level;
         cluster.start(NEW, UpgradeStrategy::default()).unwrap();
@@ -348,7 +353,7 @@ fn waivers_and_repeating_any_gate_need_format_level_11() {
 
         let check = segue_api::cause_code::CauseCode::MIN_REPLICAS;
         let waive = Proposal::Waive { who: "operator".to_owned(), checks: vec![check.clone()], start: None };
-        cluster.state.apply(waive.wrap(cluster.now).unwrap());
+        cluster.state.apply(wire::encode(waive, FormatRules::NEWEST, cluster.now).unwrap());
         let stored = serde_json::to_string(&cluster.state).unwrap();
         assert_eq!(stored.contains("facts"), is_supported);
         assert_eq!(
@@ -375,9 +380,11 @@ fn a_master_role_that_has_not_returned_is_a_problem_until_it_does() {
 
 #[test]
 fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
-    for (level, is_announced, is_undone) in
-        [(format::REFUSALS, false, false), (format::REFUSALS, true, true), (format::FACTS, false, true)]
-    {
+    for (level, is_announced, is_undone) in [
+        (FormatRules::first_with(Feature::Refusals).level(), false, false),
+        (FormatRules::first_with(Feature::Refusals).level(), true, true),
+        (FormatRules::first_with(Feature::Facts).level(), false, true),
+    ] {
         let mut cluster = Cluster::running(&[OLD; 3]);
         cluster.state.format = level;
         cluster.start(NEW, UpgradeStrategy { attempts_max: 1, ..UpgradeStrategy::default() }).unwrap();
@@ -395,7 +402,9 @@ fn a_failed_stop_is_undone_only_if_it_may_have_changed_the_node() {
 #[test]
 fn a_stop_that_has_undone_its_changes_needs_no_recovery_unless_it_is_part_of_one() {
     let untouch = |cluster: &mut Cluster, stop| {
-        cluster.state.apply(Proposal::Untouch { stop }.wrap(cluster.now).unwrap());
+        cluster
+            .state
+            .apply(wire::encode(Proposal::Untouch { stop }, FormatRules::NEWEST, cluster.now).unwrap());
     };
     for is_recovering in [false, true] {
         let mut cluster = Cluster::running(&[OLD; 3]);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{index::Index, schedule::NextStep};
 use crate::{
+    compat::Feature,
     roles::TIMERS,
     rollback::revival::RevivalPart,
     steps::{Action, ActionId, Timestamp},
@@ -116,8 +117,8 @@ impl Transaction {
     /// Hands the master roles back to the nodes in [`Options::return_to`], one at a time, and returns true when finished. A
     /// node that doesn't get its role back doesn't hold up the end, because the cluster has a master. The status reports it.
     pub(crate) fn return_roles(&mut self, index: &Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
-        let elections_end_waits = self.has_level_12_rules();
-        let retries = self.observed.as_ref().is_some_and(|observed| observed.retries_returns);
+        let elections_end_waits = self.has(Feature::ElectionsEndWaits);
+        let retries = self.has(Feature::RetriedReturns);
         let Self { options: Some(options), topology, pending, strategy, .. } = self else { return true };
         if !pending.is_empty() {
             return false;

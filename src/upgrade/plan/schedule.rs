@@ -6,6 +6,7 @@ use segue_core::PeerName;
 
 use super::index::Index;
 use crate::{
+    compat::Feature,
     rollback::revival::RevivalPart,
     state::EntryResponse,
     steps::{Action, ActionId, Generation, Step, Timestamp},
@@ -96,10 +97,9 @@ impl Transaction {
         let is_hurt = must_wait && next == Some(Step::Stop) && self.down_in_shard_of(name, index).is_some();
         let is_stranded = self.is_stranded(name);
         let must_stop = moves_role && self.must_stop(name);
-        // Below format level 11, the wait for a successor can still time out during the switchover to it.
-        let resets_wait = self.facts().is_some();
-        let elections_end_waits = self.has_level_12_rules();
-        let awaits_touch = self.observed.as_ref().is_some_and(|observed| observed.awaits_touch);
+        let resets_wait = self.has(Feature::ResetWaits);
+        let elections_end_waits = self.has(Feature::ElectionsEndWaits);
+        let awaits_touch = self.has(Feature::Refusals);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
         // During a pause, nodes that are disturbed already go on to their end, and a single node may still return to the
@@ -199,7 +199,11 @@ impl Transaction {
     #[doc(hidden)]
     #[must_use]
     pub fn may_repeat_gate(&self, action: &Action) -> bool {
-        if self.facts().is_some() { self.follows_gate(action) } else { self.is_gate_outdated(action) }
+        if self.has(Feature::RepeatedGates) {
+            self.follows_gate(action)
+        } else {
+            self.is_gate_outdated(action)
+        }
     }
 
     fn follows_gate(&self, action: &Action) -> bool {

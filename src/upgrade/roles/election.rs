@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use segue_core::PeerName;
 
 use super::{Action, Finding, Memory, Restarts, Server, Situation, View};
+use crate::compat::Feature;
 
 /// A server that answers and has loaded its data.
 type Candidate<'a> = (&'a PeerName, &'a Server);
@@ -87,7 +88,7 @@ fn missing_node<'a>(view: &'a View, agreed: &PeerName, candidates: &[Candidate<'
 /// Returns the successor of an unfenced switchover if it and the old master have both restarted from their logs. Either may have
 /// been the last to accept writes. A rollback can compare the files, and keeps those that it doesn't choose.
 fn undecidable_successor<'a>(view: &'a View, memory: &Memory, agreed: &PeerName) -> Option<&'a PeerName> {
-    let can_repair = view.transaction.repairs().is_some() && !view.transaction.phase.is_over();
+    let can_repair = view.transaction.has(Feature::Repairs) && !view.transaction.phase.is_over();
     let successor = view.possible_successor.as_ref().filter(|_| can_repair && view.decided().is_none())?;
     let Restarts { from_log, .. } = &memory.restarts;
     (from_log.contains(agreed) && from_log.contains(successor)).then_some(successor)

@@ -20,7 +20,10 @@ use super::{
     steps::{Action, Generation, Step, Timestamp},
     transaction::{NodeProgress, Phase, Transaction},
 };
-use crate::plan::{index::Index, order};
+use crate::{
+    compat::Feature,
+    plan::{index::Index, order},
+};
 
 impl Transaction {
     /// Returns whether a lossy rollback is in progress. Such a rollback starts only if the operator has accepted the losses.
@@ -62,7 +65,7 @@ impl Transaction {
         actions: &mut Vec<Action>,
     ) {
         self.advance(index, now, actions);
-        if self.repairs().is_some() {
+        if self.has(Feature::Repairs) {
             self.revive_shards(index, now);
             self.restart_failed_replicas(index);
             self.advance(index, now, actions);
@@ -94,7 +97,8 @@ impl Transaction {
             index.queue = if others.is_empty() { masters } else { others }.into();
         }
         // A node that has just joined may be in any shard, until the leader has observed it.
-        let may_share_shard = self.has_level_12_rules() && index.has_node_without_shard(&self.topology);
+        let may_share_shard =
+            self.has(Feature::UnplacedNodes) && index.has_node_without_shard(&self.topology);
         let size = if index.has_shards(&self.topology) && !may_share_shard { self.strategy.batch } else { 1 };
         order::take_batch(&mut index.queue, size.max(1), &self.topology)
     }

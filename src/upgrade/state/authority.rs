@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// A transaction's fencing state for role changes. It exists in unsharded transactions that began at format level
-/// [`format::FENCING`](crate::format::FENCING) or later.
+/// [`Feature::Fencing`](crate::compat::Feature::Fencing) or later.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
     /// A counter that is incremented whenever this fencing state or the master changes. A sidecar may change a server's role only

@@ -9,17 +9,14 @@ pub mod proposal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use segue_api::{
-    TranslationAuditEntry, TranslationChange,
-    agreement::StateMachine,
-    cause_code::CauseCode,
-    code::{Code, Codes},
+    TranslationAuditEntry, TranslationChange, agreement::StateMachine, cause_code::CauseCode, code::Code,
     facts::LineType,
 };
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    format, journal,
+    journal,
     plan::{Command, Event},
     steps::{ActionId, Outcome, Timestamp},
     strategy::UpgradeStrategy,
@@ -27,19 +24,15 @@ use super::{
     transaction::{Pending, Phase, SavedSnapshot, Transaction, by_name},
 };
 use crate::{
-    compat::format_11,
+    compat::{Feature, FormatRules, format_11, wire},
     plan::{
         members::{master_is_needed, start_or_forget},
         observed::Observed,
         options::Options,
     },
-    rollback::{
-        consent::{Terms, Verdict},
-        repairs::Repairs,
-    },
+    rollback::consent::{Terms, Verdict},
 };
 use authority::RoleChange;
-use proposal::Proposal;
 
 #[doc(hidden)]
 pub use crate::legacy::state::*;
@@ -60,11 +53,11 @@ pub const STEPS_MAX: usize = 1024;
 /// Maximum number of mesh-wide translation changes to keep.
 pub const CHANGES_MAX: usize = 256;
 
-/// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
+/// The replicated state that all sidecars agree on. Its JSON representation depends on its format level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct State {
-    /// The active format level, which determines the entries and rules in use. See [`format`].
+    /// The active format level, which determines the entries and rules in use. See [`compat`](crate::compat).
     #[serde(skip, default = "first_format")]
     pub format: u32,
     pub nodes: BTreeMap<PeerName, NodeRecord>,
@@ -219,7 +212,7 @@ impl StateMachine for State {
     type Response = EntryResponse;
 
     fn allows_log(&self) -> bool {
-        self.format >= format::ETCD_LOG
+        FormatRules::of_mesh(self).has(Feature::EtcdLog)
     }
 
     fn is_urgent(&self) -> bool {
@@ -227,8 +220,8 @@ impl StateMachine for State {
     }
 
     fn apply(&mut self, entry: Entry) -> EntryResponse {
-        if let Some((added, at)) = Proposal::inside(&entry) {
-            return added.apply(self, at);
+        if let Some((proposal, at)) = wire::decode(&entry) {
+            return proposal.apply(self, at);
         }
         match entry {
             Entry::Register(node) => {
@@ -262,7 +255,7 @@ impl StateMachine for State {
                 EntryResponse::Done
             }),
             Entry::Saved { at, snapshot } => {
-                let keeps_several = self.format >= format::SNAPSHOTS;
+                let keeps_several = FormatRules::of_mesh(self).has(Feature::SnapshotPerShard);
                 self.change(at, |transaction| {
                     if keeps_several {
                         transaction.snapshots.insert(snapshot.node, snapshot.place);
@@ -289,7 +282,7 @@ impl StateMachine for State {
 impl Default for State {
     fn default() -> Self {
         Self {
-            format: format::FIRST,
+            format: first_format(),
             nodes: BTreeMap::new(),
             transaction: None,
             history: VecDeque::new(),
@@ -305,7 +298,7 @@ impl Default for State {
 }
 
 const fn first_format() -> u32 {
-    format::FIRST
+    FormatRules::OLDEST.level()
 }
 
 fn no_transaction() -> EntryResponse {
@@ -345,41 +338,37 @@ impl State {
         let Entry::Start { at, who, from, to, strategy, mut topology } = start else {
             return EntryResponse::Stale;
         };
-        let releases = (from, to);
+        let (releases, rules) = ((from, to), FormatRules::of_mesh(self));
         if let Some(why) = self.running().map(Transaction::runs_already) {
             return EntryResponse::Rejected(why);
         }
-        if topology.has_shards() && self.format < format::SHARDS {
+        if topology.has_shards() && !rules.has(Feature::Shards) {
             return EntryResponse::Rejected(self.too_old_for_shards(&topology));
         }
-        if strategy.master_restart.is_some() && self.format < format::MASTER_RESTARTS {
+        if strategy.master_restart.is_some() && !rules.has(Feature::MasterRestarts) {
             return EntryResponse::Rejected(self.too_old_for_restarts(&topology));
         }
-        if self.format < format::MANAGERS {
+        if !rules.has(Feature::ManagerHosts) {
             topology.members.values_mut().for_each(|member| member.hosts_manager = false);
         }
         let id = self.next_transaction.max(1);
-        let ran =
-            if self.format >= format::RAN { self.lowest_registered(&releases.0, &topology) } else { None };
+        let ran = if rules.has(Feature::PatchRelease) {
+            self.lowest_registered(&releases.0, &topology)
+        } else {
+            None
+        };
         let what = format!("starts the upgrade from {} to {}", releases.0, releases.1);
-        let observed = (self.format >= format::OBSERVED)
+        let observed = rules
+            .has(Feature::ObservedReleases)
             .then(|| Box::new(Observed::at_start(&self.nodes, (&releases.0, &releases.1), &topology)));
         match Transaction::begin_with(id, releases, strategy, topology, (options, observed), at) {
             Err(why) => EntryResponse::Rejected(why.to_string()),
             Ok((mut transaction, _)) => {
                 transaction.ran = ran;
-                transaction.codes = (self.format >= format::CODES).then(Codes::default);
-                if self.format >= format::FACTS {
-                    transaction.begin_facts();
-                }
-                if let Some(observed) = &mut transaction.observed {
-                    observed.awaits_touch = self.format >= format::REFUSALS;
-                    observed.retries_returns = self.format >= format::RETURNS;
-                    observed.repairs = (self.format >= format::REPAIRS).then(Repairs::default);
-                }
+                rules.equip(&mut transaction);
                 // A server stays held after its transaction.
                 let authority = self.transaction.as_ref().and_then(|last| last.authority.clone());
-                let is_fenced = self.format >= format::FENCING && !transaction.topology.has_shards();
+                let is_fenced = rules.has(Feature::Fencing) && !transaction.topology.has_shards();
                 transaction.authority = is_fenced.then(|| authority.unwrap_or_default());
                 self.next_transaction = id + 1;
                 self.claimed.clear();
@@ -395,24 +384,24 @@ impl State {
     }
 
     fn too_old_for_shards(&self, topology: &Topology) -> String {
-        let sidecar = self.older_sidecar(format::SHARDS, topology);
+        let sidecar = self.older_sidecar(Feature::Shards, topology);
         format!(
             "{sidecar} can't upgrade a cluster with several shards: install this release of Segue there first"
         )
     }
 
     fn too_old_for_restarts(&self, topology: &Topology) -> String {
-        let sidecar = self.older_sidecar(format::MASTER_RESTARTS, topology);
+        let sidecar = self.older_sidecar(Feature::MasterRestarts, topology);
         format!(
             "{sidecar} can't upgrade a master that keeps its role (restart_master_within): install this release of Segue \
              there first"
         )
     }
 
-    /// Describes a sidecar that doesn't support format level `level`, for use in an error message.
-    fn older_sidecar(&self, level: u32, topology: &Topology) -> String {
+    /// Describes a sidecar that lacks a feature, for use in an error message.
+    fn older_sidecar(&self, feature: Feature, topology: &Topology) -> String {
         let nodes = topology.members.keys().cloned().collect();
-        match self.too_old_for(level, &nodes) {
+        match FormatRules::first_with(feature).first_too_old(self, &nodes) {
             Some(node) => format!("the sidecar of {node}"),
             None => "a sidecar of the mesh".to_owned(),
         }
@@ -505,7 +494,8 @@ impl State {
             ));
         }
         let is_returning = |running: &Transaction| {
-            matches!(running.phase, Phase::RollingBack { .. }) && running.facts().is_some()
+            matches!(running.phase, Phase::RollingBack { .. })
+                && FormatRules::of_upgrade(running).has(Feature::Assessments)
         };
         if command == Command::Abort
             && self.running().is_some_and(|running| is_returning(running) && !running.may_withdraw())
@@ -585,7 +575,7 @@ impl State {
         }
         let response = self.change(at, |transaction| {
             let Some(facts) = transaction.facts_mut() else {
-                return EntryResponse::Rejected(format::TOO_OLD_FOR_WAIVERS.to_owned());
+                return EntryResponse::Rejected(wire::TOO_OLD_FOR_WAIVERS.to_owned());
             };
             facts.waived.extend(checks.iter().cloned());
             EntryResponse::Done
@@ -627,19 +617,13 @@ impl State {
     /// yet.
     #[must_use]
     pub fn too_old_for<'a>(&self, format: u32, members: &'a BTreeSet<PeerName>) -> Option<&'a PeerName> {
-        let knows = |member: &PeerName| {
-            self.nodes.get(member).is_some_and(|node| format::split_version(&node.sidecar).1 >= format)
-        };
-        members.iter().find(|member| !knows(member))
+        FormatRules::at_level(format).first_too_old(self, members)
     }
 
     /// Returns the highest format level that this sidecar and all members support.
     #[must_use]
     pub fn common_format(&self, members: &BTreeSet<PeerName>) -> u32 {
-        let level = |member| {
-            self.nodes.get(member).map_or(format::FIRST, |node| format::split_version(&node.sidecar).1)
-        };
-        members.iter().map(level).fold(format::NEWEST, u32::min)
+        FormatRules::common(self, members).level()
     }
 
     fn raise_format(&mut self, at: Timestamp, format: u32, members: &BTreeSet<PeerName>) -> EntryResponse {
@@ -662,8 +646,8 @@ impl State {
     }
 
     fn translate(&mut self, at: Timestamp, who: String, change: TranslationChange) -> EntryResponse {
-        if change.for_s.is_some() && self.format < format::TERMS {
-            return EntryResponse::Rejected(format::TOO_OLD_FOR_TERMS.to_owned());
+        if change.for_s.is_some() && !FormatRules::of_mesh(self).has(Feature::TemporaryTranslations) {
+            return EntryResponse::Rejected(wire::TOO_OLD_FOR_TERMS.to_owned());
         }
         let before = self.translations.iter().find(|before| before.for_s.is_none());
         let mode = change.mode.or_else(|| before.map(|before| before.mode.clone()));

@@ -1,11 +1,7 @@
-//! Log entries that were added after the [`Entry`] enum was released.
-//!
-//! `Entry` can't gain a variant, because library users match on it exhaustively and it is the entry type of every
-//! `Consensus<State>`. New entries are therefore variants of [`Proposal`], and are tunneled inside an [`Entry::Progressed`]
-//! with an impossible action ID. Only propose one once the mesh has reached the format level that introduced it, by which point
-//! no older sidecar is still a member.
+//! What a sidecar proposes to the mesh. [`wire`](crate::compat::wire) encodes it for the mesh's format level.
 
 use segue_api::{
+    agreement::StateMachine,
     cause_code::CauseCode,
     facts::Evidence,
     message::Message,
@@ -25,79 +21,67 @@ use crate::{
     steps::{ActionId, Outcome, Timestamp},
 };
 
-/// The placeholder action ID that marks an [`Entry::Progressed`] as the wrapper of an [`Proposal`]. No real action has this ID,
-/// because transactions are numbered from 1.
-const NO_ACTION: ActionId = ActionId { transaction: 0, step: 0, attempt: 0 };
-
+/// The serialized form of each variant is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Proposal {
-    /// Removes a permanently lost node. Requires format level 10.
+    /// One of the kinds that the released [`Entry`] has.
+    #[serde(skip)]
+    Released(Box<Entry>),
+    /// Removes a permanently lost node.
     Forget { who: String, node: PeerName },
-    /// Records the wall-clock time that corresponds to the entry's agreed timestamp. Requires format level 10.
+    /// Records the wall-clock time that corresponds to the entry's agreed timestamp.
     Clock { time_of_day: Timestamp },
     /// Cancels a pending stop step that has not affected the server yet, so that the node repeats its pre-upgrade health gate.
-    /// Requires format level 10.
     RepeatGate { stop: ActionId },
-    /// Like [`Entry::Obstructed`], but with any cause code. Requires format level 11.
+    /// Like [`Entry::Obstructed`], but with any cause code.
     Obstructed { id: ActionId, outcome: Outcome, output: Vec<String>, code: CauseCode },
-    /// Waives checks for the running transaction, or for the one that `start` begins. Requires format level 11.
+    /// Waives checks for the running transaction, or for the one that `start` begins.
     Waive { who: String, checks: Vec<CauseCode>, start: Option<Box<Entry>> },
-    /// Adds a node's measurement to the journal of the running transaction. Requires format level 11.
+    /// Adds a node's measurement to the journal of the running transaction.
     Measured { node: PeerName, measurement: Measurement },
-    /// Requests a full assessment of a rollback. Requires format level 11.
+    /// Requests a full assessment of a rollback.
     Inquire { precedes_rollback: bool },
-    /// Replaces a node's evidence on a rollback, possibly in answer to the inquiry with that number. Requires format level 11.
+    /// Replaces a node's evidence on a rollback, possibly in answer to the inquiry with that number.
     Evidence { transaction: u64, node: PeerName, answers: Option<u64>, evidence: Box<Evidence> },
-    /// Like the command, but subject to the assessment. Requires format level 11, and from level 12 on carries the verdict.
+    /// Like the command, but subject to the assessment. An old log has no verdict.
     RollBack {
         who: String,
         terms: Terms,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         verdict: Option<Verdict>,
     },
-    /// Adds routes of a node that are to be probed. Requires format level 11.
+    /// Adds routes of a node that are to be probed.
     Routes { transaction: u64, node: PeerName, routes: Vec<Route> },
-    /// Replaces what is known about one of them. Requires format level 11.
+    /// Replaces what is known about one of them.
     Probed { transaction: u64, node: PeerName, way: RouteKind, probed: Probed },
-    /// Announces that a pending stop has passed its checks, and is about to change the node. Requires format level 12.
+    /// Announces that a pending stop has passed its checks, and is about to change the node.
     Touch { stop: ActionId },
-    /// Reports that a pending stop has undone its changes, and has left the server running. Requires format level 12.
+    /// Reports that a pending stop has undone its changes, and has left the server running.
     Untouch { stop: ActionId },
-    /// Reports on an operator's `segue hand-over`. Requires format level 12.
+    /// Reports on an operator's `segue hand-over`.
     HandOver { from: PeerName, stage: Stage },
-    /// Adds the typed parts of a message that a step is about to report. Requires format level 12.
+    /// Adds the typed parts of a message that a step is about to report.
     Message(Message),
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
-    /// writes. Requires format level 12.
+    /// writes.
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
-    /// Requires format level 12.
     Demoted { node: PeerName, writes: Option<u64> },
-    /// Records what a node has found out about its own server. Requires format level 13.
+    /// Records what a node has found out about its own server.
     Server { transaction: u64, node: PeerName, report: ServerReport },
 }
 
+impl From<Entry> for Proposal {
+    fn from(entry: Entry) -> Self {
+        Self::Released(Box::new(entry))
+    }
+}
+
 impl Proposal {
-    /// Wraps this entry in an [`Entry`] so that it can be proposed.
-    ///
-    /// # Errors
-    /// The entry can't be serialized to JSON.
-    pub fn wrap(&self, at: Timestamp) -> serde_json::Result<Entry> {
-        Ok(Entry::Progressed { at, id: NO_ACTION, text: serde_json::to_string(self)? })
-    }
-
-    /// Extracts the entry that [`Self::wrap`] wrapped, along with its timestamp. Returns `None` for an ordinary entry.
-    #[must_use]
-    pub fn inside(entry: &Entry) -> Option<(Self, Timestamp)> {
-        match entry {
-            Entry::Progressed { at, id: NO_ACTION, text } => Some((serde_json::from_str(text).ok()?, *at)),
-            _ => None,
-        }
-    }
-
     pub(crate) fn apply(self, state: &mut State, at: Timestamp) -> EntryResponse {
         match self {
+            Self::Released(entry) => state.apply(*entry),
             Self::Forget { who, node } => state.forget(&who, &node, at),
             Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
             Self::Measured { .. } if state.running().is_none() => EntryResponse::Stale,
@@ -179,17 +163,6 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_added_entry_survives_the_log_and_no_real_action_is_taken_for_one() {
-        let (added, at) = (Proposal::Forget { who: "operator".to_owned(), node: "n3".into() }, Timestamp(7));
-        let text = r#"{"forget":{"who":"operator","node":"n3"}}"#.to_owned();
-        assert_eq!(added.wrap(at).unwrap(), Entry::Progressed { at, id: NO_ACTION, text: text.clone() });
-        let stored = serde_json::to_string(&added.wrap(at).unwrap()).unwrap();
-        assert_eq!(Proposal::inside(&serde_json::from_str(&stored).unwrap()), Some((added, at)));
-        let progress = Entry::Progressed { at, id: ActionId { transaction: 1, ..NO_ACTION }, text };
-        assert_eq!(Proposal::inside(&progress), None);
-    }
 
     #[test]
     fn a_corrected_role_is_journaled_with_the_writes_that_it_discards() {

@@ -12,7 +12,7 @@ use segue_core::PeerName;
 
 use super::{
     super::{
-        format, journal,
+        journal,
         plan::Command,
         request::{RequestError, UpgradeRequest},
         status::{operator_commands, status},
@@ -23,6 +23,7 @@ use super::{
     COMMANDS_KEPT_MAX, Entry, EntryResponse, HISTORY_MAX, JOURNAL_BYTES_MAX, JOURNAL_LINE_BYTES_MAX,
     JOURNAL_LINES_MAX, NodeRecord, STEPS_MAX, State,
 };
+use crate::compat::{Feature, FormatRules, own_version};
 
 const AT: Timestamp = Timestamp(1000);
 
@@ -86,7 +87,7 @@ fn assert_rejected(response: EntryResponse, expected: &str) {
 
 #[test]
 fn the_code_of_a_reason_follows_it_into_a_pause_and_ends_with_its_step() {
-    let mut state = State { format: format::CODES, ..State::default() };
+    let mut state = State { format: FormatRules::first_with(Feature::Codes).level(), ..State::default() };
     assert_eq!(start(&mut state, "redis-8.0"), EntryResponse::Done);
     let codes = |state: &State| state.transaction.as_ref().unwrap().codes.clone().unwrap();
     let wait = |state: &mut State, code| {
@@ -224,7 +225,7 @@ fn a_change_of_the_translation_that_ends_by_itself_ends_once_and_hides_no_lastin
         state.apply(Entry::Translate { at: AT, who: "operator".to_owned(), change })
     };
     assert_rejected(translate(&mut state, "off", Some(60)), "too old for temporary changes");
-    state.format = format::TERMS;
+    state.format = FormatRules::first_with(Feature::TemporaryTranslations).level();
     assert_eq!(translate(&mut state, "auto", None), EntryResponse::Done);
     assert_eq!(translate(&mut state, "off", Some(60)), EntryResponse::Done);
     let begun_at_unix_s = state.translations[0].at_unix_s;
@@ -278,7 +279,7 @@ fn the_journal_is_limited_in_lines_and_bytes() {
 #[test]
 fn commands_of_operators_outlive_the_output_of_hooks() {
     let mut state = started();
-    state.format = format::KEPT_COMMANDS;
+    state.format = FormatRules::first_with(Feature::KeptCommands).level();
     assert_eq!(command(&mut state, Command::Abort), EntryResponse::Done);
     let fill = |state: &mut State| {
         let output = "x".repeat(JOURNAL_LINE_BYTES_MAX);
@@ -320,9 +321,9 @@ fn a_log_is_unreadable_from_the_entry_that_requires_an_unknown_level() {
         serde_json::from_str::<Entry>(&serde_json::to_string(&entry).unwrap())
     };
     let mut state = State::default();
-    assert_eq!(state.apply(read(format::NEWEST).unwrap()), EntryResponse::Done);
-    assert_eq!(state.format, format::NEWEST);
-    assert!(read(format::NEWEST + 1).unwrap_err().to_string().contains("knows levels up to"));
+    assert_eq!(state.apply(read(FormatRules::NEWEST.level()).unwrap()), EntryResponse::Done);
+    assert_eq!(state.format, FormatRules::NEWEST.level());
+    assert!(read(FormatRules::NEWEST.level() + 1).unwrap_err().to_string().contains("knows levels up to"));
 }
 
 #[test]
@@ -330,29 +331,32 @@ fn the_format_level_rises_once_every_member_knows_it_and_never_falls() {
     let members: BTreeSet<PeerName> = ["n1", "n2"].map(PeerName::from).into();
     let raise = |level| Entry::RaiseFormat { at: AT, format: level, members: members.clone() };
     let mut state = State::default();
-    register(&mut state, "n1", &format::own_version());
+    register(&mut state, "n1", &own_version());
     assert_rejected(
-        state.apply(raise(format::NEWEST)),
-        &format!("the sidecar of n2 does not know format level {}", format::NEWEST),
+        state.apply(raise(FormatRules::NEWEST.level())),
+        &format!("the sidecar of n2 does not know format level {}", FormatRules::NEWEST.level()),
     );
     register(&mut state, "n2", "0.1.0");
     assert_rejected(
-        state.apply(raise(format::NEWEST)),
-        &format!("the sidecar of n2 does not know format level {}", format::NEWEST),
+        state.apply(raise(FormatRules::NEWEST.level())),
+        &format!("the sidecar of n2 does not know format level {}", FormatRules::NEWEST.level()),
     );
-    assert_eq!((state.format, state.common_format(&members)), (format::FIRST, format::FIRST));
+    assert_eq!(
+        (state.format, state.common_format(&members)),
+        (FormatRules::OLDEST.level(), FormatRules::OLDEST.level())
+    );
 
-    register(&mut state, "n2", &format!("0.2.0+format.{}", format::SHARDS));
-    assert_eq!(state.common_format(&members), format::SHARDS);
-    assert_eq!(state.apply(raise(format::SHARDS)), EntryResponse::Done);
-    assert_eq!(state.format, format::SHARDS);
+    register(&mut state, "n2", &format!("0.2.0+format.{}", FormatRules::first_with(Feature::Shards).level()));
+    assert_eq!(state.common_format(&members), FormatRules::first_with(Feature::Shards).level());
+    assert_eq!(state.apply(raise(FormatRules::first_with(Feature::Shards).level())), EntryResponse::Done);
+    assert_eq!(state.format, FormatRules::first_with(Feature::Shards).level());
 
-    register(&mut state, "n2", &format::own_version());
+    register(&mut state, "n2", &own_version());
     register(&mut state, "left long ago", "0.1.0");
-    assert_eq!(state.apply(raise(format::NEWEST)), EntryResponse::Done);
-    assert_eq!(state.format, format::NEWEST);
-    assert_eq!(state.apply(raise(format::FIRST)), EntryResponse::Done);
-    assert_eq!(state.format, format::NEWEST);
+    assert_eq!(state.apply(raise(FormatRules::NEWEST.level())), EntryResponse::Done);
+    assert_eq!(state.format, FormatRules::NEWEST.level());
+    assert_eq!(state.apply(raise(FormatRules::OLDEST.level())), EntryResponse::Done);
+    assert_eq!(state.format, FormatRules::NEWEST.level());
 }
 
 #[test]
@@ -396,7 +400,7 @@ fn links_are_pinned_to_the_lowest_patch_release_that_a_node_runs() {
                 master: None,
                 in_sync: true,
                 number: None,
-                sidecar: format::own_version(),
+                sidecar: own_version(),
             };
             state.apply(Entry::Register(node));
         }
@@ -408,9 +412,30 @@ fn links_are_pinned_to_the_lowest_patch_release_that_a_node_runs() {
         let state: State = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
         state.pinned_release(&"n1".into()).unwrap().to_string()
     };
-    assert_eq!(pinned(format::RAN, [Some("redis-8.0.6"); 2]), "redis-8.0.6");
-    assert_eq!(pinned(format::RAN, [Some("redis-8.0.6"), Some("redis-8.0.2")]), "redis-8.0.2");
-    assert_eq!(pinned(format::RAN, [Some("redis-8.2"), Some("redis-8.0.6")]), "redis-8.0.6");
-    assert_eq!(pinned(format::RAN, [Some("redis-8.0.6"), None]), "redis-8.0");
-    assert_eq!(pinned(format::OBSERVE, [Some("redis-8.0.6"); 2]), "redis-8.0");
+    assert_eq!(
+        pinned(FormatRules::first_with(Feature::PatchRelease).level(), [Some("redis-8.0.6"); 2]),
+        "redis-8.0.6"
+    );
+    assert_eq!(
+        pinned(
+            FormatRules::first_with(Feature::PatchRelease).level(),
+            [Some("redis-8.0.6"), Some("redis-8.0.2")]
+        ),
+        "redis-8.0.2"
+    );
+    assert_eq!(
+        pinned(
+            FormatRules::first_with(Feature::PatchRelease).level(),
+            [Some("redis-8.2"), Some("redis-8.0.6")]
+        ),
+        "redis-8.0.6"
+    );
+    assert_eq!(
+        pinned(FormatRules::first_with(Feature::PatchRelease).level(), [Some("redis-8.0.6"), None]),
+        "redis-8.0"
+    );
+    assert_eq!(
+        pinned(FormatRules::first_with(Feature::TopologyChanges).level(), [Some("redis-8.0.6"); 2]),
+        "redis-8.0"
+    );
 }

@@ -23,13 +23,12 @@ use segue_api::{
 use segue_core::PeerName;
 
 use super::{
-    format,
     state::{JournalEntry, NodeRecord, PastTransaction, STEPS_MAX, State},
     steps::{Action, Generation, Step, Timestamp},
     topology::{Role, Topology},
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
-use crate::{plan::members::start_or_forget, rollback::repairs::CopySource};
+use crate::{compat::split_version, plan::members::start_or_forget, rollback::repairs::CopySource};
 use forecast::{ForecastEvent, ForecastItem, forecast, forecast_by};
 
 /// Builds the upgrade status from `node`'s copy of the agreed state.
@@ -184,7 +183,7 @@ fn node_status(record: &NodeRecord, state: &State, cluster: &Cluster<'_>) -> Upg
             .filter(|view| view.offset > 0 && !topology.is_some_and(Topology::is_large))
             .and_then(|view| Some(master?.offset.saturating_sub(view.offset))),
         shard: transaction.and_then(|transaction| transaction.topology.shard_of(name)),
-        sidecar: format::split_version(&record.sidecar).0.to_owned(),
+        sidecar: split_version(&record.sidecar).0.to_owned(),
         part: transaction.and_then(|transaction| {
             let node = transaction.nodes.get(name)?;
             Some(node_progress(node, cluster.asked.contains(name)))

@@ -10,7 +10,7 @@ use segue_core::{PeerName, Release};
 
 use super::{journal_line, transaction_status};
 use crate::{
-    format,
+    compat::split_version,
     journal::Line,
     state::{PastTransaction, State},
     steps::{Step, Timestamp},
@@ -68,7 +68,7 @@ pub fn report(state: &State, tallies: &BTreeMap<PeerName, Tally>) -> Option<Repo
             id: node.node.to_string(),
             store: node.store.clone(),
             release: node.release.clone(),
-            sidecar: format::split_version(&node.sidecar).0.to_owned(),
+            sidecar: split_version(&node.sidecar).0.to_owned(),
             steps,
             tally,
         }
