@@ -24,7 +24,7 @@ use segue_upgrade::{
     journal,
     plan::Command,
     request::{RequestError, UpgradeRequest},
-    rollback::consent::Terms,
+    rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, State},
     status,
     steps::Step,

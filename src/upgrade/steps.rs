@@ -7,7 +7,7 @@
 //! track whether a step affects the server. Model the step's effect in `tests/sim/host.rs`, and pin its serialized form in
 //! `tests/compat/literals.rs`.
 //!
-//! A new step needs a [format level](crate::format), because the state stores progress as a position in the sequence. An upgrade
+//! A new step needs a [format level](crate::compat), because the state stores progress as a position in the sequence. An upgrade
 //! must keep using the sequence of the level at which it began.
 
 use std::{fmt, time::Duration};

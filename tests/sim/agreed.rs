@@ -7,6 +7,7 @@ use segue_core::PeerName;
 use segue_upgrade::{
     compat::wire,
     plan::Command,
+    rollback::queries::RepairQueries,
     state::{Entry, EntryResponse, State, proposal::Proposal},
     steps::{Action, ActionId, Outcome, Step},
     transaction::{PauseCause, Phase, Transaction},

@@ -1,7 +1,11 @@
 //! A new release that fails, and the guarantee that a rollback keeps every write of the newest surviving copy.
 
 use fastrand::Rng;
-use segue_upgrade::{rollback::repairs::Assurance, steps::Generation, transaction::Phase};
+use segue_upgrade::{
+    rollback::{queries::RepairQueries, repairs::Assurance},
+    steps::Generation,
+    transaction::Phase,
+};
 
 use crate::{
     checks::{Data, Seen},

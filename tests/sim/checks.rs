@@ -4,7 +4,7 @@
 //! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover to a server that
 //! Segue hasn't emptied, or a config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
-use segue_upgrade::{compat::Feature, roles::TIMERS, transaction::Phase};
+use segue_upgrade::{compat::Feature, roles::TIMERS, rollback::queries::RepairQueries, transaction::Phase};
 
 use crate::{
     managers::Sentinels,

@@ -8,7 +8,7 @@ use segue_consensus::{Consensus, ConsensusStatus, MemberStatus, ProposeError, Ra
 use segue_core::PeerName;
 use segue_upgrade::{
     compat::wire,
-    state::{Entry, EntryResponse, State, proposal::Proposal},
+    state::{Entry, EntryResponse, State},
 };
 use tokio::sync::{oneshot, watch};
 

@@ -17,7 +17,7 @@ use segue_upgrade::{
     compat::Feature,
     plan::Command,
     request::UpgradeRequest,
-    rollback::consent::Terms,
+    rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse},
     transaction::{PauseCause, Phase},
 };

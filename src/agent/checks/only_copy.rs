@@ -10,7 +10,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
-    rollback::revival::RevivalPart,
+    rollback::{queries::RepairQueries, revival::RevivalPart},
     steps::Generation,
     transaction::Transaction,
 };

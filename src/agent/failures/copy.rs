@@ -13,6 +13,7 @@ use segue_upgrade::rollback::repairs::{CopySource, DataCopy, Revival, ServerOuta
 
 use super::{Round, files};
 use crate::node::{change::data_plan, is_release};
+use segue_upgrade::rollback::queries::RepairQueries;
 
 /// Depending on the release, a replica that has never synced reports 0 or 1.
 const EMPTY_OFFSET_MAX: u64 = 1;

@@ -5,6 +5,7 @@ use segue_store::{failure::StoredData, upkeep::Upkeep};
 use segue_upgrade::transaction::Transaction;
 
 use crate::{node::Node, steps::old_store::OldStore};
+use segue_upgrade::rollback::queries::RepairQueries;
 
 const NO_RECORD: &str = "the sidecar has no record of the server's settings";
 

@@ -20,6 +20,7 @@ use segue_upgrade::{
     roles::TIMERS,
     rollback::{
         outages::ServerReport,
+        queries::RepairQueries,
         repairs::{DataCopy, Revival, ServerOutage},
     },
     state::{Entry, EntryResponse, proposal::Proposal},

@@ -133,7 +133,7 @@ impl RoleLoop<'_> {
 
     async fn promote(&self, before: &View, master: &PeerName) -> Result {
         let (driver, transaction) = (self.driver, &before.transaction);
-        if *master == self.node.name && before.silent_successor().is_some() && self.node.saves_roles() {
+        if *master == self.node.name && roles::silent_successor(before).is_some() && self.node.saves_roles() {
             // A switchover that still holds the lock does this itself.
             let _writing = self.roles.file.lock.try_lock().map_err(|_| outdated())?;
             self.roles.file.save_parking(driver).await;

@@ -14,7 +14,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     roles::{Manager, Server, TIMERS, View},
-    rollback::revival::RevivalPart,
+    rollback::{queries::RepairQueries, revival::RevivalPart},
     state::State,
 };
 

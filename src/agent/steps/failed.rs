@@ -13,8 +13,10 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
+    roles::allows_revival,
     rollback::{
         outages::ServerReport,
+        queries::RepairQueries,
         repairs::{CopySource, Revival, ServerOutage},
         revival::RevivalPart,
     },
@@ -294,7 +296,7 @@ impl StepContext<'_> {
             }
             // A sharded cluster lets no second master accept writes.
             let starts_as_master = self.keeps_role() && !self.transaction.topology.has_shards();
-            if starts_as_master && !self.steps.roles.observe(self.driver, None).await?.allows_revival() {
+            if starts_as_master && !allows_revival(&self.steps.roles.observe(self.driver, None).await?) {
                 return Err(StepError::waits(
                     CauseCode::ROLES_UNSETTLED,
                     "another server may be taking over as master",

@@ -20,6 +20,7 @@ use segue_upgrade::steps::{Action, Generation, Step};
 
 use super::{StepContext, StepRun, placeholders::ReleaseValues};
 use crate::node::change::{data_plan, release_of};
+use segue_upgrade::rollback::queries::RepairQueries;
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
 pub const REPORT_TIME: Duration = Duration::from_secs(3);

@@ -9,6 +9,7 @@ use segue_store::{
     driver::{ClusterDriver, ClusterLimits, ClusterNode},
 };
 use segue_upgrade::{
+    rollback::queries::RepairQueries,
     steps::Step,
     topology::{SMALL_NODES_MAX, Topology},
 };

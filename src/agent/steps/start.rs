@@ -13,6 +13,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     journal::Measurement,
+    rollback::queries::RepairQueries,
     steps::{Generation, Step},
 };
 

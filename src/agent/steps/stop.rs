@@ -11,6 +11,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     journal::Measurement,
+    rollback::queries::RepairQueries,
     state::{EntryResponse, proposal::Proposal},
     steps::Step,
     transaction::{Phase, Transaction},

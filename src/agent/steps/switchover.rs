@@ -15,6 +15,7 @@ use segue_store::{
 use segue_upgrade::{
     compat::{Feature, FormatRules},
     roles::{self, TIMERS},
+    rollback::queries::RepairQueries,
     state::authority::RoleChange,
     steps::Action,
     transaction::Transaction,

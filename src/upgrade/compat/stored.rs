@@ -114,7 +114,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Resumed<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::*;
+    use crate::compat::{own_version, split_version};
 
     #[test]
     fn a_state_of_level_1_is_written_as_sidecars_without_levels_write_it() {
@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn a_state_of_level_2_names_its_level_and_has_no_field_that_level_1_asks_for() {
-        let state = State { format: 2, ..State::default() };
+        let mut state = State::default();
+        state.format = 2;
         let json = serde_json::to_string(&state).unwrap();
         assert!(json.starts_with("{\"format\":2,\"state\":{\"nodes\""), "{json}");
         assert_eq!(serde_json::from_str::<State>(&json).unwrap(), state);

@@ -40,6 +40,7 @@ use super::{
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
 use crate::compat::Feature;
+use crate::rollback::queries::RepairQueries;
 use index::Index;
 use observed::Observed;
 use options::Options;

@@ -14,7 +14,7 @@ use super::{hand_over::HandOver, index::Index};
 use crate::{
     compat::{Feature, FormatRules},
     journal::Line,
-    rollback::{consent::Checkpoint, repairs::Repairs},
+    rollback::{consent::Checkpoint, queries::RepairQueries, repairs::Repairs},
     state::NodeRecord,
     steps::{Action, Generation, Step, Timestamp},
     topology::Topology,
@@ -207,13 +207,6 @@ impl Transaction {
     pub fn time_of_day(&self, agreed: Timestamp) -> Timestamp {
         let lag_ms = self.observed.as_ref().map_or(0, |observed| observed.clock_lag_ms);
         Timestamp(agreed.0.saturating_add_signed(lag_ms))
-    }
-
-    /// Returns which release, old or new, the node ran when the transaction began. A rollback restores that release.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn original(&self, node: &PeerName) -> Generation {
-        self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
     }
 
     /// Returns whether a node's server is known to run a release other than that of `generation`.

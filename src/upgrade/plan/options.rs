@@ -10,7 +10,7 @@ use super::{index::Index, schedule::NextStep};
 use crate::{
     compat::Feature,
     roles::TIMERS,
-    rollback::revival::RevivalPart,
+    rollback::{queries::RepairQueries, revival::RevivalPart},
     steps::{Action, ActionId, Timestamp},
     transaction::Transaction,
 };

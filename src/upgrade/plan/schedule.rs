@@ -7,7 +7,7 @@ use segue_core::PeerName;
 use super::index::Index;
 use crate::{
     compat::Feature,
-    rollback::revival::RevivalPart,
+    rollback::{queries::RepairQueries, revival::RevivalPart},
     state::EntryResponse,
     steps::{Action, ActionId, Generation, Step, Timestamp},
     transaction::{NodeProgress, NodeState, Pending, Phase, Transaction},

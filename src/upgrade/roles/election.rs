@@ -6,6 +6,7 @@ use segue_core::PeerName;
 
 use super::{Action, Finding, Memory, Restarts, Server, Situation, View};
 use crate::compat::Feature;
+use crate::rollback::queries::RepairQueries;
 
 /// A server that answers and has loaded its data.
 type Candidate<'a> = (&'a PeerName, &'a Server);

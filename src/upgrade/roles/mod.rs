@@ -14,6 +14,7 @@ use std::{
 use segue_core::PeerName;
 
 use super::{rollback::repairs::ServerOutage, steps::Timestamp, transaction::Transaction};
+use crate::rollback::queries::RepairQueries;
 #[doc(hidden)]
 pub use election::diverged;
 use election::elect;
@@ -361,7 +362,7 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
             if master.is_parked && view.named().is_none_or(|named| named == agreed) {
-                if let Some(successor) = view.silent_successor().filter(|_| view.node != *agreed) {
+                if let Some(successor) = silent_successor(view).filter(|_| view.node != *agreed) {
                     return (Situation::NoMaster(Some(successor.clone())), None);
                 }
                 (Situation::Abandoned, if may_restore && view.may_promote(agreed) { promote } else { None })
@@ -384,7 +385,7 @@ fn promote_chosen(view: &View) -> Option<(Action, Duration)> {
     // A manager needs a moment to reconnect to a server that has just started.
     let may_miss_manager = view.manager.is_none() && topology.members.values().any(|node| node.hosts_manager);
     let wait = if may_miss_manager { TIMERS.grace } else { Duration::ZERO };
-    (is_ready && view.allows_revival()).then(|| (Action::Promote(view.node.clone()), wait))
+    (is_ready && allows_revival(view)).then(|| (Action::Promote(view.node.clone()), wait))
 }
 
 /// Diagnoses a cluster with no running upgrade. The operator is in charge of the roles then, so this only cleans up after a
@@ -414,33 +415,31 @@ fn follow(master: &PeerName) -> Option<(Action, Duration)> {
     Some((Action::Follow(master.clone()), Duration::ZERO))
 }
 
+/// Returns whether this node's server may become the master of a revival. No other server may be accepting writes, and that
+/// includes one that a manager has promoted behind a partition.
+#[must_use]
+pub fn allows_revival(view: &View) -> bool {
+    let Some(revival) = view.transaction.revival_of(&view.node) else { return false };
+    let is_accounted_for =
+        |named: &PeerName| revival.copies.contains_key(named) || view.server(named).is_some();
+    let is_manager_calm =
+        view.manager.is_none() || !view.is_busy() && view.named().is_some_and(is_accounted_for);
+    // A failover whose servers have all failed stays in progress for minutes.
+    let has_failed = |node: &PeerName| view.transaction.outage_of(node) == Some(ServerOutage::Down);
+    let is_alone = view.servers.keys().all(|node| *node == view.node || has_failed(node));
+    (is_manager_calm || is_alone) && view.serving().all(|node| *node == view.node)
+}
+
+/// Returns the successor of an interrupted switchover if it doesn't answer, and may be running as a held master. The old
+/// master's config file would make it sync from there after a restart, and only its own sidecar can correct that file.
+#[must_use]
+pub fn silent_successor(view: &View) -> Option<&PeerName> {
+    let outages = &view.transaction.repairs()?.outages;
+    let may_run = |node: &PeerName| outages.get(node) != Some(&ServerOutage::Down);
+    view.servers.keys().find(|node| view.is_held(node) && view.server(node).is_none() && may_run(node))
+}
+
 impl View {
-    /// Returns whether this node's server may become the master of a revival. No other server may be accepting writes, and that
-    /// includes one that a manager has promoted behind a partition.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn allows_revival(&self) -> bool {
-        let Some(revival) = self.transaction.revival_of(&self.node) else { return false };
-        let is_accounted_for =
-            |named: &PeerName| revival.copies.contains_key(named) || self.server(named).is_some();
-        let is_manager_calm =
-            self.manager.is_none() || !self.is_busy() && self.named().is_some_and(is_accounted_for);
-        // A failover whose servers have all failed stays in progress for minutes.
-        let has_failed = |node: &PeerName| self.transaction.outage_of(node) == Some(ServerOutage::Down);
-        let is_alone = self.servers.keys().all(|node| *node == self.node || has_failed(node));
-        (is_manager_calm || is_alone) && self.serving().all(|node| *node == self.node)
-    }
-
-    /// Returns the successor of an interrupted switchover if it doesn't answer, and may be running as a held master. The old
-    /// master's config file would make it sync from there after a restart, and only its own sidecar can correct that file.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn silent_successor(&self) -> Option<&PeerName> {
-        let outages = &self.transaction.repairs()?.outages;
-        let may_run = |node: &PeerName| outages.get(node) != Some(&ServerOutage::Down);
-        self.servers.keys().find(|node| self.is_held(node) && self.server(node).is_none() && may_run(node))
-    }
-
     /// Returns whether this node's server is a master, a parked former master, the agreed master, or about to be promoted.
     #[must_use]
     pub fn is_involved(&self) -> bool {

@@ -10,6 +10,7 @@ use segue_core::PeerName;
 
 use super::repairs::ServerOutage;
 use crate::{
+    rollback::queries::RepairQueries,
     state::EntryResponse,
     steps::{Generation, Timestamp},
     transaction::{Phase, Transaction},

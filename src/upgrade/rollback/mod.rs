@@ -10,11 +10,15 @@ pub(crate) mod inquiry;
 #[doc(hidden)]
 pub mod outages;
 #[doc(hidden)]
+pub mod queries;
+#[doc(hidden)]
 pub mod repairs;
 #[doc(hidden)]
 pub mod revival;
 
 use segue_core::PeerName;
+
+use queries::RepairQueries;
 
 use super::{
     steps::{Action, Generation, Step, Timestamp},

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::repairs::{DataCopy, Repairs, ServerOutage};
 use crate::{
     plan::{Event, index::Index},
+    rollback::queries::RepairQueries,
     state::EntryResponse,
     steps::{Step, Timestamp},
     transaction::{PauseCause, Transaction},
@@ -30,28 +31,8 @@ pub enum ServerReport {
 }
 
 impl Transaction {
-    /// Returns `None` for a transaction that began below format level 13.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn repairs(&self) -> Option<&Repairs> {
-        self.observed.as_ref()?.repairs.as_ref()
-    }
-
     pub(crate) fn repairs_mut(&mut self) -> Option<&mut Repairs> {
         self.observed.as_mut()?.repairs.as_mut()
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn outage_of(&self, node: &PeerName) -> Option<ServerOutage> {
-        self.repairs()?.outages.get(node).copied()
-    }
-
-    /// Returns whether the rollback is restarting a failed replica out of turn.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn restarts_out_of_turn(&self, node: &PeerName) -> bool {
-        self.repairs().is_some_and(|repairs| repairs.restarting.contains(node))
     }
 
     pub(crate) fn note_server(

@@ -15,12 +15,13 @@ use segue_core::PeerName;
 
 use super::{
     copies::{self, Selection},
+    queries::RepairQueries,
     repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Repairs, Revival, ServerOutage},
 };
 use crate::{
     plan::index::Index,
     steps::{Action, Step, Timestamp},
-    transaction::{NodeProgress, PauseCause, Phase, Transaction},
+    transaction::{NodeProgress, PauseCause, Transaction},
 };
 
 /// How long a revival waits for a node to describe its copy.
@@ -49,50 +50,6 @@ enum Progress {
 }
 
 impl Transaction {
-    /// Returns the revival of a node's shard.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn revival_of(&self, node: &PeerName) -> Option<&Revival> {
-        let shard = self.topology.shard_of(node);
-        self.repairs()?.revivals.iter().find(|revival| self.topology.shard_of(&revival.master) == shard)
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn part_in_revival(&self, node: &PeerName) -> Option<RevivalPart> {
-        let revival = self.revival_of(node)?;
-        Some(match &revival.chosen {
-            Some(chosen) if chosen.node == *node && revival.is_fenced => RevivalPart::Chosen,
-            Some(_) if revival.master == *node && !revival.is_fenced => RevivalPart::Replaced,
-            _ => RevivalPart::Waiting,
-        })
-    }
-
-    /// Returns whether a node is to be promoted as soon as its server has loaded the chosen copy.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_due_for_promotion(&self, node: &PeerName) -> bool {
-        self.part_in_revival(node) == Some(RevivalPart::Chosen)
-            && matches!(self.next_step_of(node), None | Some(Step::CatchUp | Step::Notify))
-            && self.running_copies_to_keep(node).is_empty()
-    }
-
-    /// Returns the running servers in a node's shard whose data has to be kept before the chosen copy may serve.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn running_copies_to_keep(&self, node: &PeerName) -> Vec<&PeerName> {
-        let (Some(repairs), Some(revival)) = (self.repairs(), self.revival_of(node)) else {
-            return Vec::new();
-        };
-        let is_due = |(other, copy): &(&PeerName, &DataCopy)| {
-            copy.source == CopySource::Memory
-                && repairs.files_to_keep.contains(*other)
-                && self.topology.answers(other)
-                && revival.chosen.as_ref().is_some_and(|chosen| chosen.node != **other)
-        };
-        revival.copies.iter().filter(is_due).map(|(other, _)| other).collect()
-    }
-
     /// Begins, advances and ends the revivals of a rollback.
     pub(super) fn revive_shards(&mut self, index: &mut Index, now: Timestamp) {
         self.give_up_unkept_copies();
@@ -301,15 +258,6 @@ impl Transaction {
             self.note_code(&master, Some(CauseCode::NEWEST_COPY));
             self.pause(Some(master), PauseCause::Gate, why);
         }
-    }
-
-    /// Returns whether the rollback is paused because it can't prove which copy is the newest.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn awaits_choice_of_copy(&self) -> bool {
-        matches!(self.phase, Phase::RollingBack { .. })
-            && self.paused.is_some()
-            && self.facts().is_some_and(|facts| facts.halt == Some(CauseCode::NEWEST_COPY))
     }
 
     /// Records a node's copy. One that arrives late can still overturn the choice, until the chosen server has started.

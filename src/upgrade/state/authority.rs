@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::State;
 use crate::{
+    rollback::queries::RepairQueries,
     steps::{Action, ActionId, Step},
     transaction::Transaction,
 };

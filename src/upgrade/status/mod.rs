@@ -28,7 +28,11 @@ use super::{
     topology::{Role, Topology},
     transaction::{NodeProgress, NodeState, Pause, PauseCause, Pending, Phase, Transaction},
 };
-use crate::{compat::split_version, plan::members::start_or_forget, rollback::repairs::CopySource};
+use crate::{
+    compat::split_version,
+    plan::members::start_or_forget,
+    rollback::{queries::RepairQueries, repairs::CopySource},
+};
 use forecast::{ForecastEvent, ForecastItem, forecast, forecast_by};
 
 /// Builds the upgrade status from `node`'s copy of the agreed state.
