@@ -60,6 +60,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         159_717,
         176_793,
         195_941,
+        503_979,
         6_012_148,
         9_067_879,
         20_027_184,

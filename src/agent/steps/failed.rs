@@ -307,7 +307,7 @@ impl StepContext<'_> {
         if !self.repairs_servers() || self.keeps_role() || self.serving_master().await.is_some() {
             return Ok(());
         }
-        if !self.transaction.accepts_losses() {
+        if !self.transaction.repairs().is_some_and(|repairs| repairs.accepts_older_copy) {
             let why = "the master doesn't answer, and a failover to this server would lose its newer writes: start the master or \
                        its sidecar, or run segue upgrade rollback --accept-losses";
             return Err(StepError::waits(CauseCode::ONLY_COPY, why));

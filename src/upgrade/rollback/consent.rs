@@ -67,6 +67,9 @@ impl Transaction {
         let accepts_losses = terms.accept_losses || self.accepts_losses();
         let checkpoint =
             self.is_at_rest().then(|| Checkpoint { phase: self.phase.clone(), paused: self.paused.clone() });
+        if terms.accept_losses {
+            self.accept_older_copy();
+        }
         let accept_losses = accepts_losses || is_lossless || is_repeated;
         self.command(Command::Rollback { accept_losses }, now).map_err(|why| why.to_string())?;
 
@@ -158,6 +161,7 @@ impl Transaction {
             facts.waived.remove(&CauseCode::ROLLBACK_MEMORY);
         }
         if let Some(repairs) = self.repairs_mut() {
+            repairs.accepts_older_copy = false;
             repairs.revivals.clear();
             repairs.restarting.clear();
         }

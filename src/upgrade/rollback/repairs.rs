@@ -19,6 +19,9 @@ pub struct Repairs {
     pub revivals: Vec<Revival>,
     /// Number of revivals that have begun.
     pub revivals_begun: u64,
+    /// Whether the operator has accepted losses while a master was failing. Earlier consent is only about content.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_older_copy: bool,
     /// The failing masters that couldn't be stopped without a loss, and therefore keep serving.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub spared: BTreeSet<PeerName>,

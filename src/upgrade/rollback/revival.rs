@@ -186,8 +186,10 @@ impl Transaction {
         }
         let Selection { chosen, doubts } = copies::select(revival, &shard);
         let why = || copies::describe_doubt(revival, &shard, chosen.as_ref());
-        let is_permitted =
-            |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || self.has_consent_to_losses();
+        let is_permitted = |chosen: &&ChosenCopy| {
+            chosen.assurance != Assurance::Accepted
+                || self.repairs().is_some_and(|repairs| repairs.accepts_older_copy)
+        };
         let Some(chosen) = chosen.as_ref().filter(is_permitted).cloned() else {
             return Progress::AwaitsOperator(why());
         };
@@ -347,8 +349,16 @@ impl Transaction {
         self.revival_mut(self.revival_of(node)?.number)
     }
 
-    fn has_consent_to_losses(&self) -> bool {
-        self.facts().and_then(|facts| facts.consent.as_ref()).is_some_and(|consent| consent.accepts_losses)
+    /// Extends the operator's consent to an older copy of the data, if a master's failure was evident when it was given.
+    pub(super) fn accept_older_copy(&mut self) {
+        let has_failed =
+            |master: &PeerName| !self.topology.answers(master) || self.outage_of(master).is_some();
+        let lacks_master = self.topology.masters().into_values().any(|master| master.is_none_or(has_failed));
+        let awaits_master =
+            self.facts().is_some_and(|facts| facts.nodes.values().any(|code| *code == CauseCode::ONLY_COPY));
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.accepts_older_copy |= lacks_master || awaits_master;
+        }
     }
 
     /// Has a node's next step be the stop, on its way to the release that it had before the upgrade.

@@ -123,6 +123,17 @@ fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_
 }
 
 #[test]
+fn consent_from_before_the_failure_does_not_cover_an_unproven_copy() {
+    let mut window = Window::new();
+    window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
+    window.report(0, ServerReport::Outage(Some(ServerOutage::Down)));
+    for (node, copy) in [DataCopy::default(), memory(2), memory(1)].into_iter().enumerate() {
+        window.report(node, ServerReport::Copy { revival: 1, copy: Box::new(copy) });
+    }
+    assert!(window.upgrade.awaits_choice_of_copy());
+}
+
+#[test]
 fn a_master_that_comes_back_ends_the_revival() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
     window.report(0, ServerReport::Outage(None));
