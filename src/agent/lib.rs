@@ -14,7 +14,7 @@
 //! | `roles` | corrects the servers' roles, and saves this server's |
 //! | [`routes`] | finds out how applications depend on the servers, probes that, and serves a fixed address |
 //! | [`checks`] | the checks before an upgrade, and the preconditions of a stop or a promotion |
-//! | [`evidence`] | keeps this node's evidence on a rollback up to date |
+//! | [`evidence`] | keeps this node's evidence on a rollback up to date, and watches the new release for harm |
 //! | `failures` | reports that the server has failed, and describes its copy of the data |
 //! | [`steps`] | claims and runs this node's steps |
 //! | [`reports`] | polls the server, and publishes this node's report and the upgrade's events |
@@ -140,6 +140,7 @@ pub fn tasks(agent: &Arc<Agent>) -> Vec<(&'static str, BoxFuture<'static, ()>)> 
         "fixed address" => agent.fixed_address.run(),
         "outside replicas" => agent.outside_replicas.run(),
         "evidence" => agent.evidence.run(),
+        "health" => agent.evidence.health.run(),
         "failures" => agent.steps.failures.run(),
         "steps" => agent.steps.run(),
         "absences" => agent.steps.watch_absences(),

@@ -5,10 +5,10 @@ use prometheus::{
     Gauge, HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
     proto::MetricFamily,
 };
-use segue_api::assessment::Answer;
+use segue_api::{assessment::Answer, health::Harm};
 use segue_core::PeerName;
 use segue_store::driver::Manager;
-use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
+use segue_upgrade::{health::holding_harm, state::State, steps::Generation, transaction::Phase};
 
 use crate::mesh::report::StoreReport;
 
@@ -161,6 +161,7 @@ pub struct UpgradeMetrics {
     rollback_possible: IntGaugeVec,
     interruption: Gauge,
     broken_routes: IntGauge,
+    harm: IntGaugeVec,
     lost_writes: IntGauge,
     step_seconds: HistogramVec,
     /// Sequence number of the latest step recorded in the histogram, or `None` before the first scrape.
@@ -207,6 +208,11 @@ impl UpgradeMetrics {
                 "segue_upgrade_broken_routes",
                 "Routes of applications that worked earlier in the running upgrade, and now fail",
             )?,
+            harm: gauges(
+                "segue_upgrade_harm",
+                "Findings that hold the running upgrade, by cause: server-crashed or commands-failing",
+                &["cause"],
+            )?,
             lost_writes: IntGauge::new(
                 "segue_upgrade_probe_lost_writes",
                 "Acknowledged writes of the probes that have disappeared in the newest upgrade",
@@ -231,6 +237,7 @@ impl UpgradeMetrics {
             Box::new(self.rollback_possible.clone()),
             Box::new(self.interruption.clone()),
             Box::new(self.broken_routes.clone()),
+            Box::new(self.harm.clone()),
             Box::new(self.lost_writes.clone()),
             Box::new(self.step_seconds.clone()),
         ]
@@ -252,6 +259,10 @@ impl UpgradeMetrics {
             self.rollback_possible.with_label_values(&[each.label()]).set((answer == Some(each)).into());
         }
         self.observe_routes(state);
+        for code in Harm::CODES {
+            let found = state.running().into_iter().flat_map(holding_harm).filter(|harm| harm.code() == code);
+            self.harm.with_label_values(&[code.label()]).set(found.count().try_into().unwrap_or(i64::MAX));
+        }
         self.generation.reset();
         for (name, node) in state.transaction.iter().flat_map(|transaction| &transaction.nodes) {
             self.generation.with_label_values(&[name]).set((node.generation == Generation::New).into());

@@ -34,6 +34,8 @@ macro_rules! added {
 added! {
     AWAITING_MESH = "awaiting-mesh": "The other sidecars haven't learned of a change on this node yet." => "Wait. If it lasts, check the connections between the sidecars.",
     CHANGED_OUTSIDE = "changed-outside": "Something other than Segue has changed a server's release." => "Make sure that it doesn't happen again.",
+    COMMANDS_FAILING = "commands-failing": "A command that worked on the old release keeps failing on the new one."
+        => "Roll back, or fix the application; the upgrade continues once the failures stop. If they are expected, run `segue upgrade waive commands-failing`.",
     CONTENT = "content": "The next release can't hold some of the data." => "Remove that content with the command in the message, or start the upgrade with `--waive content`.",
     FLOATING_ADDRESS = "floating-address": "Clients use an additional address of the master's host, and Segue doesn't know what moves it."
         => "Make the address follow the role (docs/applications.md) and add `--waive floating-address`, or add `--restart-master`.",
@@ -63,6 +65,8 @@ added! {
         => "Repair it. If it is no longer needed, run `segue upgrade waive route-broken`.",
     RULES_MISSING = "rules-missing": "The node's interception rules are not installed, so its replication bypasses Segue." => "Run `segue deploy` again, or `segue intercept install` as root on that node.",
     SAVING = "saving": "A server is writing its data files." => "Wait.",
+    SERVER_CRASHED = "server-crashed": "An upgraded server has crashed, or has restarted twice for an unknown reason."
+        => "Read the server's log. Roll back, or if the new release isn't the cause, run `segue upgrade waive server-crashed`.",
     SERVER_ERROR = "server-error": "A query to a server failed, or its answer doesn't allow the step." => "Check the server in the message, and the sidecar's login and rights there.",
     SIDECAR_SLOW = "sidecar-slow": "An observation of the servers was outdated before the sidecar could act on it." => "If it lasts, check the load of that host and the response times of the servers.",
     STEP_TIMEOUT = "step-timeout": "A step didn't finish in time, and its sidecar reported no cause." => "Check that the node's sidecar is running, and read its log.",

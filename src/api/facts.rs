@@ -12,6 +12,7 @@ use crate::{
     assessment::{Assessment, Content, Counters, Finding, MemoryEstimate},
     cause_code::CauseCode,
     data::DataResult,
+    health::{Harm, Health},
     routes::{Route, RouteKind},
     settings::NodeSettings,
     upgrade::UpgradeStatus,
@@ -38,9 +39,17 @@ pub struct Facts {
     /// The routes that are probed, by their nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub routes: BTreeMap<PeerName, Vec<Route>>,
+    /// How the servers fare on the new release. Absent if the upgrade began with sidecars that don't watch that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<Health>,
 }
 
 impl Facts {
+    /// Returns the harm that the new release appears to be doing, unless the operator has accepted it.
+    pub fn unwaived_harm(&self) -> impl Iterator<Item = Harm<'_>> {
+        self.health.iter().flat_map(Health::harm).filter(|harm| !self.waived.contains(&harm.code()))
+    }
+
     pub fn routes(&self) -> impl Iterator<Item = &Route> {
         self.routes.values().flatten()
     }

@@ -15,6 +15,7 @@ pub mod cause_code;
 pub mod code;
 pub mod data;
 pub mod facts;
+pub mod health;
 pub mod legacy;
 pub mod message;
 #[doc(hidden)]
@@ -25,6 +26,7 @@ pub mod settings;
 pub mod strategy;
 pub mod tap;
 pub mod upgrade;
+pub mod workload;
 
 #[doc(hidden)]
 pub use segue_assessment as assessment;

@@ -204,6 +204,7 @@ pub struct Translation {
 /// | `spoken.json` | the upgrade's pin | restored from the mesh |
 /// | `mesh/mesh.redb` | Raft log, vote and snapshot | restored by the other members |
 /// | `upgrade-before.json` | the server's version, settings and users | they aren't compared |
+/// | `upgrade-health.json` | the old servers' totals by command, and what was observed since | commands aren't compared |
 /// | `upgrade-load.json` | the keys of a master that restarts in place, and its kept files | the keys aren't compared |
 /// | `host-PORT.json` | both builds and the config edits; in `/var/lib/segue-host` when run as root | the step fails |
 /// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are rediscovered |

@@ -14,6 +14,7 @@ pub mod exec;
 pub mod failure;
 pub mod family;
 pub mod finding;
+pub mod health;
 #[doc(hidden)]
 pub mod legacy;
 pub mod master_choice;

@@ -20,6 +20,7 @@ use crate::{
     cause::{DriverError, StepError},
     failure::FailureControl,
     finding::Finding,
+    health::HealthControl,
 };
 
 /// A server's effective settings, by name. Values may be secret or binary.
@@ -29,7 +30,7 @@ pub type Settings = BTreeMap<String, Vec<u8>>;
 pub type Tolerance = Box<dyn Send + Sync>;
 
 #[async_trait]
-pub trait Upkeep: FailureControl {
+pub trait Upkeep: FailureControl + HealthControl {
     async fn settings(&self) -> Result<Settings, DriverError>;
 
     /// Restores the settings that the server had `before` its restart, except for the `ignored` ones.

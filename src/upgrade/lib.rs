@@ -6,6 +6,7 @@
 //! | [`state`] | the state that all sidecars agree on, and the log entries that change it |
 //! | [`transaction`], [`steps`], [`topology`] | an upgrade within that state: its phase, its actions, and the nodes as last observed |
 //! | [`plan`] | a pure function from a transaction, an event and the time to the next actions |
+//! | [`health`] | the harm that the new release does, and how that holds the upgrade |
 //! | [`rollback`] | the evidence on a rollback, the operator's consent, its order, and the repair of failed servers |
 //! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
 //! | [`status`], [`journal`] | what operators see: status, forecast, report and journal |
@@ -22,6 +23,7 @@
 )]
 
 pub mod compat;
+pub mod health;
 pub mod journal;
 mod legacy;
 pub mod plan;

@@ -51,6 +51,9 @@ impl World {
         }
         if let Some(phase) = new_phase {
             self.check_claim(&phase);
+            if phase == Phase::Finalizing {
+                self.check_finalize();
+            }
         }
         answer
     }

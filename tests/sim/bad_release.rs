@@ -1,6 +1,9 @@
 //! A new release that fails, and the guarantee that a rollback keeps every write of the newest surviving copy.
 
+use std::collections::BTreeMap;
+
 use fastrand::Rng;
+use segue_api::cause_code::CauseCode;
 use segue_upgrade::{
     rollback::{queries::RepairQueries, repairs::Assurance},
     steps::Generation,
@@ -15,6 +18,8 @@ use crate::{
 
 /// Maximum time between the failures of the first and the last server, so that their disks differ in age.
 const SPREAD_MAX: Ms = 8000;
+/// The first crash may precede the watch, and the restart after the last is still to come.
+const REPEATED_CRASHES: u32 = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub struct BadRelease {
@@ -57,6 +62,10 @@ pub struct Breakage {
     begins_at: Option<Ms>,
     /// When each server will next fail, if it runs the new release then.
     fails_at: Vec<Ms>,
+    /// The nodes whose servers the release has ended, once for each time.
+    failures: Vec<usize>,
+    /// How often the release has crashed each server after its upgrade was complete, while its sidecar was watching.
+    watched_crashes: BTreeMap<usize, u32>,
     /// The numbers of the revivals whose choices have been checked.
     checked: Vec<u64>,
     /// Files that were newer than the copy which the operator has accepted, with their nodes.
@@ -145,9 +154,38 @@ impl World {
             if symptom == Symptom::Hangs {
                 self.servers[at].frozen_until = Ms::MAX;
             } else {
+                self.count_failure(at);
                 self.end_process(at);
                 self.restart_after(at, down_for);
             }
+        }
+    }
+
+    pub fn has_failed_by_release(&self, at: usize) -> bool {
+        self.breakage.failures.contains(&at)
+    }
+
+    fn count_failure(&mut self, at: usize) {
+        self.breakage.failures.push(at);
+        let is_upgraded = self
+            .transaction()
+            .is_some_and(|it| matches!(it.phase, Phase::Soaking { .. } | Phase::Upgraded { .. }));
+        if is_upgraded && self.is_in_mesh(at) && self.sidecars[at].last_run == Some(self.servers[at].run) {
+            *self.breakage.watched_crashes.entry(at).or_default() += 1;
+        }
+    }
+
+    /// Returns whether a server has crashed so often that its sidecar must have reported two restarts.
+    pub fn has_crashed_repeatedly(&self) -> bool {
+        self.breakage.watched_crashes.values().any(|count| *count >= REPEATED_CRASHES)
+    }
+
+    /// Checks that a release which keeps crashing is finalized only with a waiver.
+    pub fn check_finalize(&mut self) {
+        let is_waived =
+            self.transaction().is_some_and(|transaction| transaction.waives(CauseCode::SERVER_CRASHED));
+        if self.has_crashed_repeatedly() && !is_waived {
+            self.fail("the upgrade is finalized although its servers keep crashing".to_owned());
         }
     }
 

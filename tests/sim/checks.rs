@@ -67,6 +67,8 @@ pub enum Seen {
     Postponed,
     EndedByGuard,
     DeposedBootedFirst,
+    /// The operator has tried to finalize a release that keeps crashing.
+    FinalizeRefused,
     RoleSaved,
     EventDelivered,
     BalancerMoved,
@@ -93,7 +95,7 @@ pub enum Seen {
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 36] = [
+    pub const REQUIRED: [Self; 37] = [
         Self::RevivedByRestart,
         Self::RevivedInPlace,
         Self::RevivedWithConsent,
@@ -108,6 +110,7 @@ impl Seen {
         Self::RollbackRefused,
         Self::ContentLost,
         Self::DeposedBootedFirst,
+        Self::FinalizeRefused,
         Self::Postponed,
         Self::EndedByGuard,
         Self::ChangedOutside,

@@ -33,6 +33,7 @@ impl World {
             if node == victim || hits_all || self.rng.bool() {
                 let down_for = self.rng.u64(..=time);
                 note!(self, "{} loses power for {down_for} ms", self.names[node]);
+                self.sidecars[node].boots += 1;
                 self.kill_sidecar(node, self.now + down_for);
                 self.crash(node, down_for);
             }

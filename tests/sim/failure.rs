@@ -48,6 +48,7 @@ impl World {
     /// Lets a sidecar remember what its own server reports.
     pub fn remember(&mut self, at: usize) {
         let server = &self.servers[at];
+        self.sidecars[at].last_run = Some(server.run);
         self.sidecars[at].last_known = Some(LastKnown {
             keys: server.data.offset,
             has_current_log: self.setup.is_durable,

@@ -14,11 +14,13 @@ use segue_agent::{
 use segue_api::cause_code::CauseCode;
 use segue_consensus::Consensus;
 use segue_upgrade::{
-    compat::Feature,
+    compat::{Feature, FormatRules, wire},
+    health::holding_harm,
     plan::Command,
     request::UpgradeRequest,
     rollback::{consent::Terms, queries::RepairQueries},
-    state::{Entry, EntryResponse},
+    state::{Entry, EntryResponse, proposal::Proposal},
+    steps::Timestamp,
     transaction::{PauseCause, Phase},
 };
 
@@ -65,6 +67,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         && world.newer_write.is_some()
         && !world.operator.accepts_losses;
     let awaits_choice = world.transaction().unwrap().awaits_choice_of_copy();
+    let is_held = holding_harm(world.transaction().unwrap()).next().is_some();
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
     world.repair(at, pause.is_some());
@@ -74,6 +77,15 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let command = match (&phase, pause) {
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
+        // The operator knows that the faults, and not the release, have restarted the server.
+        _ if is_held && world.setup.bad_release.is_none() => return waive_crashes(&mut world, at),
+        (Phase::Upgraded { .. }, _)
+            if world.has_crashed_repeatedly() && world.seen.insert(Seen::FinalizeRefused) =>
+        {
+            Command::Finalize
+        }
+        _ if is_held && has_noticed == Some(false) => return Next::Wait,
+        _ if is_held => return roll_back(leader, handle, &world),
         // Any other failure passes, and the rollback then continues by itself.
         _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
         (_, Some(_)) if is_stalled || awaits_choice => {
@@ -107,6 +119,12 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     if matches!(response, EntryResponse::Rejected(why) if why.contains("segue upgrade forget")) {
         world.repair(at, true);
     }
+    Next::Wait
+}
+
+fn waive_crashes(world: &mut World, at: Timestamp) -> Next {
+    let waive = Proposal::Waive { who: WHO.to_owned(), checks: vec![CauseCode::SERVER_CRASHED], start: None };
+    world.agree(wire::encode(waive, FormatRules::NEWEST, at).unwrap());
     Next::Wait
 }
 

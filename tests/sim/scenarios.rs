@@ -473,6 +473,15 @@ fn a_rollback_restores_service_whatever_has_failed() {
 }
 
 #[test]
+fn a_release_that_keeps_crashing_is_finalized_neither_by_the_timer_nor_on_request() {
+    let (symptom, onset) = (Symptom::Crashes, Onset::Upgraded);
+    let bad = BadRelease { symptom, scope: Scope::Node(2), onset, delay: 0, reaction: 90_000 };
+    let mut setup = Setup { is_durable: true, ..Setup::with(Vec::new()) }.with_bad_release(bad);
+    setup.strategy.finalize = Finalize::After(Duration::from_secs(45));
+    assert_never(&run(&setup, Seen::FinalizeRefused), Seen::Done);
+}
+
+#[test]
 fn an_unrecorded_successor_wins_the_election_after_its_step_is_given_up() {
     // The step times out while the old master is down. Only its sidecar knows that the successor has been master.
     let mut setup = faults! {

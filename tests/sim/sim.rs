@@ -13,6 +13,7 @@ mod content;
 mod disk;
 mod failure;
 mod faults;
+mod health;
 mod hooks;
 mod host;
 mod large_upgrade;

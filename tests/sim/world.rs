@@ -86,6 +86,9 @@ pub struct Sidecar {
     pub hook_stops: u32,
     /// What its driver remembers of the server.
     pub last_known: Option<LastKnown>,
+    pub last_run: Option<u32>,
+    /// Number of times that its host has rebooted.
+    pub boots: u32,
     /// The settings of its relay.
     pub is_pinned: bool,
     pub accepts_losses: bool,
@@ -260,6 +263,10 @@ impl Clock for Handle {
 
     fn uptime(&self) -> Duration {
         Duration::from_millis(self.lock().now)
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        Some(self.lock().sidecars[self.node].boots.to_string())
     }
 
     fn time_of_day(&self) -> Timestamp {

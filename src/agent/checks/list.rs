@@ -94,7 +94,12 @@ checks! { Method;
 }
 
 /// The conditions that are checked only after the preflight, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 6] = [
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 8] = [
+    (
+        CauseCode::SERVER_CRASHED,
+        "The upgrade continues, and can be finalized, although upgraded servers crash.",
+    ),
+    (CauseCode::COMMANDS_FAILING, "The same, although commands keep failing on the new release."),
     (
         CauseCode::DATA_MISSING,
         "A master that has restarted in place goes on without the keys that it hasn't loaded.",

@@ -13,7 +13,7 @@ use segue_upgrade::{
     rollback::consent::{Terms, Verdict},
     state::{Entry, EntryResponse, proposal::Proposal},
     status,
-    transaction::Transaction,
+    transaction::{Phase, Transaction},
 };
 
 use super::UpgradeControl;
@@ -177,6 +177,12 @@ impl Commands<'_> {
     pub async fn roll_back(&self, who: String, terms: Terms, is_assessed: bool) -> Result {
         let control = self.control;
         let state = control.state();
+        if let Some(done) = state.transaction.as_ref().filter(|last| last.phase == Phase::Done) {
+            return Ok(EntryResponse::Rejected(format!(
+                "the upgrade to {} is finalized, so it can't be rolled back; to return all the same, run segue upgrade start --to {}",
+                done.to, done.from
+            )));
+        }
         let facts = state.running().and_then(Transaction::facts);
         // The plain command accepts only the losses that links have counted, and a single server has no link.
         let needs_consent = facts.is_some_and(|facts| {

@@ -1,6 +1,7 @@
 //! Keeps this node's evidence on a rollback up to date in the agreed state, and answers inquiries.
 
 mod assessor;
+mod health;
 pub mod rehearsal;
 
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -18,6 +19,7 @@ use tokio::sync::Notify;
 use crate::{PERIOD, mesh::Mesh, node::Node};
 
 pub(crate) use assessor::Assessor;
+use health::HealthWatch;
 
 /// Interval between two looks at the server's counters. Each change is a log entry, so a large cluster looks less often.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
@@ -31,6 +33,7 @@ pub(crate) struct Recorder {
     /// The server's use of memory just before this process stopped its old release.
     usage_before: Mutex<Option<Usage>>,
     translation_changed: Notify,
+    pub health: HealthWatch,
 }
 
 impl Recorder {
@@ -40,6 +43,7 @@ impl Recorder {
             mesh: mesh.clone(),
             usage_before: Mutex::default(),
             translation_changed: Notify::new(),
+            health: HealthWatch::new(node, mesh),
         }
     }
 

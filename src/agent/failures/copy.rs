@@ -39,6 +39,17 @@ impl Round<'_> {
         })
     }
 
+    /// Returns whether the revival knows this node's files, and no server has had them since. Examining them starts the host's helper.
+    pub(super) fn has_described_files(&self, revival: &Revival) -> bool {
+        let name = &self.node.name;
+        let is_of_files =
+            |copy: &DataCopy| matches!(copy.source, CopySource::Log | CopySource::Snapshot) && !copy.is_hung;
+        let absent_since_ms = self.node.sightings.lock().absent_since.map(|since| self.agreed_ms(since));
+        revival.copies.get(name).is_some_and(is_of_files)
+            && self.transaction.outage_of(name) == Some(ServerOutage::Down)
+            && absent_since_ms.is_some_and(|since_ms| since_ms < revival.began_at_ms)
+    }
+
     async fn copy_in_memory(&self, own: &StoreStatus, revival: &Revival) -> Option<DataCopy> {
         let known = self.upkeep.last_known()?;
         let is_failed_master = revival.master == self.node.name;

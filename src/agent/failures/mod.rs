@@ -196,6 +196,9 @@ impl Round<'_> {
     }
 
     async fn report_copy(&self, revival: &Revival) {
+        if self.has_described_files(revival) {
+            return;
+        }
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
         let Some(copy) = self.describe_copy(revival).await else { return };
         // The times are derived from ages, so they vary a little.

@@ -35,7 +35,7 @@ use super::{
     connection::{Connection, StoreError, connect, not_yet, status},
     sentinels::{OldPriority, SentinelWatch},
     switchover::{self, PauseBackoff, RedisSession, Shared, Tools, links::CallOffs},
-    upkeep::{FullSyncs, PersistenceWatch},
+    upkeep::{FullSyncs, PersistenceWatch, health},
 };
 use crate::{
     connection::pool,
@@ -77,6 +77,7 @@ pub struct RedisDriver {
     pub(crate) foreign_orders: ForeignOrders,
     pub(crate) full_syncs: FullSyncs,
     pub(crate) persistence: parking_lot::Mutex<PersistenceWatch>,
+    pub(crate) latest: parking_lot::Mutex<health::LatestReadings>,
     pub(crate) tools: Tools,
     /// Held during a switchover, so that no other task restores the temporary settings while they are in use.
     switching: Mutex<()>,
@@ -99,6 +100,7 @@ impl RedisDriver {
             foreign_orders: ForeignOrders::default(),
             full_syncs: FullSyncs::default(),
             persistence: parking_lot::Mutex::default(),
+            latest: parking_lot::Mutex::default(),
             tools: Tools {
                 settings: TemporarySettings::new(state_dir),
                 program,
@@ -118,7 +120,10 @@ impl RedisDriver {
     }
 
     /// Returns the options for connecting to `store`, or to this node's server if that is `None`.
-    async fn options_of(&self, store: Option<&StoreAddress>) -> Result<ConnectOptions, DriverError> {
+    pub(crate) async fn options_of(
+        &self,
+        store: Option<&StoreAddress>,
+    ) -> Result<ConnectOptions, DriverError> {
         match store {
             Some(store) => Ok(self.directory.connect_options(store).await),
             None => self.directory.own_options().await,
@@ -176,6 +181,7 @@ impl Store for RedisDriver {
         let info = read_info(&options).await?;
         self.cluster.record_mode(info.is_of_cluster());
         self.persistence.lock().observe(&info);
+        self.latest.lock().process = health::process(&info);
         let mut own = status(&info, &options)?;
         if let Some(master) = own.follows.take() {
             own.follows = Some(self.directory.as_configured(master).await);

@@ -5,6 +5,7 @@ use super::{
     cluster::{View, unserved},
     files::{header, join, split},
     sentinels::Hello,
+    upkeep::health,
 };
 use crate::info::Info;
 
@@ -18,6 +19,7 @@ pub fn fuzz_answer(text: &str) {
         assert_eq!(split(&join(&words)), Some(words));
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
+    drop((health::workload(&info), health::end_in(text, 1)));
     drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));

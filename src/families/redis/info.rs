@@ -243,14 +243,14 @@ impl Info {
 
     /// Returns the call count of each command since the server started. Requires the `commandstats` section.
     pub fn calls(&self) -> Vec<(&str, u64)> {
-        let mut counts = Vec::new();
-        for line in self.text.lines() {
-            let command = line.strip_prefix("cmdstat_").and_then(|line| line.split_once(':'));
-            let Some((name, fields)) = command else { continue };
-            let calls = fields.split(',').find_map(|field| field.strip_prefix("calls="));
-            counts.extend(calls.and_then(|calls| Some((name, calls.parse().ok()?))));
-        }
-        counts
+        let calls =
+            |fields: &str| fields.split(',').find_map(|field| field.strip_prefix("calls="))?.parse().ok();
+        self.entries("cmdstat_").filter_map(|(name, fields)| Some((name, calls(fields)?))).collect()
+    }
+
+    /// Returns the fields whose names have a prefix, each with the rest of its name and its value.
+    pub(crate) fn entries<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.text.lines().filter_map(move |line| line.strip_prefix(prefix)?.split_once(':'))
     }
 
     /// Returns the replicas that are connected to this master.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use segue_api::code::Codes;
+use segue_api::{code::Codes, health::Health};
 use segue_core::PeerName;
 
 use super::{FIRST, NEWEST, split_version};
@@ -86,6 +86,8 @@ pub enum Feature {
     Messages,
     /// A transaction has [`Repairs`](crate::rollback::repairs::Repairs).
     Repairs,
+    /// A transaction has [`Health`], whose findings hold it.
+    Health,
 }
 
 impl Feature {
@@ -118,7 +120,7 @@ impl Feature {
             | Self::RoleCorrections
             | Self::LightProbes
             | Self::Messages => 12,
-            Self::Repairs => 13,
+            Self::Repairs | Self::Health => 13,
         }
     }
 }
@@ -201,6 +203,9 @@ impl FormatRules {
         transaction.codes = self.has(Feature::Codes).then(Codes::default);
         if self.has(Feature::Facts) {
             transaction.begin_facts();
+        }
+        if let Some(facts) = transaction.facts_mut() {
+            facts.health = self.has(Feature::Health).then(Health::default);
         }
         if let Some(observed) = &mut transaction.observed {
             observed.awaits_touch = self.has(Feature::Refusals);

@@ -127,6 +127,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Message(_) => Feature::Messages,
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
         Proposal::Server { .. } => Feature::Repairs,
+        Proposal::Health { .. } => Feature::Health,
     };
     Some((feature, None))
 }

@@ -78,6 +78,7 @@ impl Transaction {
         self.snapshots.remove(name);
         self.note_code(name, None);
         self.forget_repairs(name);
+        self.forget_health(name);
         if let Some(authority) = &mut self.authority {
             authority.target.take_if(|target| target == name);
             if authority.held.remove(name).is_some() {

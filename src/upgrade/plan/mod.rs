@@ -315,7 +315,7 @@ impl Transaction {
 
     /// Pauses the transaction. If it is already paused, the original reason is kept, since that is the one to fix.
     pub(super) fn pause(&mut self, node: Option<PeerName>, cause: PauseCause, why: String) {
-        if self.paused.is_none() {
+        if self.paused.is_none() || self.is_paused_for_harm() {
             self.note_halt(node.as_ref());
             self.paused = Some(Pause { node, cause, why });
         }
@@ -336,7 +336,7 @@ impl Transaction {
     }
 
     /// Copies `node`'s latest cause code to the transaction, as the code for why it paused or failed.
-    fn note_halt(&mut self, node: Option<&PeerName>) {
+    pub(crate) fn note_halt(&mut self, node: Option<&PeerName>) {
         if let Some(codes) = &mut self.codes {
             codes.halt = node.and_then(|node| codes.nodes.get(node)).copied();
         }
@@ -460,10 +460,7 @@ impl Transaction {
                 // A stop that was refused has left nothing to undo.
                 node.progress = node.touched.then_some(NodeProgress::new(Generation::Old));
                 let cause = if node.touched { PauseCause::TakenBack } else { PauseCause::Failed };
-                let losses = self.topology.losses_total();
-                // Going back keeps these losses, which only the operator can accept.
-                let obstacle = self.no_return().or_else(|| (losses > 0).then_some(Rejected::Losses(losses)));
-                let why = match (self.strategy.on_failure, obstacle) {
+                let why = match (self.strategy.on_failure, self.obstacle_to_automatic_rollback()) {
                     (OnFailure::Rollback, None) => return self.roll_back(why),
                     (OnFailure::Rollback, Some(obstacle)) => {
                         format!("{why}; no rollback by itself: {obstacle}")
@@ -567,6 +564,12 @@ impl Transaction {
         }
     }
 
+    /// A rollback keeps the losses so far, which only the operator can accept.
+    pub(crate) fn obstacle_to_automatic_rollback(&self) -> Option<Rejected> {
+        let losses = self.topology.losses_total();
+        self.no_return().or_else(|| (losses > 0).then_some(Rejected::Losses(losses)))
+    }
+
     fn run(&mut self, index: &mut Index, now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();
         self.time_out(index, now);
@@ -583,6 +586,7 @@ impl Transaction {
 
     fn transition(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) {
         self.follow_releases(index);
+        self.hold_for_harm(now);
         match self.phase.clone() {
             Phase::Preflight if self.pending.is_empty() => self.phase = Phase::Rolling { batch: 0 },
             Phase::Rolling { batch } => self.continue_upgrade(batch, index, now, actions),

@@ -297,6 +297,7 @@ impl Transaction {
         if let Some(facts) = self.facts_mut() {
             facts.inquiry = None;
             facts.routes.clear();
+            facts.health = None;
         }
     }
 

@@ -40,7 +40,7 @@ impl Transaction {
 
     /// Begins a rollback. Nodes that are partway through their upgrade are reverted from where they are, and their pending
     /// actions are dropped. A pending switchover is kept, because it may already have moved the master role.
-    pub(super) fn roll_back(&mut self, reason: String) {
+    pub(crate) fn roll_back(&mut self, reason: String) {
         if matches!(self.phase, Phase::RollingBack { .. }) {
             return;
         }

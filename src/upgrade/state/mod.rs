@@ -16,7 +16,7 @@ use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    journal,
+    health, journal,
     plan::{Command, Event},
     steps::{ActionId, Outcome, Timestamp},
     strategy::UpgradeStrategy,
@@ -305,6 +305,17 @@ fn no_transaction() -> EntryResponse {
     EntryResponse::Rejected("no upgrade runs; begin one with `segue upgrade start --to RELEASE`".to_owned())
 }
 
+/// Refuses a command that would let the upgrade go on while a finding holds it.
+fn refusal_for_harm(running: &Transaction, command: &Command) -> Option<String> {
+    let harm = health::holding_harm(running).next()?;
+    let is_refused = match command {
+        Command::Finalize => matches!(running.phase, Phase::Upgraded { .. }),
+        Command::Resume => running.is_paused_for_harm(),
+        _ => false,
+    };
+    is_refused.then(|| format!("{} is refused, because {harm}: {}", command.label(), health::remedy(harm)))
+}
+
 impl State {
     /// Returns the running transaction, or `None` if the latest one has finished.
     #[must_use]
@@ -493,6 +504,9 @@ impl State {
                 start_or_forget(silent)
             ));
         }
+        if let Some(why) = self.running().and_then(|running| refusal_for_harm(running, &command)) {
+            return EntryResponse::Rejected(why);
+        }
         let is_returning = |running: &Transaction| {
             matches!(running.phase, Phase::RollingBack { .. })
                 && FormatRules::of_upgrade(running).has(Feature::Assessments)
@@ -578,6 +592,9 @@ impl State {
                 return EntryResponse::Rejected(wire::TOO_OLD_FOR_WAIVERS.to_owned());
             };
             facts.waived.extend(checks.iter().cloned());
+            if transaction.is_paused_for_harm() {
+                transaction.handle(Event::Tick, at);
+            }
             EntryResponse::Done
         });
         if response == EntryResponse::Done {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, EntryResponse, State};
 use crate::{
+    health::HealthReport,
     journal::{Line, Measurement},
     plan::hand_over::Stage,
     rollback::{
@@ -70,6 +71,8 @@ pub enum Proposal {
     Demoted { node: PeerName, writes: Option<u64> },
     /// Records what a node has found out about its own server.
     Server { transaction: u64, node: PeerName, report: ServerReport },
+    /// Records how a node's upgraded server fares.
+    Health { transaction: u64, node: PeerName, report: HealthReport },
 }
 
 impl From<Entry> for Proposal {
@@ -92,7 +95,9 @@ impl Proposal {
             Self::Inquire { precedes_rollback } => {
                 state.change(at, |running| running.inquire(precedes_rollback, at))
             }
-            Self::Evidence { transaction, .. } | Self::Server { transaction, .. }
+            Self::Evidence { transaction, .. }
+            | Self::Server { transaction, .. }
+            | Self::Health { transaction, .. }
                 if state.running().is_none_or(|running| running.id != transaction) =>
             {
                 EntryResponse::Stale
@@ -102,6 +107,9 @@ impl Proposal {
             }
             Self::Server { node, report, .. } => {
                 state.change(at, |running| running.note_server(node, report, at))
+            }
+            Self::Health { node, report, .. } => {
+                state.change(at, |running| running.note_health(node, report, at))
             }
             Self::RollBack { who, terms, verdict } => state.roll_back(&who, &terms, verdict, at),
             Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::{
     compat::split_version,
+    health,
     plan::members::start_or_forget,
     rollback::{queries::RepairQueries, repairs::CopySource},
 };
@@ -335,6 +336,10 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
              resume, which completes its upgrade, or rollback",
             transaction.to
         );
+    }
+    if let Some(harm) = health::holding_harm(transaction).next().filter(|_| transaction.is_paused_for_harm())
+    {
+        return health::remedy(harm);
     }
     if transaction.awaits_choice_of_copy() {
         return advice_on_copies(pause, transaction);

@@ -11,10 +11,11 @@ use segue_core::{PeerName, Release};
 use super::{journal_line, transaction_status};
 use crate::{
     compat::split_version,
+    health::holding_harm,
     journal::Line,
     state::{PastTransaction, State},
     steps::{Step, Timestamp},
-    transaction::{Phase, Transaction},
+    transaction::{Pause, PauseCause, Phase, Transaction},
 };
 
 /// Reduces a version such as `redis-7.0.15` to its release, `redis-7.0`.
@@ -121,10 +122,9 @@ pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) ->
     let is_upgraded = |transaction: &Transaction| {
         matches!(transaction.phase, Phase::Upgraded { .. } | Phase::Finalizing | Phase::Done)
     };
-    let pause = now
-        .paused
-        .as_ref()
-        .filter(|_| !now.phase.is_over() && before.is_none_or(|earlier| earlier.paused != now.paused));
+    let is_new = !now.phase.is_over() && before.is_none_or(|earlier| earlier.paused != now.paused);
+    let pause = now.paused.clone().filter(|_| is_new).or_else(|| pause_for_new_harm(before, now));
+    let pause = pause.as_ref();
     let end = match now.phase {
         _ if before.is_some_and(|earlier| earlier.phase.is_over()) => None,
         Phase::Done => Some((EventKind::Done, "is finalized")),
@@ -154,6 +154,13 @@ pub fn events(before: Option<&Transaction>, now: &Transaction, at: Timestamp) ->
         Event { event, at_ms: at.0, id, from, to, node, reason: reason.map(str::to_owned), text }
     };
     happened.into_iter().flatten().map(event).collect()
+}
+
+/// Returns the pause that a new finding would have caused, had the upgrade not been paused already.
+fn pause_for_new_harm(before: Option<&Transaction>, now: &Transaction) -> Option<Pause> {
+    let is_known = |code| before.into_iter().flat_map(holding_harm).any(|known| known.code() == code);
+    let harm = holding_harm(now).find(|harm| !is_known(harm.code()))?;
+    Some(Pause { node: Some(harm.node().clone()), cause: PauseCause::Gate, why: harm.to_string() })
 }
 
 #[cfg(test)]

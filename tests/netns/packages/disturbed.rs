@@ -60,7 +60,8 @@ impl Round {
             site.machines.iter().find(|machine| machine.is_master()).context("there is no master")?;
         master.run("redis-cli flushall")?;
         let writers = site.write()?;
-        let start = format!("segue upgrade start --to {}", self.release);
+        // These hosts share the kernel's boot ID, so a power cut looks like a server's crash.
+        let start = format!("segue upgrade start --to {} --waive server-crashed", self.release);
         command(site, &start)?;
         if !self.is_in_rollback {
             self.disturb(site)?;

@@ -19,6 +19,12 @@ const PAUSE_TIME_MAX: Duration = Duration::from_secs(20);
 /// A delay longer than the servers' `repl-timeout`.
 const GIVEN_UP_TIME: Duration = Duration::from_secs(16);
 
+/// These hosts share the kernel's boot ID, so their sidecars take a server's end in a reboot for a crash.
+fn finalize_despite_crashes(lab: &Cluster) -> Result<()> {
+    lab.command(&["waive", "server-crashed"])?;
+    finalize(lab)
+}
+
 /// Restarts the master's host. The service manager reuses the options from the start hook, which make the server a replica of
 /// `follows`, so the two servers replicate from each other. Checks that a master emerges and no confirmed write is lost.
 fn assert_a_restarted_master_is_replaced(lab: &Cluster, release: &str, follows: &Node) -> Result<()> {
@@ -48,7 +54,7 @@ fn a_cluster_has_a_master_again_after_the_new_ones_host_was_restarted() -> Resul
     let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
     upgrade(&lab)?;
     assert_a_restarted_master_is_replaced(&lab, lab.plan.to, lab.node(0)?)?;
-    finalize(&lab)?;
+    finalize_despite_crashes(&lab)?;
     lab.assert_all_run("8.0.")
 }
 
@@ -141,7 +147,7 @@ fn sentinels_replace_the_new_master_while_its_host_restarts() -> Result<()> {
     let written = client.stop()?;
     lab.await_in_sync()?;
     sentinels.assert_agree()?;
-    finalize(&lab)?;
+    finalize_despite_crashes(&lab)?;
     lab.assert_all_run("8.0.")?;
     written.assert_kept(&lab)
 }
@@ -177,7 +183,7 @@ fn a_master_that_restarts_before_its_sentinels_miss_it_is_replaced_at_once() -> 
     upgrade(&lab)?;
     restart_at_once(&sentinels, false)?;
     restart_at_once(&sentinels, true)?;
-    finalize(&lab)?;
+    finalize_despite_crashes(&lab)?;
     restart_at_once(&sentinels, false)?;
     let written = client.stop()?;
     lab.await_in_sync()?;

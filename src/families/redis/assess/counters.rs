@@ -30,9 +30,13 @@ const SCRIPT_CAVEAT: &str = "clients run Lua scripts, which Segue can't read fro
 /// # Errors
 /// Fails if the server doesn't answer.
 pub async fn counters(server: &ConnectOptions, to: &Release) -> Result<Counters, StoreError> {
-    let info = pool::info(server, "all").await?;
+    Ok(counters_in(&pool::info(server, "all").await?, to))
+}
+
+/// Needs `INFO all` from a server on this host.
+pub(crate) fn counters_in(info: &Info, to: &Release) -> Counters {
     let level = releases::level(to);
-    let mut usage = local_usage(&info);
+    let mut usage = local_usage(info);
     // Before 7.0, the backlog is allocated as a whole.
     if level.is_some_and(|level| level.major < 7) && info.is_set("repl_backlog_active") {
         usage.unallocated_bytes =
@@ -41,13 +45,13 @@ pub async fn counters(server: &ConnectOptions, to: &Release) -> Result<Counters,
     }
     let mut writes = info.calls();
     writes.retain(|(name, _)| level.is_some_and(|level| client_commands::may_store_newer(level, name)));
-    Ok(Counters {
+    Counters {
         usage,
-        newer_commands: newer_commands(&info, to),
-        caveat: caveat(&info, to),
+        newer_commands: newer_commands(info, to),
+        caveat: caveat(info, to),
         newer_writes: writes.iter().fold(0, |sum, (_, calls)| sum.saturating_add(*calls)),
         run: info.get("run_id").unwrap_or_default().chars().take(RUN_CHARS).collect(),
-    })
+    }
 }
 
 /// Returns the commands in `INFO all` that clients have called, and that a release lacks.

@@ -38,6 +38,7 @@ use segue_store::driver::ConnectOptions;
 
 use crate::{connection::Connection, convert::read_chunk};
 use content::Tally;
+pub(crate) use counters::counters_in;
 pub use counters::{counters, local_usage, newer_commands, overflow_by_release, usage};
 pub use estimate::{Estimator, shapes_memory};
 pub use files::limits;

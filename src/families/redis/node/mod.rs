@@ -79,7 +79,7 @@ use record::{Record, Side};
 pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
-pub use server::{ServerFiles, log_tail};
+pub use server::{ServerFiles, end_of_log, log_tail};
 pub use trial::{LoadingBar, Refusal, Trial, trial};
 
 pub use crate::server::effective::Effective;

@@ -275,14 +275,19 @@ impl Server {
     }
 }
 
-/// Returns the last lines of a log file, with the process ID and timestamp stripped from each.
-pub fn log_tail(file: &Path) -> Option<String> {
+/// Reads up to [`LOG_TAIL_BYTES`] from the end of a log file.
+pub fn end_of_log(file: &Path) -> Option<String> {
     let size = fs::metadata(file).ok().filter(fs::Metadata::is_file)?.len();
     let mut log = File::open(file).ok()?;
     let mut end = Vec::new();
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
-    let text = String::from_utf8_lossy(&end);
+    Some(String::from_utf8_lossy(&end).into_owned())
+}
+
+/// Returns the last lines of a log file, with the process ID and timestamp stripped from each.
+pub fn log_tail(file: &Path) -> Option<String> {
+    let text = end_of_log(file)?;
     let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(|line| {
         let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
         line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)

@@ -3,6 +3,7 @@
 
 mod failed_saves;
 pub(crate) mod failure;
+pub(crate) mod health;
 mod hooked_stop;
 mod outside_replicas;
 mod readiness;
@@ -277,7 +278,9 @@ impl Upkeep for RedisDriver {
 
     async fn counters(&self, to: &Release) -> Result<Counters, DriverError> {
         let options = self.directory.own_options().await?;
-        assess::counters(&options, to).await.map_err(not_yet(&options))
+        let info = pool::info(&options, "all").await.map_err(not_yet(&options))?;
+        self.latest.lock().workload = Some(health::workload(&info));
+        Ok(assess::counters_in(&info, to))
     }
 
     async fn read_data(&self, to: &Release) -> Reading {

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use segue_api::code::Code;
+use segue_core::Release;
 use segue_redis::{JSON_CAVEAT, releases};
 use segue_store::{
     driver::{ConnectOptions, DriverError},
@@ -14,6 +15,7 @@ use super::{failed_saves, set};
 use crate::{
     RedisDriver,
     connection::{StoreError, connect, not_yet},
+    info::Info,
     server::{
         effective::{Effective, is_ignored},
         probe::binds_remotely,
@@ -49,6 +51,10 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
     let is_since_7 = roles.to.and_then(releases::level).is_some_and(|level| level.major >= 7);
     if is_since_7 && !own.info.is_since(7, 0) {
         found.extend(check_protection(&own.effective));
+    }
+    let is_valkey_8 = |release: &Release| release.store() == "valkey" && release.major() >= 8;
+    if roles.to.is_some_and(is_valkey_8) && !own.info.release().as_ref().is_some_and(is_valkey_8) {
+        found.push(note_on_valkey(&own.info));
     }
     let changes_product =
         roles.to.zip(own.info.release()).is_some_and(|(to, from)| to.store() != from.store());
@@ -154,6 +160,17 @@ async fn try_login(driver: &RedisDriver, peer: &Source, login: &Login) -> Result
     // Only the config of the peer says whether its link uses TLS.
     let address = if options.keys.is_some() { &peer.store } else { &peer.dial };
     replica_login::try_at(address.clone(), &options, login).await
+}
+
+/// Describes the replies of Valkey that client libraries are known to trip over.
+fn note_on_valkey(info: &Info) -> Finding {
+    let mut note =
+        "Valkey's INFO has server_mode instead of redis_mode, unless extended-redis-compatibility is on"
+            .to_owned();
+    if info.is_set("number_of_cached_scripts") {
+        note += "; clients run scripts, and a library that compares the whole text of the NOSCRIPT error won't reload them";
+    }
+    Finding::note(note)
 }
 
 /// Checks for behavior changes in Redis 7.0 that would lock clients out even with an unchanged config.

@@ -316,7 +316,8 @@ impl<'a> FaultRun<'a> {
     }
 
     fn upgrade(&mut self) -> Result<bool> {
-        self.lab.command(&["start", "--to", self.lab.plan.to])?;
+        // The faults include crashes of upgraded servers.
+        self.lab.command(&["start", "--to", self.lab.plan.to, "--waive", "server-crashed"])?;
         self.transaction += 1;
         self.await_phase("upgraded")
     }

@@ -149,7 +149,8 @@ impl<'a> Soak<'a> {
         let turn_after = (self.rng.u8(..4) == 0).then(|| Duration::from_millis(self.rng.u64(TURN_MS)));
         let mut reason = String::new();
         for _ in 0..FAILED_IN_A_ROW_MAX {
-            self.lab.command(&["start", "--to", self.lab.plan.to])?;
+            // The faults include crashes of upgraded servers.
+            self.lab.command(&["start", "--to", self.lab.plan.to, "--waive", "server-crashed"])?;
             self.log("upgrading");
             let transaction = self.await_phase("upgraded", turn_after)?;
             if transaction["phase"] != "failed" {

@@ -1,0 +1,226 @@
+//! Watches this node's upgraded server for crashes and failing commands. It uses the readings that other tasks take anyway.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use segue_api::health::{Comparison, FailingCommand, Health, ProcessEnd};
+use segue_base::atomic_file;
+use segue_core::PeerName;
+use segue_store::{health::ServerProcess, upkeep::Upkeep};
+use segue_upgrade::{
+    health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
+    roles::TIMERS,
+    rollback::{queries::RepairQueries, repairs::ServerOutage},
+    state::{EntryResponse, proposal::Proposal},
+    steps::Generation,
+    transaction::Transaction,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{mesh::Mesh, node::Node, steps::old_store::OldStore};
+
+const FILE: &str = "upgrade-health.json";
+/// Each comparison is a log entry, so the next one is due once the observed time has grown by a tenth, or by this much.
+const COMPARISON_AGE_S_MAX: u64 = 300;
+
+pub(crate) struct HealthWatch {
+    node: Arc<Node>,
+    mesh: Arc<Mesh>,
+    record: Mutex<Option<HealthRecord>>,
+}
+
+/// What has to survive the sidecar's restart.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct HealthRecord {
+    transaction: u64,
+    commands: CommandWatch,
+    /// The last process of the upgraded server that has answered, unless its end has been reported.
+    process: Option<WatchedProcess>,
+    /// The run ID of the last process whose end has been reported.
+    ended_run: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct WatchedProcess {
+    process: ServerProcess,
+    boot_id: Option<String>,
+}
+
+/// One round of the task, with the transaction as it was when the round began.
+struct Round<'a> {
+    watch: &'a HealthWatch,
+    upkeep: &'a dyn Upkeep,
+    transaction: &'a Transaction,
+    agreed: &'a Health,
+}
+
+impl HealthWatch {
+    pub fn new(node: &Arc<Node>, mesh: &Arc<Mesh>) -> Self {
+        Self { node: node.clone(), mesh: mesh.clone(), record: Mutex::default() }
+    }
+
+    /// Records the totals of this node's server, and of one with the other role, because a switchover may exchange them.
+    pub async fn take_baseline(&self, transaction: &Transaction) {
+        let Self { node, .. } = self;
+        let Some(upkeep) = node.upkeep().filter(|_| health_of(transaction).is_some()) else { return };
+        let topology = &transaction.topology;
+        let is_counterpart = |other: &&PeerName| {
+            topology.shard_of(other) == topology.shard_of(&node.name)
+                && topology.is_master(other) != topology.is_master(&node.name)
+        };
+        let servers = [Some(&node.name), topology.members.keys().find(is_counterpart)];
+        let old = servers.into_iter().flatten().filter(|name| transaction.original(name) == Generation::Old);
+        let read = async |name: &PeerName| {
+            let read = node.clock.timeout(TIMERS.grace, upkeep.workload(node.store_of(name).as_ref())).await;
+            read?
+                .inspect_err(
+                    |error| tracing::warn!(%error, node = &**name, "its commands can't be compared later"),
+                )
+                .ok()
+        };
+        let baselines = join_all(old.map(&read)).await.into_iter().flatten().collect();
+        self.change(transaction, |record| record.commands = CommandWatch::new(baselines));
+        self.save();
+    }
+
+    pub async fn run(&self) {
+        let Some(upkeep) = self.node.upkeep() else { return };
+        let mut states = self.mesh.states();
+        while self.mesh.next_round(&mut states).await {
+            let state = self.mesh.state();
+            let running = state.running().filter(|_| self.mesh.is_current());
+            let Some((transaction, agreed)) =
+                running.and_then(|running| Some((running, health_of(running)?)))
+            else {
+                continue;
+            };
+            if !runs_on_trial(transaction, &self.node.name) {
+                if self.change(transaction, |record| record.process.take()).is_some() {
+                    self.save();
+                }
+                continue;
+            }
+            let round = Round { watch: self, upkeep, transaction, agreed };
+            round.watch_process().await;
+            round.watch_commands().await;
+        }
+    }
+
+    /// Gives access to a transaction's record, which is read from its file the first time.
+    fn change<T>(&self, transaction: &Transaction, change: impl FnOnce(&mut HealthRecord) -> T) -> T {
+        let is_current = |record: &HealthRecord| record.transaction == transaction.id;
+        let mut record = self.record.lock();
+        record.take_if(|record| !is_current(record));
+        change(record.get_or_insert_with(|| {
+            let saved = atomic_file::read_json_or_log(
+                &self.file(),
+                "the server's commands aren't compared in this upgrade",
+            );
+            saved
+                .filter(is_current)
+                .unwrap_or_else(|| HealthRecord { transaction: transaction.id, ..HealthRecord::default() })
+        }))
+    }
+
+    fn save(&self) {
+        let record = self.record.lock().clone();
+        if let Err(error) = atomic_file::write_json(&self.node.config().state.dir, &self.file(), &record)
+            && let Some(unsaid) = self.node.log_allowed(FILE)
+        {
+            tracing::warn!(%error, unsaid, file = FILE, "a restart of the sidecar would lose what it has observed of the server");
+        }
+    }
+
+    fn file(&self) -> PathBuf {
+        self.node.config().state.dir.join(FILE)
+    }
+}
+
+impl Round<'_> {
+    async fn watch_process(&self) {
+        let Self { watch, upkeep, transaction, .. } = self;
+        let (watched, ended_run) =
+            watch.change(transaction, |record| (record.process.clone(), record.ended_run.clone()));
+        let latest = upkeep.last_process().filter(|latest| ended_run.as_ref() != Some(&latest.run));
+        if let Some(watched) = watched {
+            let is_replaced = latest.as_ref().is_some_and(|latest| latest.run != watched.process.run);
+            let Some(end) = self.end_of(&watched, is_replaced) else { return };
+            let run = watched.process.run;
+            if !self.report(HealthReport::Ended { run: run.clone(), end }).await {
+                return;
+            }
+            watch.change(transaction, |record| (record.process, record.ended_run) = (None, Some(run)));
+            return watch.save();
+        }
+        if let Some(process) = latest {
+            let watched = WatchedProcess { process, boot_id: watch.node.clock.boot_id() };
+            watch.change(transaction, |record| record.process = Some(watched));
+            watch.save();
+        }
+    }
+
+    /// Returns how the process has ended, if it has. Without a successor, only a crash is worth reporting.
+    fn end_of(&self, watched: &WatchedProcess, is_replaced: bool) -> Option<ProcessEnd> {
+        let node = &self.watch.node;
+        if !is_replaced && self.transaction.outage_of(&node.name) != Some(ServerOutage::Down) {
+            return None;
+        }
+        let end = match OldStore::read(&node.config().state.dir, self.transaction.id) {
+            _ if watched.boot_id != node.clock.boot_id() => ProcessEnd::Rebooted,
+            Some(old) => self.upkeep.end_of(&watched.process, &old.settings),
+            None => ProcessEnd::Unknown,
+        };
+        // The outage may be that of an earlier process, so the absence of a shutdown proves nothing yet.
+        (is_replaced || matches!(end, ProcessEnd::Crashed { signal: Some(_) })).then_some(end)
+    }
+
+    async fn watch_commands(&self) {
+        let Self { watch, transaction, agreed, .. } = self;
+        let Some(reading) = self.upkeep.take_workload() else { return };
+        let name = &watch.node.name;
+        let at_ms = watch.node.clock.uptime().as_millis().try_into().unwrap_or(u64::MAX);
+        let judged = watch.change(transaction, |record| {
+            let commands = &mut record.commands;
+            commands.observe(reading, at_ms).then(|| (commands.failing(), commands.comparison(name)))
+        });
+        let Some((failing, comparison)) = judged else { return };
+
+        let has_changed = names(&failing) != names(agreed.failing.get(name).map_or(&[], Vec::as_slice));
+        let comparison = comparison.filter(|own| has_changed || is_due(own, agreed.comparison.as_ref()));
+        if has_changed || comparison.is_some() {
+            watch.save();
+        }
+        if let Some(comparison) = comparison {
+            self.report(HealthReport::Compared(Box::new(comparison))).await;
+        }
+        if has_changed {
+            self.report(HealthReport::Failing(failing)).await;
+        }
+    }
+
+    /// Returns whether the mesh has recorded the report.
+    async fn report(&self, report: HealthReport) -> bool {
+        let HealthWatch { node, mesh, .. } = self.watch;
+        let proposal = Proposal::Health { transaction: self.transaction.id, node: node.name.clone(), report };
+        mesh.propose(proposal).await == Ok(EntryResponse::Done)
+    }
+}
+
+fn health_of(transaction: &Transaction) -> Option<&Health> {
+    transaction.facts()?.health.as_ref()
+}
+
+fn names(commands: &[FailingCommand]) -> BTreeSet<&str> {
+    commands.iter().map(|command| &*command.name).collect()
+}
+
+/// Returns whether this node's comparison is worth a log entry.
+fn is_due(own: &Comparison, recorded: Option<&Comparison>) -> bool {
+    let is_recent = |recorded: &Comparison| {
+        let age_s_max = (recorded.after.seconds / 10).min(COMPARISON_AGE_S_MAX);
+        recorded.is_master == own.is_master && own.after.seconds.abs_diff(recorded.after.seconds) < age_s_max
+    };
+    supersedes(own, recorded) && !recorded.is_some_and(is_recent)
+}

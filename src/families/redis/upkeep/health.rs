@@ -1,0 +1,224 @@
+//! Reads a server's workload from its `INFO`, and from its log how a process has ended.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use segue_api::{
+    health::ProcessEnd,
+    workload::{CommandCounters, Workload},
+};
+use segue_config::StoreAddress;
+use segue_store::{
+    driver::DriverError,
+    health::{HealthControl, ServerProcess},
+    upkeep::Settings,
+};
+
+use crate::{
+    RedisDriver, assess,
+    connection::{not_yet, pool},
+    files::path_of,
+    info::Info,
+    node::end_of_log,
+};
+
+/// The commands of sidecars, replicas, Sentinels and monitoring, whose use changes with an upgrade.
+const ADMINISTRATIVE: [&str; 21] = [
+    "ACL",
+    "BGREWRITEAOF",
+    "BGSAVE",
+    "CLIENT",
+    "CLUSTER",
+    "COMMAND",
+    "CONFIG",
+    "FAILOVER",
+    "HELLO",
+    "INFO",
+    "LATENCY",
+    "MODULE",
+    "PING",
+    "PSYNC",
+    "REPLCONF",
+    "REPLICAOF",
+    "ROLE",
+    "SAVE",
+    "SLAVEOF",
+    "SLOWLOG",
+    "SYNC",
+];
+const SCRIPTS: [&str; 4] = ["EVAL", "EVAL_RO", "EVALSHA", "EVALSHA_RO"];
+/// The redirections, and the errors during a restart or a change of the master.
+const EXCUSED_ERRORS: [&str; 10] = [
+    "ASK",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "MOVED",
+    "NOREPLICAS",
+    "READONLY",
+    "REDIRECT",
+    "TRYAGAIN",
+    "UNBLOCKED",
+];
+/// Maximum length of a command's name or an error's code. Modules and scripts choose their own.
+const NAME_CHARS_MAX: usize = 32;
+
+/// What the driver's other queries have shown.
+#[derive(Default)]
+pub struct LatestReadings {
+    pub workload: Option<Workload>,
+    pub process: Option<ServerProcess>,
+}
+
+#[async_trait]
+impl HealthControl for RedisDriver {
+    async fn workload(&self, server: Option<&StoreAddress>) -> Result<Workload, DriverError> {
+        let options = self.options_of(server).await?;
+        Ok(workload(&pool::info(&options, "all").await.map_err(not_yet(&options))?))
+    }
+
+    fn take_workload(&self) -> Option<Workload> {
+        self.latest.lock().workload.take()
+    }
+
+    fn last_process(&self) -> Option<ServerProcess> {
+        self.latest.lock().process.clone()
+    }
+
+    fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
+        // In a container, the next process has the same ID.
+        if self.last_process().is_some_and(|last| last.pid == process.pid && last.run != process.run) {
+            return ProcessEnd::Unknown;
+        }
+        let log = settings.get("dir").zip(settings.get("logfile"));
+        let log = log.and_then(|(dir, file)| end_of_log(&path_of(dir).join(path_of(file))));
+        log.map_or(ProcessEnd::Unknown, |log| end_in(&log, process.pid))
+    }
+}
+
+pub fn process(info: &Info) -> Option<ServerProcess> {
+    Some(ServerProcess { run: info.get("run_id")?.to_owned(), pid: info.number("process_id") })
+}
+
+/// Needs `INFO all`.
+pub fn workload(info: &Info) -> Workload {
+    let (mut errors, mut excused) = (BTreeMap::<_, u64>::new(), 0_u64);
+    for (code, fields) in info.entries("errorstat_") {
+        let sum = if EXCUSED_ERRORS.contains(&code) {
+            &mut excused
+        } else {
+            errors.entry(shortened(code)).or_default()
+        };
+        *sum = sum.saturating_add(field(fields, "count"));
+    }
+    let missing_scripts = errors.get("NOSCRIPT").copied().unwrap_or_default();
+
+    let mut commands = BTreeMap::<_, CommandCounters>::new();
+    for (name, fields) in info.entries("cmdstat_") {
+        // Subcommands are counted apart only from 7.0 on.
+        let name = shortened(name.split('|').next().unwrap_or(name)).to_uppercase();
+        if ADMINISTRATIVE.contains(&&*name) {
+            continue;
+        }
+        let repairable = if name.starts_with("EVALSHA") { missing_scripts } else { 0 };
+        let is_script = SCRIPTS.contains(&&*name);
+        let sum = commands.entry(name).or_default();
+        *sum = CommandCounters {
+            executed: sum.executed.saturating_add(field(fields, "calls")),
+            failed: sum.failed.saturating_add(field(fields, "failed_calls")),
+            rejected: sum.rejected.saturating_add(field(fields, "rejected_calls")),
+            micros: sum.micros.saturating_add(field(fields, "usec")),
+            repairable,
+            is_script,
+        };
+    }
+    Workload {
+        run: info.get("run_id").unwrap_or_default().to_owned(),
+        is_master: info.is_master(),
+        uptime_s: info.number("uptime_in_seconds"),
+        counts_failures: info.get("total_error_replies").is_some(),
+        commands,
+        errors,
+        excused,
+        keys: info.keys(),
+        data_bytes: assess::usage(info).data_bytes.saturating_sub(info.number("used_memory_startup")),
+        evictions: info.number("evicted_keys"),
+    }
+}
+
+/// Returns a number from a list such as `calls=1,usec=2`, or 0.
+fn field(fields: &str, name: &str) -> u64 {
+    let value = fields.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    value.and_then(|value| value.parse().ok()).unwrap_or_default()
+}
+
+fn shortened(name: &str) -> String {
+    name.chars().take(NAME_CHARS_MAX).collect()
+}
+
+/// Judges a process that has ended by its last lines in a log. Every log level has the lines of a shutdown and of a crash.
+pub fn end_in(log: &str, pid: u64) -> ProcessEnd {
+    let prefix = format!("{pid}:");
+    let lines: Vec<_> = log.lines().filter(|line| line.starts_with(&prefix)).collect();
+    match lines.last() {
+        None => ProcessEnd::Unknown,
+        Some(last) if last.contains("ready to exit") => ProcessEnd::ShutDown,
+        Some(_) => {
+            let signal_in = |line: &&str| {
+                line.split_once("crashed by signal: ")?.1.split(',').next()?.trim().parse().ok()
+            };
+            ProcessEnd::Crashed { signal: lines.iter().rev().find_map(signal_in) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_workload_has_the_commands_and_errors_of_applications() {
+        let info = "total_error_replies:16\r\ncmdstat_info:calls=9,usec=9\r\n\
+            cmdstat_xgroup|create:calls=4,usec=40,usec_per_call=10.00,rejected_calls=1,failed_calls=3\r\n\
+            cmdstat_xgroup|destroy:calls=1,usec=2,usec_per_call=2.00,rejected_calls=6,failed_calls=0\r\n\
+            cmdstat_evalsha:calls=8,usec=80,usec_per_call=10.00,rejected_calls=0,failed_calls=6\r\n\
+            errorstat_MOVED:count=5\r\nerrorstat_READONLY:count=2\r\nerrorstat_NOSCRIPT:count=6\r\nerrorstat_BUSYGROUP:count=3\r\n";
+        let found = workload(&info.to_owned().into());
+        let xgroup =
+            CommandCounters { executed: 5, failed: 3, rejected: 7, micros: 42, ..CommandCounters::default() };
+        let evalsha = CommandCounters {
+            executed: 8,
+            failed: 6,
+            rejected: 0,
+            micros: 80,
+            repairable: 6,
+            is_script: true,
+        };
+        assert_eq!(found.commands, [("EVALSHA".to_owned(), evalsha), ("XGROUP".to_owned(), xgroup)].into());
+        assert_eq!(found.errors, [("BUSYGROUP".to_owned(), 3), ("NOSCRIPT".to_owned(), 6)].into());
+        assert_eq!((found.excused, found.counts_failures), (7, true));
+    }
+
+    #[test]
+    fn a_process_has_crashed_unless_its_last_line_is_that_of_a_shutdown() {
+        let log = "7:M 04 Jan 2027 10:00:00.000 * Ready to accept connections\n\
+            7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n\
+            71:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n\
+            72:S 04 Jan 2027 10:00:03.000 # Redis 8.0.6 crashed by signal: 11, si_code: 0\n\
+            72:S 04 Jan 2027 10:00:03.000 # Accessing address: 0x1\n";
+        assert_eq!(end_in(log, 7), ProcessEnd::ShutDown);
+        assert_eq!(end_in(log, 71), ProcessEnd::Crashed { signal: None });
+        assert_eq!(end_in(log, 72), ProcessEnd::Crashed { signal: Some(11) });
+        assert_eq!(end_in(log, 73), ProcessEnd::Unknown, "the log was rotated");
+    }
+
+    proptest! {
+        #[test]
+        fn any_name_is_bounded(text in "((cmdstat_|errorstat_)\\PC{0,40}:(calls|count|usec)=[0-9]{0,21}\n){0,6}") {
+            let found = workload(&text.into());
+            prop_assert!(found.errors.keys().all(|code| code.chars().count() <= NAME_CHARS_MAX));
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! What a sidecar reads to notice that the new release does harm.
+
+use async_trait::async_trait;
+use segue_api::{health::ProcessEnd, workload::Workload};
+use segue_config::StoreAddress;
+use serde::{Deserialize, Serialize};
+
+use crate::{cause::DriverError, upkeep::Settings};
+
+#[async_trait]
+pub trait HealthControl: Send + Sync {
+    /// Queries a server's counters. `None` selects the local server.
+    async fn workload(&self, server: Option<&StoreAddress>) -> Result<Workload, DriverError>;
+
+    /// Returns the workload that [`Upkeep::counters`](crate::upkeep::Upkeep::counters) has last read, but only once.
+    fn take_workload(&self) -> Option<Workload>;
+
+    /// Returns the process that has last answered a query for the local server's status.
+    fn last_process(&self) -> Option<ServerProcess>;
+
+    /// Finds out how a process of the local server has ended, which had these `settings`.
+    fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerProcess {
+    /// The run ID, which no other process has.
+    pub run: String,
+    /// The process ID, as the server sees it.
+    pub pid: u64,
+}

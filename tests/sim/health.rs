@@ -1,0 +1,37 @@
+//! The part of the driver that tells how a server's process has ended. The simulated clients run no commands that could fail.
+
+use async_trait::async_trait;
+use segue_api::{health::ProcessEnd, workload::Workload};
+use segue_config::StoreAddress;
+use segue_store::{
+    cause::DriverError,
+    health::{HealthControl, ServerProcess},
+    upkeep::Settings,
+};
+
+use crate::world::Handle;
+
+#[async_trait]
+impl HealthControl for Handle {
+    async fn workload(&self, _: Option<&StoreAddress>) -> Result<Workload, DriverError> {
+        Ok(Workload::default())
+    }
+
+    fn take_workload(&self) -> Option<Workload> {
+        None
+    }
+
+    fn last_process(&self) -> Option<ServerProcess> {
+        self.lock().sidecars[self.node].last_run.map(|run| ServerProcess { run: run.to_string(), pid: 1 })
+    }
+
+    /// In half of the runs, the sidecars can read their servers' logs.
+    fn end_of(&self, _: &ServerProcess, _: &Settings) -> ProcessEnd {
+        let world = self.lock();
+        if world.setup.seed.is_multiple_of(2) && world.has_failed_by_release(self.node) {
+            ProcessEnd::Crashed { signal: None }
+        } else {
+            ProcessEnd::Unknown
+        }
+    }
+}
