@@ -488,6 +488,23 @@ tests:
               description: "A replica reads more slowly than its master writes. `segue status --details` shows its link under HELD."
               runbook: "docs/troubleshooting.md#segueheldbyteshigh"
 
+  # A finding alerts at once, and ends with its cause.
+  - interval: 1m
+    input_series:
+      - { series: 'segue_upgrade_harm{cluster="orders", instance="n1", cause="commands-failing"}', values: 0x9 2x5 0x5 }
+      - { series: 'segue_upgrade_harm{cluster="orders", instance="n2", cause="commands-failing"}', values: 0x9 2x5 0x5 }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: SegueNewReleaseHarms }
+      - eval_time: 10m
+        alertname: SegueNewReleaseHarms
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: orders, cause: commands-failing }
+            exp_annotations:
+              summary: "orders: the new release appears to do harm (commands-failing)"
+              description: "The upgrade is held. `segue upgrade status` shows the finding. Roll back, or waive it."
+              runbook: "docs/troubleshooting.md#seguenewreleaseharms"
+      - { eval_time: 17m, alertname: SegueNewReleaseHarms }
+
   # Several sidecars report what the probes have found, and the cluster gets one alert.
   - interval: 1m
     input_series:

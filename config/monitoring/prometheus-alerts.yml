@@ -221,6 +221,14 @@ groups:
           description: "Applications that use it can't write. `segue upgrade explain` identifies the route. Point it to the current master, or roll back."
           runbook: "docs/troubleshooting.md#segueroutebroken"
 
+      - alert: SegueNewReleaseHarms
+        expr: max by (cluster, cause) (segue_upgrade_harm) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the new release appears to do harm ({{ $labels.cause }})"
+          description: "The upgrade is held. `segue upgrade status` shows the finding. Roll back, or waive it."
+          runbook: "docs/troubleshooting.md#seguenewreleaseharms"
+
       - alert: SegueWritesLost
         expr: max by (cluster) (segue_upgrade_probe_lost_writes) > 0
         labels: { severity: critical }

@@ -6,6 +6,7 @@
 pub mod assessment;
 pub mod causes;
 pub mod data;
+pub mod health;
 pub mod line;
 pub mod obstacles;
 pub mod outcome;
@@ -31,6 +32,8 @@ pub struct Diagnosed {
     rollback_evidence: Vec<String>,
     /// The longest pause of writes, and how it was measured.
     interruption: Option<String>,
+    /// How the servers fare on the new release, beside the old one.
+    before_and_after: Option<health::BeforeAndAfter>,
 }
 
 pub fn diagnose(status: FullStatus) -> Diagnosed {
@@ -40,6 +43,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
         outcome: awaited.or_else(|| outcome::end(&status)),
         rollback_evidence: assessment::evidence(&status),
         interruption: service::interruption(&status),
+        before_and_after: health::before_and_after(&status),
         status,
     }
 }

@@ -18,7 +18,7 @@ use segue_upgrade::{
 
 use super::{
     causes::{self, Cause},
-    line,
+    health, line,
     outcome::{decision, rollback_command},
     problems, service,
 };
@@ -41,7 +41,10 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
     }
     found.extend(missing_majority(status));
     found.extend(missing_sidecars(status));
-    found.extend(halt(status));
+    let harm = health::causes(status);
+    // A finding has the figures that its pause lacks.
+    found.extend(halt(status).filter(|halt| harm.iter().all(|finding| finding.code != halt.code)));
+    found.extend(harm);
     if let Some(transaction) = running(status) {
         found.extend(transaction.pending.iter().map(|step| unfinished_step(step, status)));
         found.extend(blocked_nodes(status, transaction));

@@ -13,7 +13,7 @@ use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, status::phase_kind::PhaseKind};
 
-use super::{assessment, data, line::latest_lines, service};
+use super::{assessment, data, health, line::latest_lines, service};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -42,7 +42,7 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
         )
     };
     let state = state + &missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();
-    let automatic = transaction.until_ms.map(|until| {
+    let automatic = transaction.until_ms.filter(|_| transaction.paused.is_none()).map(|until| {
         let left = since(status.at_ms, until);
         format!("; without a command, it is finalized in {left}")
     });
@@ -53,6 +53,12 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     } else {
         rollback_command(status)
     };
+    if !health::causes(status).is_empty() {
+        return Some((
+            state,
+            format!("{rollback}; finalize is refused until the findings have cleared or are waived"),
+        ));
+    }
     let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
     Some((state, advice_on_silent_nodes(status) + &choice + &automatic.unwrap_or_default()))
 }
@@ -97,6 +103,7 @@ pub fn end(status: &FullStatus) -> Option<String> {
     let last_change = latest_lines(status).find(|(_, line)| *line == Line::Phase(&transaction.phase));
     let took = last_change.map(|(entry, _)| since(transaction.started_at_ms, entry.at_ms));
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
+    let evidence = health::little_evidence(status).map(|little| format!(" {little}")).unwrap_or_default();
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
     let doubt = service::broken(status)
         .map(|route| format!("when last probed, {route}"))
@@ -106,7 +113,9 @@ pub fn end(status: &FullStatus) -> Option<String> {
         (PhaseKind::Done, None) if doubt.is_some() => {
             format!("All nodes run {to}, and all links use it, but {}.", doubt?)
         }
-        (PhaseKind::Done, None) => format!("Success: all nodes run {to}, and all links use it.{took}"),
+        (PhaseKind::Done, None) => {
+            format!("Success: all nodes run {to}, and all links use it.{took}{evidence}")
+        }
         (PhaseKind::Done, Some(running)) => format!("The upgrade to {to} was completed, but now {running}."),
         (PhaseKind::RolledBack, running) => rolled_back(status, &from, running)?,
         (PhaseKind::Failed, running) => {

@@ -118,7 +118,7 @@ const TABLES: &[Table] = &[
         ("one_way_master", Like("`false`"), "With `restart_master_within`: rules out a rollback once the new master has served."),
         ("soak", Is("\"0s\""), "Time on the new release before `finalize` is allowed."),
         ("finalize", Is("\"manual\""), "Or a delay, such as `\"after 24h\"`."),
-        ("on_failure", Is("\"pause\""), "`\"rollback\"` rolls back all nodes once one has failed, unless that would lose data."),
+        ("on_failure", Is("\"pause\""), "`\"rollback\"` rolls back all nodes once one has failed or an upgraded server has crashed, unless that would lose data."),
         ("attempts_max", Is("3"), "Attempts for each step: 1 to 16."),
         ("step_time_max", Like("5 minutes without progress"), "Timeout of a step."),
         ("gate_time_max", Like("10 minutes without progress"), "Time after which a closed gate pauses the upgrade."),

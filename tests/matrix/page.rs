@@ -16,7 +16,10 @@ use segue_lab::{browser::Browser, command, data};
 
 use crate::{
     cluster,
-    upgrade::lab::{Lab, Plan},
+    upgrade::{
+        harm,
+        lab::{Lab, Plan},
+    },
 };
 
 /// Named screen sizes.
@@ -103,6 +106,18 @@ fn an_operator_upgrades_the_cluster_in_a_browser() -> Result<()> {
         browser.errors()?.into_iter().filter(|error| !error.contains("/v1/upgrade/start")).collect();
     ensure!(errors.is_empty(), "the page causes errors: {errors:#?}");
     Ok(())
+}
+
+#[test]
+fn a_finding_is_shown_with_the_comparison_of_the_releases() -> Result<()> {
+    let browser = Browser::start(1280, 900)?;
+    let lab = harm::with_failing_script()?;
+    browser.open(&format!("http://{}/", lab.nodes[0].sidecar.admin()))?;
+    browser.forbid_text(RAW_TEXT)?;
+    browser.await_text("#upgrade .alarm", &["EVAL keeps failing", "waive commands-failing"])?;
+    browser
+        .await_text("#upgrade table", &["crashes", "EVAL", "100% failed", "memory per key", "evictions"])?;
+    assert_readable(&browser, "harm")
 }
 
 /// Links are coloured by verdict, and nodes by release.

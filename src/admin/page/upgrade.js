@@ -2,10 +2,12 @@
 
 import { verbs } from "/page/changes.js";
 import { timeline } from "/page/charts.js";
-import { clock, counted, duration, facts, h, prose, remedy, title } from "/page/view.js";
+import { clock, counted, duration, facts, h, prose, remedy, table, title } from "/page/view.js";
 
 const AHEAD = ["preflight", "rolling", "soaking", "upgraded", "finalizing", "done"];
 const BACK = ["rolling-back", "rolled-back"];
+/** The causes that show harm by the new release. They have the figures that their pause lacks. */
+const HARM = ["server-crashed", "commands-failing"];
 /** Number of batches from which they stand in several columns. */
 const MANY = 8;
 /** Phases as people read them. */
@@ -55,10 +57,12 @@ export function upgrade(known) {
         ),
       ),
     transaction ? state(transaction, mesh) : h("p", { class: "headline" }, "No upgrade was started yet."),
-    isOn && transaction.paused && pause(transaction),
+    isOn && transaction.paused && !HARM.includes(mesh.facts?.halt) && pause(transaction),
+    harm(mesh),
     isOn && blocked(mesh),
     isOn && now(transaction, mesh),
     verbs(known),
+    beforeAndAfter(mesh),
     transaction && details(transaction, mesh),
     agreement(mesh),
   ];
@@ -105,6 +109,7 @@ function state(transaction, mesh) {
     mesh.is_assessing && h("p", { class: "note" }, "The nodes are assessing a rollback."),
     (mesh.rollback_evidence ?? []).map((line) => h("p", { class: "note" }, line)),
     phase === "upgraded" &&
+      !paused &&
       transaction.until_ms &&
       h("p", null, `Without a command, it is finalized in ${duration(transaction.until_ms - mesh.at_ms)}.`),
   ];
@@ -116,6 +121,23 @@ function pause({ paused }) {
     { class: "alarm" },
     h("p", null, h("b", null, `Paused (${paused.cause}): `), prose(paused.why), "."),
     remedy(paused.advice),
+  );
+}
+
+function harm({ causes = [] }) {
+  return HARM.map((kind) => {
+    const found = causes.filter(({ code }) => code === kind);
+    const problems = found.map(({ problem }) => h("p", null, h("b", null, problem), "."));
+    return found.length > 0 && h("div", { key: kind, class: "alarm" }, problems, remedy(found[0].remedy));
+  });
+}
+
+function beforeAndAfter({ before_and_after: compared, transaction }) {
+  return (
+    compared && [
+      table("Before and after", ["Before and after", transaction.from, transaction.to], compared.rows),
+      h("p", { class: "quiet" }, compared.notes.join(" ")),
+    ]
   );
 }
 

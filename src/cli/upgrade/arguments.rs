@@ -49,7 +49,7 @@ pub struct RequestArgs {
     /// Time after which the upgrade is finalized automatically, such as 24h, or manual.
     #[arg(long, value_name = "manual|TIME", value_parser = finalize, help_heading = PACE)]
     pub finalize: Option<FinalizeOverride>,
-    /// What to do after a node has failed and returned to the old release.
+    /// What to do after a node has failed and returned to the old release, or an upgraded server has crashed.
     #[arg(long, help_heading = FAILURES)]
     pub on_failure: Option<OnFailureChoice>,
     /// Number of attempts for each step.

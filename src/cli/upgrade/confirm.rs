@@ -1,16 +1,19 @@
 //! Confirmation prompts before `finalize` and before an upgrade that involves downtime. They are skipped if there is no terminal.
 
 use segue_api::{
+    facts::FullStatus,
     remarks::{PlannedCheck, Remarks},
-    upgrade::UpgradeStatus,
 };
 use segue_upgrade::status::phase_kind::PhaseKind;
 
-use crate::cli::{
-    Failure,
-    init::questions::Prompts,
-    output::{brief::fit, render::seconds, table::escape_control},
-    print,
+use crate::{
+    cli::{
+        Failure,
+        init::questions::Prompts,
+        output::{brief::fit, render::seconds, table::escape_control},
+        print,
+    },
+    diagnosis::health,
 };
 
 /// Asks for confirmation if the plan includes an outage.
@@ -19,13 +22,16 @@ pub fn start(remarks: &Remarks) -> Result<(), Failure> {
 }
 
 /// Asks for confirmation, unless `finalize` would be rejected anyway or has already started.
-pub fn finalize(status: &UpgradeStatus) -> Result<(), Failure> {
+pub fn finalize(status: &FullStatus) -> Result<(), Failure> {
     let Some(upgrade) = &status.transaction else { return Ok(()) };
-    if PhaseKind::of(&upgrade.phase) != PhaseKind::Upgraded {
+    if PhaseKind::of(&upgrade.phase) != PhaseKind::Upgraded || !health::causes(status).is_empty() {
         return Ok(());
     }
-    let warning =
-        format!("This makes {} final: you can no longer roll back to {}.", upgrade.to, upgrade.from);
+    let evidence = health::little_evidence(status).map(|little| format!(" {little}")).unwrap_or_default();
+    let warning = format!(
+        "This makes {} final: you can no longer roll back to {}.{evidence}",
+        upgrade.to, upgrade.from
+    );
     ask(&fit(&escape_control(&warning)))
 }
 

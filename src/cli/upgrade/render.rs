@@ -21,11 +21,12 @@ use crate::{
     diagnosis::{
         assessment,
         causes::Cause,
+        health::{self, BeforeAndAfter},
         obstacles::{blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer},
         outcome::{decision, end, rollback_command},
         problems, service,
     },
-    wording::{seconds, since},
+    wording::{NAMED_MAX, seconds, since},
 };
 
 /// Maximum number of recent journal events shown.
@@ -72,10 +73,21 @@ pub(super) fn summary(status: &FullStatus) -> String {
     lines.extend(end(status));
     let mut text = alarm(status).into_iter().map(|line| line + "\n").collect::<String>();
     text += &format!("{}\n{}\n\n{}", headline(status), mesh(status), nodes(&status.nodes));
+    text += &before_and_after(status);
     if !lines.is_empty() {
         text += &format!("\n{}\n", lines.join("\n"));
     }
     text
+}
+
+/// Renders the comparison of the two releases, after an empty line.
+pub(super) fn before_and_after(status: &FullStatus) -> String {
+    let Some(BeforeAndAfter { rows, notes }) = health::before_and_after(status) else { return String::new() };
+    format!(
+        "\n{}{}\n",
+        table(["", "BEFORE", "AFTER"].map(|header| (header, Align::Left)), &rows),
+        notes.join("\n")
+    )
 }
 
 /// Returns the warning that is shown above all other output while the cluster has no master.
@@ -184,7 +196,7 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
     for step in &transaction.pending {
         lines.push(pending(step, status, is_slow(step, status)));
     }
-    lines.extend(pause(transaction));
+    lines.extend(pause_and_harm(status, transaction));
     for Cause { problem, remedy, .. } in
         blocked_nodes(status, transaction).into_iter().chain(rollback_offer(status))
     {
@@ -202,6 +214,20 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
         lines.push(format!("what to do: {remedy}"));
     } else {
         lines.extend(next(transaction));
+    }
+    lines
+}
+
+/// Describes the pause and the findings. A finding has the figures that its own pause lacks.
+fn pause_and_harm(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
+    let harm = health::causes(status);
+    let halt = status.facts.as_ref().and_then(|facts| facts.halt.as_ref());
+    let is_held = halt.is_some_and(|halt| harm.iter().any(|finding| finding.code == halt.label()));
+    let mut lines = if is_held { Vec::new() } else { pause(transaction) };
+    for same_kind in harm.chunk_by(|one, next| one.code == next.code) {
+        let shown = same_kind.iter().take(NAMED_MAX);
+        lines.extend(shown.map(|Cause { code, problem, .. }| format!("[{code}] {problem}")));
+        lines.extend(same_kind.first().map(|first| format!("what to do: {}", first.remedy)));
     }
     lines
 }

@@ -25,7 +25,11 @@ use super::{
 };
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
-    diagnosis::{data, service},
+    diagnosis::{
+        data,
+        health::{self, BeforeAndAfter},
+        service,
+    },
 };
 
 pub(super) const PATH: &str = "/v1/upgrade/report";
@@ -65,6 +69,7 @@ impl Record {
         let sections = [
             ("Commands", self.commands()),
             ("Nodes", self.nodes(hosts, &absences)),
+            ("Before and after", self.before_and_after()),
             ("Applications", self.routes()),
             ("Not upgraded", list(&self.remarks.notes)),
             ("Known before the rollback", self.concerns()),
@@ -129,6 +134,7 @@ impl Record {
         );
         rows.extend(service::lost_writes(&self.status).map(|lost| ("Lost writes", lost)));
         rows.extend(service::broken(&self.status).map(|route| ("Broken route", route)));
+        rows.extend(health::all_findings(&self.status).into_iter().map(|finding| ("Finding", finding)));
         let mut dropped = Vec::new();
         for (_, line) in self.lines() {
             if let Line::Dropped { node, .. } = line {
@@ -194,6 +200,14 @@ impl Record {
             }));
         }
         table(["Topic", "Node", "Finding"], rows)
+    }
+
+    fn before_and_after(&self) -> String {
+        let Some(BeforeAndAfter { rows, mut notes }) = health::before_and_after(&self.status) else {
+            return String::new();
+        };
+        notes.extend(health::little_evidence(&self.status));
+        format!("{}\n{}\n", table(["", "Before", "After"], rows), text(&notes.join(" ")))
     }
 
     fn routes(&self) -> String {

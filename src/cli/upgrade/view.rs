@@ -50,7 +50,7 @@ impl View {
         lines.extend(status.transaction.as_ref().and_then(render::progress));
         lines.extend([String::new(), groups(&status.nodes)]);
         lines.extend(attention(&status.nodes));
-        lines.push(String::new());
+        lines.push(render::before_and_after(status));
         lines.extend(render::managers(status));
         let under_way: Vec<_> =
             status.nodes.iter().filter(|node| is_under_way(node)).map(|node| &node.id).collect();

@@ -180,3 +180,16 @@ fn an_unreachable_master_comes_first_unless_its_shard_has_another() {
     (status.nodes[0].shard, status.nodes[1].shard) = (Some(2), Some(1));
     assert_no_master_first(&status, "No master is known to accept writes in shard 2: ", remedy);
 }
+
+#[test]
+fn the_comparison_fits_80_columns_whatever_its_figures() {
+    let mut status = crate::diagnosis::health::tests::harmed();
+    let comparison = status.facts.as_mut().unwrap().health.as_mut().unwrap().comparison.as_mut().unwrap();
+    for period in [&mut comparison.before, &mut comparison.after] {
+        let calls = segue_api::health::Calls { count: 10_000, failures: 1, micros: 600_000_000_000 };
+        period.commands.insert("X".repeat(32), calls);
+        (period.seconds, period.calls, period.evictions) = (999 * 86_400, 999_999_999_999, 999_999_999_999);
+    }
+    let table = render::before_and_after(&status);
+    assert!(table.contains("EVALSHA") && table.lines().all(|line| line.chars().count() <= 80), "{table}");
+}

@@ -6,6 +6,7 @@ mod files;
 mod finalize;
 mod followers;
 mod foreign;
+pub mod harm;
 mod hooks;
 pub mod lab;
 mod large_etcd;
