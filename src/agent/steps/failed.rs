@@ -8,7 +8,7 @@ use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
     driver::StoreStatus,
-    failure::Presence,
+    failure::{Presence, StoredData},
     upkeep::{Adapter, Upkeep},
 };
 use segue_upgrade::{
@@ -74,10 +74,38 @@ impl StepContext<'_> {
             Presence::Answers => return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone()))),
             Presence::Hangs | Presence::Unknown => return Err(StepError::NotYet(Cause::StillRuns)),
         }
-        if !self.is_chosen() {
-            self.depose(upkeep, run).await?;
+        if self.is_chosen() {
+            self.check_chosen_files(revival, upkeep, run).await
+        } else {
+            self.depose(upkeep, run).await
         }
-        Ok(())
+    }
+
+    /// Checks that the stopped server has left the copy that was chosen. It may have restarted without its data meanwhile.
+    async fn check_chosen_files(
+        &self,
+        revival: &Revival,
+        upkeep: &dyn Upkeep,
+        run: &StepRun<'_>,
+    ) -> Result<(), StepError> {
+        // A later step that repeats the stop may have converted the files already.
+        let Some(chosen) = revival.chosen.as_ref().filter(|_| run.action.step == Step::Stop) else {
+            return Ok(());
+        };
+        let offset = |position: &Option<(String, u64)>| position.as_ref().map(|(_, offset)| *offset);
+        let has_lost_data = match files::examine(self.node, upkeep, &self.transaction, self.old_store()).await
+        {
+            Ok(StoredData::Nothing) => chosen.copy.source != CopySource::Nothing,
+            Ok(StoredData::Snapshot { position, .. }) => offset(&position) < offset(&chosen.copy.position),
+            // The conversion reads the files, and the count after the start shows what is missing.
+            Ok(StoredData::Log { .. }) | Err(_) => false,
+        };
+        if !has_lost_data {
+            return Ok(());
+        }
+        let report = ServerReport::CopyChanged { revival: revival.number };
+        failures::report_server(self.node, self.mesh, &self.transaction, report).await;
+        Err(StepError::waits(CauseCode::NEWEST_COPY, "the server's files no longer have the chosen copy"))
     }
 
     /// Keeps the stopped master from starting as one, because another server is about to replace it.

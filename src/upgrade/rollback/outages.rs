@@ -20,6 +20,8 @@ pub enum ServerReport {
     Outage(Option<ServerOutage>),
     /// Answers the revival with that number.
     Copy { revival: u64, copy: Box<DataCopy> },
+    /// The chosen copy of the revival with that number has lost data since it was described.
+    CopyChanged { revival: u64 },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
@@ -47,6 +49,7 @@ impl Transaction {
             ServerReport::Outage(Some(outage)) => drop(repairs.outages.insert(node, outage)),
             ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
             ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
+            ServerReport::CopyChanged { revival } => self.discard_choice(&node, revival),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());

@@ -290,6 +290,13 @@ impl Transaction {
         }
     }
 
+    /// Ends a revival whose chosen copy no longer exists, so that the next one compares the copies anew.
+    pub(super) fn discard_choice(&mut self, node: &PeerName, number: u64) {
+        let Some(revival) = self.revival_mut(number).cloned() else { return };
+        self.notice(node, "its copy has lost data since it was chosen".to_owned());
+        self.end_revival(revival, &Progress::Obsolete);
+    }
+
     /// Ends the failed master's part once it is stopped. It is rolled back later, like any replica that is down.
     pub(crate) fn note_fence(&mut self, action: &Action) {
         if action.step != Step::Stop || self.part_in_revival(&action.node) != Some(RevivalPart::Replaced) {
