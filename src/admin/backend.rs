@@ -8,7 +8,7 @@ use segue_api::{
     upgrade::RehearsalStatus,
 };
 use segue_config::Admin;
-use segue_relay::{Tap, TapFilter};
+use segue_relay::{RelayContext, Tap, TapFilter};
 
 /// The interface through which the admin API queries and controls the running sidecar. Methods must not block, except for
 /// [`Self::reload_config`], [`Self::translation_changes`] and [`Self::rehearsal`], which read files.
@@ -51,6 +51,12 @@ pub trait AdminBackend: Send + Sync + 'static {
 
     /// Returns the result of the last `segue rehearse` on this node.
     fn rehearsal(&self) -> Option<RehearsalStatus> {
+        None
+    }
+
+    /// Returns the sidecar's relay, for the queries that have no method here.
+    #[doc(hidden)]
+    fn relay(&self) -> Option<&RelayContext> {
         None
     }
 

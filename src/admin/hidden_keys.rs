@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use segue_api::{LossesStatus, Status, TranslationStatus, legacy, message::HIDDEN, upgrade::UpgradeNode};
+use segue_api::{
+    LossesStatus, Status, TranslationStatus, legacy, message::HIDDEN, observed::ObservedLosses,
+    upgrade::UpgradeNode,
+};
 use segue_upgrade::{state::State, status::redaction};
 
 use super::http::ApiError;
@@ -63,6 +66,12 @@ impl HasKeys for Status {
 impl HasKeys for TranslationStatus {
     fn hide_keys(&mut self) {
         self.spoken.iter_mut().flat_map(|pin| &mut pin.exceeded_by).for_each(HasKeys::hide_keys);
+    }
+}
+
+impl HasKeys for ObservedLosses {
+    fn hide_keys(&mut self) {
+        self.losses.hide_keys();
     }
 }
 

@@ -7,6 +7,7 @@ use hyper::{
     header::{ALLOW, HeaderValue},
 };
 use prometheus::{Encoder, TextEncoder};
+use segue_api::observed::ObservedLosses;
 use segue_base::net::accept::Place;
 use segue_ops::token::CHALLENGE_PATH;
 use serde_json::json;
@@ -88,7 +89,7 @@ async fn answer(
             Ok(http::json(StatusCode::OK, &keys.apply(sidecar.status())))
         }
         (Page::Losses, &Method::GET | &Method::HEAD) => {
-            Ok(http::json(StatusCode::OK, &keys.apply(sidecar.losses())))
+            Ok(http::json(StatusCode::OK, &keys.apply(losses(sidecar))))
         }
         (Page::Translation, &Method::GET | &Method::HEAD) => {
             Ok(http::json(StatusCode::OK, &keys.apply(sidecar.translation())))
@@ -243,6 +244,13 @@ impl Routes {
             }
             Self::Metrics => "/metrics, /livez and /readyz",
         }
+    }
+}
+
+fn losses(sidecar: &dyn AdminBackend) -> ObservedLosses {
+    match sidecar.relay() {
+        Some(relay) => segue_relay::observed_losses(relay),
+        None => ObservedLosses { losses: sidecar.losses(), ..ObservedLosses::default() },
     }
 }
 

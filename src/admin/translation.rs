@@ -19,6 +19,9 @@ pub(super) async fn change(
     sidecar: &dyn AdminBackend,
 ) -> Result<Answer, ApiError> {
     let change = read_change(body, client)?;
+    if let Some(relay) = sidecar.relay() {
+        segue_relay::refresh_releases(relay).await;
+    }
     let status = sidecar.set_translation(change)?;
     if let Ok(control) = sidecar.upgrade() {
         control.await_assessed_translation().await;

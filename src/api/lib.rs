@@ -17,6 +17,7 @@ pub mod data;
 pub mod facts;
 pub mod legacy;
 pub mod message;
+pub mod observed;
 #[doc(hidden)]
 pub mod remarks;
 pub mod report;
@@ -226,7 +227,7 @@ pub struct RefusalStatus {
     pub count: u64,
 }
 
-/// Response of `GET /v1/losses`, which lists the content dropped in translation since the sidecar started.
+/// The content dropped in translation since the sidecar started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LossesStatus {
     /// Number of losses of all kinds.

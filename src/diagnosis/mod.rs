@@ -7,11 +7,13 @@ pub mod assessment;
 pub mod causes;
 pub mod data;
 pub mod line;
+pub mod losses;
 pub mod obstacles;
 pub mod outcome;
 pub mod problems;
 pub mod service;
 pub mod settings;
+pub mod toggle;
 
 use segue_api::facts::FullStatus;
 use serde::Serialize;

@@ -2,12 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::{
-    TranslationChange,
-    facts::FullStatus,
-    settings::{NodeSettings, Toggles},
-    upgrade::UpgradeNode,
-};
+use segue_api::{facts::FullStatus, settings::NodeSettings, upgrade::UpgradeNode};
 use segue_ops::escape_control;
 
 use crate::wording::names;
@@ -39,28 +34,8 @@ pub fn differences(status: &FullStatus) -> Vec<String> {
     lines
 }
 
-/// Splits the nodes with a server into those that report a change, and those that don't.
-pub fn confirmations<'a>(
-    status: &'a FullStatus,
-    change: &TranslationChange,
-) -> (Vec<&'a String>, Vec<&'a String>) {
-    let is_applied = |Toggles { mode, loss }: &Toggles| {
-        change.mode.as_ref().is_none_or(|wanted| wanted == mode)
-            && change.loss.as_ref().is_none_or(|wanted| wanted == loss)
-    };
-    let mut confirmed = Vec::new();
-    let mut silent = Vec::new();
-    for (node, settings) in current(status).filter(|(node, _)| node.store.is_some()) {
-        match settings {
-            Some(settings) if is_applied(&settings.current) => confirmed.push(&node.id),
-            _ => silent.push(&node.id),
-        }
-    }
-    (confirmed, silent)
-}
-
 /// Pairs each node with its settings, unless its sidecar has stopped answering since it reported them.
-fn current(status: &FullStatus) -> impl Iterator<Item = (&UpgradeNode, Option<&NodeSettings>)> {
+pub(super) fn current(status: &FullStatus) -> impl Iterator<Item = (&UpgradeNode, Option<&NodeSettings>)> {
     let absent: BTreeSet<_> =
         status.mesh.members.iter().filter(|member| !member.reachable).map(|member| &member.id).collect();
     status
@@ -71,6 +46,8 @@ fn current(status: &FullStatus) -> impl Iterator<Item = (&UpgradeNode, Option<&N
 
 #[cfg(test)]
 mod tests {
+    use segue_api::settings::Toggles;
+
     use super::*;
     use crate::cli::upgrade::tests::upgrading;
 
@@ -92,16 +69,5 @@ mod tests {
                 "the last reload failed on n2: segue status there shows why"
             ]
         );
-    }
-
-    #[test]
-    fn a_node_without_a_report_has_confirmed_nothing() {
-        let status = with_n2_off();
-        let (confirmed, silent) = confirmations(
-            &status,
-            &TranslationChange { mode: Some("auto".to_owned()), ..TranslationChange::default() },
-        );
-        assert_eq!(confirmed, ["n1"]);
-        assert_eq!(silent, ["n2", "n3"]);
     }
 }

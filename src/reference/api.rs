@@ -17,7 +17,7 @@ const ROUTES: &[(&str, &str, Types, Types)] = &[
     ("GET /livez", "Succeeds while the sidecar runs.", &[], &[]),
     ("GET /readyz", "Succeeds while it accepts links.", &[], &[]),
     ("GET /v1/status", "This sidecar and its links.", &[], &["Status"]),
-    ("GET /v1/losses", "The content that it has omitted.", &[], &["LossesStatus"]),
+    ("GET /v1/losses", "The content that it has omitted.", &[], &["ObservedLosses"]),
     ("GET /v1/tap", "Streams a line for each translated message. Parameters: `link`, `peer`, `rule`, `values=true`.", &[], &["TapLine"]),
     ("GET /v1/audit", "Who has changed what.", &[], &["AuditStatus"]),
     ("GET /v1/challenge", "The challenge for a proof of identity.", &[], &["Challenge"]),

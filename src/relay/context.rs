@@ -34,7 +34,7 @@ use crate::{
         pairing::Pairing, refusals::Refusals, role_order::RoleOrders, step_aside::StepAside,
         unfit_master::UnfitMasters,
     },
-    status::{loss_report::LossReport, metrics::Metrics, tap::Taps},
+    status::{loss_report::LossReport, metrics::Metrics, tap::Taps, traffic::ReplicatedBytes},
     transfer::stream_state::StreamStates,
     translation::settings::Settings,
 };
@@ -83,6 +83,7 @@ pub struct SessionServices {
     /// Losses found by shadow translation, a dry run for another release. They are only counted: the replicas still receive
     /// everything.
     pub shadow_losses: LossReport,
+    pub replicated: ReplicatedBytes,
     pub translation: Translation,
 }
 
@@ -102,6 +103,7 @@ impl RelayContext {
             refusals: Refusals::default(),
             losses: LossReport::new(),
             shadow_losses: LossReport::new(),
+            replicated: ReplicatedBytes::default(),
             translation: Translation::new(&config.translation, &config.state.dir)?,
         };
         sessions.translation.restore_temporary(unix_now_s());
@@ -284,6 +286,9 @@ impl RelayContext {
         let peer = peer.as_deref().unwrap_or("");
         for (side, bytes) in link.take_unreported_bytes() {
             self.metrics.link_bytes.with_label_values(&[peer, side.label()]).inc_by(bytes);
+            if side == Side::Listener && link.is_replication() {
+                self.sessions.replicated.add(link, bytes);
+            }
         }
     }
 

@@ -68,7 +68,10 @@ pub use status::loss_report::OTHER as LOSSES_UNLISTED;
 pub use status::metrics::Metrics;
 pub use status::tap::{Tap, TapFilter};
 pub use status::{ReplicationLink, ReplicationStatus};
-pub use translation::toggle::ChangeError;
+pub use translation::setting::TermEnding;
+// The library exports `RelayContext`, and each method would become part of its API. What only Segue needs is therefore a function.
+pub use status::traffic::{observed_losses, relayed_replicas};
+pub use translation::toggle::{ChangeError, end_translation_of, refresh_releases};
 
 #[doc(hidden)]
 pub use crate::legacy::*;
@@ -172,8 +175,7 @@ impl RelayContext {
     }
 
     pub fn losses(&self) -> LossesStatus {
-        let shadow = Some(self.sessions.shadow_losses.snapshot()).filter(|shadow| shadow.total > 0);
-        LossesStatus { shadow: shadow.map(Box::new), ..self.sessions.losses.snapshot() }
+        status::traffic::losses(self)
     }
 
     /// Opens a tap, through which an operator can watch the translation on live links.
@@ -395,7 +397,7 @@ impl RelayContext {
 
     /// Cancels the temporary translation settings that were made by `who`.
     pub fn end_translation_of(&self, who: &str) {
-        toggle::end_temporary(self, |term| term.who == who);
+        toggle::end_translation_of(self, who, TermEnding::Replaced);
     }
 
     /// Applies a new config while links are up; see [`reload::reload`].

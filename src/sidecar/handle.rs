@@ -169,6 +169,10 @@ impl admin::AdminBackend for SidecarHandle {
         rehearsal::last(&self.relay.config().state.dir)
     }
 
+    fn relay(&self) -> Option<&RelayContext> {
+        Some(&self.relay)
+    }
+
     fn admin_config(&self) -> Admin {
         self.relay.config().admin.clone()
     }

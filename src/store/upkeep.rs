@@ -78,6 +78,9 @@ pub trait Upkeep: FailureControl {
         Ok(0)
     }
 
+    /// Closes the local replica's link to its master, so that it reconnects and resumes. This has no effect on a master.
+    async fn reconnect_to_master(&self) -> Result<(), DriverError>;
+
     /// Returns a server's use of memory. `None` selects the local server.
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError>;
 

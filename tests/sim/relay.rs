@@ -178,7 +178,11 @@ impl Links for Handle {
         unreachable!("{UNCHANGED}")
     }
 
-    fn end_translation_of(&self, _: &str) {
+    fn end_translation_of(&self, _: &str, _: segue_relay::TermEnding) {
+        unreachable!("{UNCHANGED}")
+    }
+
+    async fn refresh_releases(&self) {
         unreachable!("{UNCHANGED}")
     }
 }

@@ -162,6 +162,10 @@ impl Upkeep for Handle {
         self.read(self.node, disconnect).await
     }
 
+    async fn reconnect_to_master(&self) -> Result<(), DriverError> {
+        unreachable!("no simulated link bypasses the sidecars")
+    }
+
     async fn settings(&self) -> Result<Settings, DriverError> {
         Ok(Settings::new())
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::{PeerName, Release};
-use segue_relay::ChangeError;
+use segue_relay::{ChangeError, TermEnding};
 
 use super::relay::Sidecar;
 
@@ -27,7 +27,9 @@ pub trait Links: Sync {
     fn translation(&self) -> TranslationStatus;
     fn set_translation(&self, change: TranslationChange) -> Result<(), ChangeError>;
     fn set_lasting_translation(&self, change: &TranslationChange) -> Result<(), ChangeError>;
-    fn end_translation_of(&self, who: &str);
+    fn end_translation_of(&self, who: &str, ending: TermEnding);
+    /// See [`segue_relay::refresh_releases`].
+    async fn refresh_releases(&self);
 }
 
 #[async_trait]
@@ -59,7 +61,11 @@ impl Links for Sidecar {
         self.0.set_lasting_translation(change)
     }
 
-    fn end_translation_of(&self, who: &str) {
-        self.0.end_translation_of(who);
+    fn end_translation_of(&self, who: &str, ending: TermEnding) {
+        segue_relay::end_translation_of(&self.0, who, ending);
+    }
+
+    async fn refresh_releases(&self) {
+        segue_relay::refresh_releases(&self.0).await;
     }
 }

@@ -125,6 +125,7 @@ impl Relay for Sidecar {
         Some(NodeSettings {
             has_refused_reload: self.0.has_refused_reload(),
             returns_master: self.config().upgrade.as_ref().map(|upgrade| upgrade.return_master),
+            relayed_replicas: Some(segue_relay::relayed_replicas(&self.0)),
             ..NodeSettings::from(&self.0.translation())
         })
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_api::{
     report::Tally,
-    upgrade::{NodeProblem, RehearsalStatus},
+    upgrade::{LinkState, NodeProblem, RehearsalStatus},
 };
 use segue_consensus as consensus;
 use segue_core::PeerName;
@@ -128,6 +128,25 @@ pub struct Traffic {
     pub tally: Option<Tally>,
 }
 
+/// The key in [`Traffic::replicas`] for those that the sidecar can't identify.
+pub(crate) const UNNAMED: &str = "";
+
+/// Determines the state of a replica's link from the reports of both its own sidecar and its master's, since either one may relay
+/// or translate the link.
+pub(crate) fn link_state(replica: &str, own: &Traffic, of_source: Option<&Traffic>) -> LinkState {
+    let translates = [Some(own), of_source]
+        .into_iter()
+        .flatten()
+        .filter_map(|traffic| traffic.replicas.get(replica))
+        .max();
+    match (translates, of_source) {
+        (Some(true), _) => LinkState::Translated,
+        (Some(false), Some(_)) => LinkState::PassedThrough,
+        (None, Some(source)) if !source.replicas.contains_key(UNNAMED) => LinkState::Bypassing,
+        _ => LinkState::Unknown,
+    }
+}
+
 /// A node's status report as received by the leader, together with its age.
 pub struct ReceivedReport {
     pub node: PeerName,
@@ -194,5 +213,21 @@ mod tests {
             assert_eq!(reports.len(), 3);
             reports.into_iter().for_each(|(_, report)| assert_unchanged(report));
         }
+    }
+
+    #[test]
+    fn a_link_bypasses_segue_only_if_both_sidecars_deny_it() {
+        let traffic = |replicas: &[(&str, bool)]| Traffic {
+            replicas: replicas.iter().map(|(name, translates)| ((*name).to_owned(), *translates)).collect(),
+            ..Traffic::default()
+        };
+        let state = |own, source: Option<_>| link_state("n2", &traffic(own), source.map(traffic).as_ref());
+        assert_eq!(state(&[("n2", false)], Some(&[("n2", true)])), LinkState::Translated);
+        assert_eq!(state(&[], Some(&[("n2", false), ("n3", true)])), LinkState::PassedThrough);
+        assert_eq!(state(&[], Some(&[("n3", true)])), LinkState::Bypassing);
+        assert_eq!(
+            [state(&[], Some(&[(UNNAMED, false)])), state(&[("n2", false)], None)],
+            [LinkState::Unknown; 2]
+        );
     }
 }

@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use segue_api::settings::RefusedChange;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Additions, Config, LinkTarget, SaveRoles, StoreAddress};
 use segue_core::{PeerName, Release};
@@ -40,8 +41,16 @@ pub(crate) struct Node {
     pub poll_now: Notify,
     /// The latest progress that the host's helper has reported.
     pub host_activity: Mutex<Option<Activity>>,
+    pub translation_obstacles: Mutex<TranslationObstacles>,
     additions: Arc<ArcSwap<Additions>>,
     log_throttle: LogThrottle,
+}
+
+/// What keeps a change of the translation from taking effect on this node.
+#[derive(Clone, Default)]
+pub(crate) struct TranslationObstacles {
+    pub refused_change: Option<RefusedChange>,
+    pub direct_link_remedy: Option<String>,
 }
 
 impl Node {
@@ -56,6 +65,7 @@ impl Node {
             sightings: Mutex::default(),
             poll_now: Notify::new(),
             host_activity: Mutex::default(),
+            translation_obstacles: Mutex::default(),
             additions: environment.additions.clone(),
             log_throttle: LogThrottle::default(),
         }

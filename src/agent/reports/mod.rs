@@ -43,6 +43,7 @@ use crate::{
     node::{Node, sightings::Expectation},
     roles::{Roles, master_moved::MasterMoved},
     routes::{Routes, outside_replicas::OutsideReplicas},
+    translation,
 };
 
 /// Minimum interval between registrations that only change the node's in-sync flag. Without it, a node hovering around the lag
@@ -186,7 +187,10 @@ impl Reporter {
     }
 
     pub fn own_supplement(&self) -> Supplement {
-        Supplement { host: self.sources.routes.own_host(), settings: self.node.relay.settings() }
+        Supplement {
+            host: self.sources.routes.own_host(),
+            settings: translation::own_settings(&self.node, &self.mesh.state()),
+        }
     }
 
     /// Polls the server and builds a new status report.

@@ -17,11 +17,9 @@ use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
 
 use super::Reporter;
-use crate::mesh::report::{ReceivedReport, Traffic};
+use crate::mesh::report::{ReceivedReport, Traffic, UNNAMED, link_state};
 
 const FILE: &str = "tally.json";
-/// The map key for replicas that the sidecar can't identify.
-const UNNAMED: &str = "";
 
 /// This node's statistics for the latest upgrade, persisted across sidecar restarts.
 pub struct TallyRecord {
@@ -103,41 +101,9 @@ pub fn add_replication(nodes: &mut [UpgradeNode], reports: &[ReceivedReport]) {
     nodes.iter_mut().for_each(|node| node.replication = replication(&node.id));
 }
 
-/// Determines the state of a replica's link from the reports of both its own sidecar and its master's, since either one may relay
-/// or translate the link.
-fn link_state(replica: &str, own: &Traffic, of_source: Option<&Traffic>) -> LinkState {
-    let translates = [Some(own), of_source]
-        .into_iter()
-        .flatten()
-        .filter_map(|traffic| traffic.replicas.get(replica))
-        .max();
-    match (translates, of_source) {
-        (Some(true), _) => LinkState::Translated,
-        (Some(false), Some(_)) => LinkState::PassedThrough,
-        (None, Some(source)) if !source.replicas.contains_key(UNNAMED) => LinkState::Bypassing,
-        _ => LinkState::Unknown,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_link_bypasses_segue_only_if_both_sidecars_deny_it() {
-        let traffic = |replicas: &[(&str, bool)]| Traffic {
-            replicas: replicas.iter().map(|(name, translates)| ((*name).to_owned(), *translates)).collect(),
-            ..Traffic::default()
-        };
-        let state = |own, source: Option<_>| link_state("n2", &traffic(own), source.map(traffic).as_ref());
-        assert_eq!(state(&[("n2", false)], Some(&[("n2", true)])), LinkState::Translated);
-        assert_eq!(state(&[], Some(&[("n2", false), ("n3", true)])), LinkState::PassedThrough);
-        assert_eq!(state(&[], Some(&[("n3", true)])), LinkState::Bypassing);
-        assert_eq!(
-            [state(&[], Some(&[(UNNAMED, false)])), state(&[("n2", false)], None)],
-            [LinkState::Unknown; 2]
-        );
-    }
 
     #[test]
     fn a_tally_covers_one_upgrade_across_restarts() {

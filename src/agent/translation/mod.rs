@@ -1,21 +1,25 @@
 //! Applies the mesh's agreed state to the local relay.
 
+mod direct_link;
 mod settings;
 
+use segue_api::settings::NodeSettings;
 use segue_core::PeerName;
 use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use crate::{
     environment::links::{Agreed, Links},
     mesh::Mesh,
-    node::Node,
+    node::{Node, TranslationObstacles},
 };
+use direct_link::DirectLink;
 use settings::AgreedTranslation;
 
 /// `on_change` is called after each change of the translation settings.
 pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn()) {
     let mut states = mesh.states();
     let mut translation = AgreedTranslation::default();
+    let mut direct_link = DirectLink::default();
     loop {
         let state = states.borrow_and_update().clone();
         let releases = state
@@ -29,15 +33,26 @@ pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn
             accepts_losses: state.running().is_some_and(Transaction::accepts_losses),
         });
         apply_pin(node, mesh, links, &state).await;
-        if translation.follow(node, mesh, links, &state) {
+        if translation.follow(node, mesh, links, &state).await {
             on_change();
+            node.poll_now.notify_one();
         }
+        direct_link.reconnect_if_needed(node, mesh, &state).await;
         translation.report_expiry(node, mesh).await;
         // Repeats without a new state too, because `is_current` may have changed, or a change may be over.
         if !mesh.next_round(&mut states).await {
             return;
         }
     }
+}
+
+/// Returns the settings that this sidecar reports to the others.
+pub fn own_settings(node: &Node, state: &State) -> Option<NodeSettings> {
+    let settings = node.relay.settings()?;
+    let TranslationObstacles { refused_change, direct_link_remedy } =
+        node.translation_obstacles.lock().clone();
+    let was_changed = settings.was_changed || !state.translations.is_empty();
+    Some(NodeSettings { was_changed, refused_change, direct_link_remedy, ..settings })
 }
 
 /// Returns the master of the running upgrade, unless this sidecar may have missed a newer decision.

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use segue_api::{SettingEnd, TranslationAuditEntry, TranslationChange};
+use segue_api::{SettingEnd, TranslationAuditEntry, TranslationChange, settings::RefusedChange};
+use segue_relay::{ChangeError, TermEnding};
 use segue_upgrade::state::{Entry, State};
 
 use crate::{environment::links::Links, mesh::Mesh, node::Node};
@@ -24,11 +25,15 @@ pub struct AgreedTranslation {
 
 impl AgreedTranslation {
     /// Applies any new change in the agreed state, and returns whether there was one.
-    pub fn follow(&mut self, node: &Node, mesh: &Mesh, links: &dyn Links, state: &State) -> bool {
+    pub async fn follow(&mut self, node: &Node, mesh: &Mesh, links: &dyn Links, state: &State) -> bool {
         let newest = state.translations.front();
         let is_new = self.newest.as_ref() != newest;
         if is_new {
-            self.apply(node, mesh, links, state);
+            links.refresh_releases().await;
+            let refusal = self.apply(node, mesh, links, state).err();
+            node.translation_obstacles.lock().refused_change = newest
+                .zip(refusal)
+                .map(|(change, why)| RefusedChange { at_unix_s: change.at_unix_s, why: why.to_string() });
             self.newest = newest.cloned();
         }
         is_new
@@ -43,30 +48,57 @@ impl AgreedTranslation {
         }
     }
 
-    fn apply(&mut self, node: &Node, mesh: &Mesh, links: &dyn Links, state: &State) {
+    /// Returns the error of the newest change.
+    fn apply(
+        &mut self,
+        node: &Node,
+        mesh: &Mesh,
+        links: &dyn Links,
+        state: &State,
+    ) -> Result<(), ChangeError> {
         let newest = state.translations.front();
         let temporary = newest.filter(|change| change.for_s.is_some() && !change.over);
-        let running = running(links);
-        let is_outdated = |end: &&SettingEnd| {
-            end.who.ends_with(FOR_ALL) && Some(&end.who) != temporary.map(author).as_ref()
-        };
-        running.iter().filter(is_outdated).for_each(|end| links.end_translation_of(&end.who));
+        // Only a sidecar that has restarted has the current change already. Otherwise it is an earlier one by the same author.
+        let may_resume = self.newest.is_none() || !mesh.is_current();
+        let resumed = temporary.and_then(|change| end_of(change, links)).filter(|_| may_resume);
+        // While a restarted sidecar replays the log, its setting may belong to a later change by this author.
+        let spared = temporary.filter(|_| resumed.is_some() || !mesh.is_current()).map(author);
+        end_earlier(links, state, spared.as_deref());
 
+        let mut outcome = Ok(());
         let lasting = state.translations.iter().find(|change| change.for_s.is_none());
         if let Some(lasting) = lasting.filter(|lasting| self.lasting.as_ref() != Some(lasting)) {
-            let is_new = mesh.is_current() && temporary.is_none();
-            set_lasting(links, lasting, is_new);
+            outcome = set_lasting(links, lasting, mesh.is_current() && temporary.is_none());
             self.lasting = Some(lasting.clone());
         }
 
-        self.temporary = temporary.map(|change| {
-            let left = running.iter().find(|end| end.who == author(change)).map(|end| end.in_s);
-            if left.is_none() {
-                begin(mesh, links, change);
-            }
-            let left = Duration::from_secs(left.or(change.for_s).unwrap_or_default());
-            (change.clone(), node.clock.uptime().saturating_add(left))
-        });
+        self.temporary = None;
+        if let Some(change) = temporary {
+            outcome = if resumed.is_some() { Ok(()) } else { begin(mesh, links, change) };
+            let left_s = resumed.map(|end| end.in_s).or(change.for_s).unwrap_or_default();
+            self.temporary =
+                Some((change.clone(), node.clock.uptime().saturating_add(Duration::from_secs(left_s))));
+        }
+        outcome
+    }
+}
+
+/// Returns when a temporary change for all nodes expires, if it is in effect on this node.
+fn end_of(agreed: &TranslationAuditEntry, links: &dyn Links) -> Option<SettingEnd> {
+    let status = links.translation();
+    let is_in_effect = status.mode == agreed.mode && status.loss == agreed.loss;
+    running(links).into_iter().find(|end| is_in_effect && end.who == author(agreed))
+}
+
+/// Removes the temporary settings that changes for all nodes have made, except those by the author `spared`.
+fn end_earlier(links: &dyn Links, state: &State, spared: Option<&str>) {
+    let has_expired = state.translations.front().is_some_and(|newest| newest.over);
+    let ending = if has_expired { TermEnding::Expired } else { TermEnding::Replaced };
+    for end in running(links) {
+        let is_for_all = state.translations.iter().any(|agreed| author(agreed) == end.who);
+        if is_for_all && spared != Some(&end.who) {
+            links.end_translation_of(&end.who, ending);
+        }
     }
 }
 
@@ -94,40 +126,42 @@ fn change(agreed: &TranslationAuditEntry) -> TranslationChange {
 
 /// Applies a permanent mesh-wide translation change. If the change was made before this process started (`is_new` is false), any
 /// active temporary setting stays in effect.
-fn set_lasting(links: &dyn Links, agreed: &TranslationAuditEntry, is_new: bool) {
+fn set_lasting(links: &dyn Links, agreed: &TranslationAuditEntry, is_new: bool) -> Result<(), ChangeError> {
     let current = links.translation();
     let holds_for_a_while = current.mode_ends.is_some() || current.loss_ends.is_some();
     if holds_for_a_while && !is_new {
-        let set = links.set_lasting_translation(&change(agreed));
-        log(agreed, set.err());
+        logged(agreed, links.set_lasting_translation(&change(agreed)))
     } else if holds_for_a_while || current.mode != agreed.mode || current.loss != agreed.loss {
-        log(agreed, links.set_translation(change(agreed)).err());
+        logged(agreed, links.set_translation(change(agreed)))
+    } else {
+        Ok(())
     }
 }
 
 /// Applies a temporary change. It is skipped if it predates this process, because its remaining time is then unknown.
-fn begin(mesh: &Mesh, links: &dyn Links, agreed: &TranslationAuditEntry) {
+fn begin(mesh: &Mesh, links: &dyn Links, agreed: &TranslationAuditEntry) -> Result<(), ChangeError> {
     if mesh.is_current() {
-        log(agreed, links.set_translation(change(agreed)).err());
-    } else {
-        tracing::info!(
-            mode = agreed.mode,
-            who = agreed.who,
-            "a change of the translation of all nodes does not apply here: it ends by itself, and how much of its time is \
-             left is unknown, because this sidecar has started since"
-        );
+        return logged(agreed, links.set_translation(change(agreed)));
     }
+    tracing::info!(
+        mode = agreed.mode,
+        who = agreed.who,
+        "a change of the translation of all nodes does not apply here: it ends by itself, and how much of its time is \
+         left is unknown, because this sidecar has started since"
+    );
+    Ok(())
 }
 
-fn log(agreed: &TranslationAuditEntry, error: Option<impl std::fmt::Display>) {
+fn logged(agreed: &TranslationAuditEntry, outcome: Result<(), ChangeError>) -> Result<(), ChangeError> {
     let TranslationAuditEntry { mode, loss, for_s, .. } = agreed;
-    match error {
-        None => tracing::info!(mode, loss, for_s, "translation set as agreed for all nodes"),
-        Some(error) => tracing::error!(
+    match &outcome {
+        Ok(()) => tracing::info!(mode, loss, for_s, "translation set as agreed for all nodes"),
+        Err(error) => tracing::error!(
             %error,
             mode,
             loss,
             "the translation agreed for all nodes can't be set on this node"
         ),
     }
+    outcome
 }

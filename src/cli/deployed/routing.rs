@@ -1,5 +1,7 @@
 //! Runs the commands that call a sidecar, which is either local or reached through an SSH tunnel.
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
 use segue_config::{ADMIN_DEFAULT, admin};
 use segue_core::Release;
@@ -24,6 +26,7 @@ use crate::cli::{
     sidecar::{audit, losses, status, tap, translate},
     upgrade::{self, Action, Caller, Request, Until},
 };
+use crate::diagnosis::losses::without_repeated;
 
 #[derive(Debug, Subcommand)]
 pub enum SidecarCommand {
@@ -191,18 +194,24 @@ async fn finalize_with_sentinels(
 /// Prints the losses of every node of a deployed cluster, because each sidecar knows only its own. A node that doesn't answer
 /// is listed too, so that a saved list can't be mistaken for a complete one.
 async fn print_all_losses(cluster: &Cluster, operator: &Operator) -> Result<(), Failure> {
-    let mut has_answer = false;
+    let mut responses = Vec::new();
     for host in cluster.hosts.iter().filter(|host| !host.is_witness()) {
-        let node = escape_control(&host.id);
-        let described = match Connection::open(cluster, Some(&host.id), Access::Read, operator).await {
-            Ok(connection) => losses::describe(&connection.sidecar()).await,
+        let response = match Connection::open(cluster, Some(&host.id), Access::Read, operator).await {
+            Ok(connection) => losses::fetch(&connection.sidecar()).await,
             Err(failure) => Err(failure),
         };
-        has_answer |= described.is_ok();
-        let losses = described.unwrap_or_else(|failure| format!("unknown: {}\n", failure.message));
-        print_prose(&format!("{node}: {losses}")).map(drop)?;
+        responses.push((host.id.as_str(), response));
     }
-    if has_answer { Ok(()) } else { Err(Failure::failed("no sidecar answers")) }
+    let answered: BTreeMap<_, _> =
+        responses.iter().filter_map(|(node, response)| Some((*node, response.as_ref().ok()?))).collect();
+    for (node, response) in &responses {
+        let text = match response {
+            Ok(own) => losses::describe(&without_repeated(node, own, &answered)),
+            Err(failure) => format!("unknown: {}\n", failure.message),
+        };
+        print_prose(&format!("{}: {text}", escape_control(node))).map(drop)?;
+    }
+    if answered.is_empty() { Err(Failure::failed("no sidecar answers")) } else { Ok(()) }
 }
 
 /// Warns if a Segue 0.3 sidecar accepts changes without authentication. Later versions include this warning in their own status.

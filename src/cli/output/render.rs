@@ -9,6 +9,7 @@ use indicatif::BinaryBytes;
 use segue_api::{
     CertificateStatus, EndStatus, KnownRelease, LimitStatus, LinkStatus, LossesStatus, NodeStatus,
     PeerTranslation, PinStatus, RefusalStatus, SettingEnd, Status, TranslationStatus,
+    observed::{ObservedLosses, TrafficSeen},
 };
 use segue_core::LossPolicy;
 
@@ -16,8 +17,8 @@ use super::{
     brief::{LISTED_MAX, NAMED_MAX, fit},
     table::{Align, escape_control, table},
 };
-use crate::cli::advice;
 pub(crate) use crate::wording::seconds;
+use crate::{cli::advice, diagnosis::losses::NodeLosses};
 
 /// Maximum number of recent losses listed individually.
 const LOSSES_SHOWN_MAX: usize = 20;
@@ -403,19 +404,48 @@ pub(crate) fn refusal(refusal: &RefusalStatus, now_unix_s: u64) -> String {
 }
 
 /// Renders the losses. `now_unix_s` is the current time in seconds since the epoch.
-pub(crate) fn losses(losses: &LossesStatus, now_unix_s: u64) -> String {
-    let shadow = losses.shadow.as_ref().map(|shadow| {
-        let heading = "SHADOW: sent, but the shadowed release would have lost";
-        format!("\n{}", loss_report(shadow, heading, now_unix_s))
-    });
-    let text = match losses.total {
-        0 => "nothing was omitted in replication\n".to_owned(),
-        _ => loss_report(losses, "omitted since the sidecar started, or at risk in a rollback", now_unix_s),
+pub(crate) fn losses(node: &NodeLosses, now_unix_s: u64) -> String {
+    let ObservedLosses { losses, seen, shadow_seen } = &node.observed;
+    let mut text = match (losses.total, node.at_master) {
+        (0, 0) if seen.as_ref().is_some_and(|seen| seen.bytes == 0) => {
+            "nothing was omitted in replication, but none has passed this sidecar\n".to_owned()
+        }
+        (0, 0) => format!("nothing was omitted in replication{}\n", basis(seen.as_ref())),
+        (0, _) => format!("no losses of its own{}\n", basis(seen.as_ref())),
+        _ => {
+            let heading = "omitted since the sidecar started, or at risk in a rollback";
+            loss_report(losses, heading, seen.as_ref(), now_unix_s)
+        }
     };
-    text + &shadow.unwrap_or_default()
+    text += &listed_at_master(node.at_master);
+    text += &match (losses.shadow.as_deref().filter(|shadow| shadow.total > 0), shadow_seen) {
+        (Some(shadow), seen) => {
+            let heading = "SHADOW: sent, but the shadowed release would have lost";
+            format!("\n{}", loss_report(shadow, heading, seen.as_ref(), now_unix_s))
+        }
+        (None, None) => String::new(),
+        (None, Some(seen)) if seen.bytes == 0 => {
+            "SHADOW: no link has been examined, so its losses are unknown; see segue status\n".to_owned()
+        }
+        (None, seen) if node.shadow_at_master > 0 => {
+            format!("SHADOW: no losses of its own{}\n", basis(seen.as_ref()))
+        }
+        (None, seen) => format!("SHADOW: nothing would have been lost{}\n", basis(seen.as_ref())),
+    };
+    text + &listed_at_master(node.shadow_at_master)
 }
 
-fn loss_report(losses: &LossesStatus, heading: &str, now_unix_s: u64) -> String {
+/// Describes the traffic that a list of losses is based on.
+fn basis(seen: Option<&TrafficSeen>) -> String {
+    let Some(TrafficSeen { links, bytes, .. }) = seen else { return String::new() };
+    format!(" ({} seen, {links} {} now)", BinaryBytes(*bytes), if *links == 1 { "link" } else { "links" })
+}
+
+fn listed_at_master(count: u64) -> String {
+    if count == 0 { String::new() } else { format!("listed under its master instead: {count}\n") }
+}
+
+fn loss_report(losses: &LossesStatus, heading: &str, seen: Option<&TrafficSeen>, now_unix_s: u64) -> String {
     let headers =
         [("KIND", Align::Left), ("GRADE", Align::Left), ("PEER", Align::Left), ("COUNT", Align::Right)];
     let rows: Vec<_> = losses
@@ -426,7 +456,7 @@ fn loss_report(losses: &LossesStatus, heading: &str, now_unix_s: u64) -> String 
             [escape_control(&each.kind), escape_control(&each.grade), peer, each.count.to_string()]
         })
         .collect();
-    let mut text = format!("{heading}: {}\n\n{}", losses.total, table(headers, &rows));
+    let mut text = format!("{heading}: {}{}\n\n{}", losses.total, basis(seen), table(headers, &rows));
     let kinds: BTreeSet<&str> = losses.counts.iter().map(|each| &*each.kind).collect();
     // Only the author of a description knows what its losses mean.
     let known = kinds.into_iter().filter_map(|kind| Some((kind, advice::for_loss(kind)?)));

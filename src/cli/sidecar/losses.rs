@@ -1,10 +1,13 @@
 //! `segue losses`: lists the content that translation has dropped.
 
-use segue_api::LossesStatus;
+use segue_api::observed::ObservedLosses;
 use segue_ops::client::{self, Sidecar, typed};
 
 use super::status::now_unix_s;
-use crate::cli::{Failure, LossesArgs, output::render, print, print_prose};
+use crate::{
+    cli::{Failure, LossesArgs, output::render, print, print_prose},
+    diagnosis::losses::NodeLosses,
+};
 
 const PATH: &str = "/v1/losses";
 
@@ -18,10 +21,16 @@ pub async fn run(args: &LossesArgs) -> Result<(), Failure> {
 }
 
 pub(crate) async fn page(admin: &Sidecar, args: &LossesArgs) -> Result<String, Failure> {
-    if args.json { Ok(format!("{:#}\n", client::get(admin, PATH).await?)) } else { describe(admin).await }
+    if args.json {
+        return Ok(format!("{:#}\n", client::get(admin, PATH).await?));
+    }
+    Ok(describe(&fetch(admin).await?.into()))
 }
 
-pub(crate) async fn describe(admin: &Sidecar) -> Result<String, Failure> {
-    let losses: LossesStatus = typed(client::get(admin, PATH).await?)?;
-    Ok(render::losses(&losses, now_unix_s()))
+pub(crate) async fn fetch(admin: &Sidecar) -> Result<ObservedLosses, Failure> {
+    Ok(typed(client::get(admin, PATH).await?)?)
+}
+
+pub(crate) fn describe(losses: &NodeLosses) -> String {
+    render::losses(losses, now_unix_s())
 }

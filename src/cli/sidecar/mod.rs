@@ -5,4 +5,5 @@ pub mod losses;
 pub(crate) mod overview;
 pub mod status;
 pub mod tap;
+mod toggle_effect;
 pub mod translate;

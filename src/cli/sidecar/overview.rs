@@ -60,7 +60,7 @@ pub(crate) fn of_cluster(cluster: &FullStatus, own: &Status, now_unix_s: u64) ->
         let explanation = if is_mixed {
             "the link is not translated; if its replica is the older one, reconnect it by running CLIENT KILL TYPE master there"
         } else {
-            "the link passes no sidecar; an upgrade would reconnect it through them"
+            "the link passes no sidecar; an upgrade or a toggle reconnects it"
         };
         text += &format!("\"{}\": {explanation}\n", bypass_label(is_mixed));
     }

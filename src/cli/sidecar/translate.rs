@@ -5,29 +5,20 @@ use std::time::Duration;
 use clap::Args;
 use hyper::Method;
 use segue_api::{TranslationChange, TranslationStatus};
-use segue_base::poll::Poller;
 use segue_core::{LossPolicy, Mode};
 use segue_ops::{
     Event,
-    client::{self, Sidecar, typed},
+    client::{self, typed},
     escape_control,
 };
 
+use super::toggle_effect::{self, Before};
 pub use crate::cli::released::translate::run;
-use crate::{
-    cli::{
-        AdminArgs, Failure, LossChoice, ModeChoice, mode,
-        output::{progress, render},
-        print, print_prose, term,
-        upgrade::fetch_status,
-    },
-    diagnosis::settings,
-    wording::names,
+use crate::cli::{
+    AdminArgs, Failure, LossChoice, ModeChoice, mode,
+    output::{progress, render},
+    print, print_prose, term,
 };
-
-/// How long `--all` waits for the nodes to report the change.
-const CONFIRM_TIME_MAX: Duration = Duration::from_secs(6);
-const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -39,7 +30,8 @@ Examples:
   segue translate redis-6.0 --peer n2       send nothing newer to n2 only
   segue translate shadow:redis-6.0          only count what redis-6.0 would lose
 
-Every change is recorded with its author, time and reason; see `segue audit`.";
+Links that bypass the sidecars are reconnected through them if the mode needs that. The exit code is 1 if one stays direct, or a \
+node refuses the change. Every change is recorded with its author, time and reason; see `segue audit`.";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = HELP)]
@@ -103,23 +95,32 @@ pub(crate) async fn execute(
     let body = serde_json::to_vec(&change).map_err(Failure::failed)?;
     let admin = args.admin.sidecar()?;
     let path = if args.all { "/v1/translation/all" } else { "/v1/translation" };
-    let before: TranslationStatus = typed(client::get(&admin, "/v1/translation").await?)?;
-    let response = client::request(&admin, Method::PUT, path, body).await?;
-    if let Some(warning) = pin_warning(args, &before) {
+    let before = Before::fetch(&admin).await?;
+    let mut response = client::request(&admin, Method::PUT, path, body).await?;
+    if let Some(warning) = pin_warning(args, &before.own.translation) {
         progress::on_stderr()(Event::Warning(warning));
     }
+    let effect = toggle_effect::await_effect(&admin, &change, args.all, &before).await;
     if args.json {
-        return print(&format!("{response:#}\n"));
+        if let Some(fields) = response.as_object_mut() {
+            fields.insert("effect".to_owned(), serde_json::json!(effect));
+        }
+        print(&format!("{response:#}\n"))?;
+    } else {
+        let changed =
+            if args.all { toggle_effect::nodes(effect.as_ref()) } else { one_node(&typed(response)?, node) };
+        let links = effect.as_ref().filter(|_| change.mode.is_some()).map(toggle_effect::links);
+        print_prose(&(changed + &links.unwrap_or_default())).map(drop)?;
     }
-    if args.all {
-        return print_prose(&await_all(&admin, &change).await).map(drop);
-    }
-    let status: TranslationStatus = typed(response)?;
-    let mut text = format!("translation {}\n{}", render::settings(&status), render::peer_settings(&status));
+    effect.as_ref().map_or(Ok(()), toggle_effect::check)
+}
+
+fn one_node(status: &TranslationStatus, node: Option<&str>) -> String {
+    let mut text = format!("translation {}\n{}", render::settings(status), render::peer_settings(status));
     if let Some(node) = node {
         text += &format!("changed on {} only; see --node and --all\n", escape_control(node));
     }
-    print_prose(&text).map(drop)
+    text
 }
 
 /// Warns if the new mode takes the place of an upgrade's pin.
@@ -133,28 +134,6 @@ fn pin_warning(args: &Arguments, before: &TranslationStatus) -> Option<String> {
     Some(format!(
         "this overrides the pin that protects a rollback to {pin}; to restore it, repeat the command with the mode auto"
     ))
-}
-
-/// Waits briefly until all nodes report an agreed change, and describes which of them do.
-async fn await_all(admin: &Sidecar, change: &TranslationChange) -> String {
-    let poller = Poller::new(CONFIRM_TIME_MAX, POLL_PERIOD);
-    loop {
-        let Ok(status) = fetch_status(admin).await else {
-            return "the change is recorded for all nodes, but none has confirmed it: see segue status\n"
-                .to_owned();
-        };
-        let (confirmed, silent) = settings::confirmations(&status, change);
-        if silent.is_empty() {
-            return format!("the change applies to all nodes: {}\n", names(confirmed));
-        }
-        if !poller.again().await {
-            let confirmed = if confirmed.is_empty() { "none".to_owned() } else { names(confirmed) };
-            return format!(
-                "the change is recorded for all nodes\nconfirmed: {confirmed}\nnot confirmed: {}; see segue status, and the log there\n",
-                names(silent)
-            );
-        }
-    }
 }
 
 #[cfg(test)]

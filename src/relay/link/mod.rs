@@ -149,6 +149,8 @@ pub struct Link {
     pub own_offsets: AtomicBool,
     /// True if this link also translates its traffic as a dry run, to count the content that a rollback would lose.
     pub counts_way_back: AtomicBool,
+    /// True while an operator's shadow examines this link's traffic.
+    pub is_shadowed: AtomicBool,
     /// The position up to which the replica's stream has been rewritten.
     position: Mutex<Option<StreamPosition>>,
     /// True while the replica is waiting for, receiving or loading a snapshot. Closing the link now would force another full
@@ -229,6 +231,7 @@ impl Link {
             shift_bytes: AtomicI64::new(0),
             own_offsets: AtomicBool::new(false),
             counts_way_back: AtomicBool::new(false),
+            is_shadowed: AtomicBool::new(false),
             position: Mutex::default(),
             snapshot_under_way: AtomicBool::new(false),
             info: Mutex::default(),

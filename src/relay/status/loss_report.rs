@@ -30,6 +30,8 @@ struct Inner {
     total: u64,
     data: DataLosses,
     counts: BTreeMap<Counted, u64>,
+    /// The part of `counts` that is about content which the local server has received unchanged.
+    received: BTreeMap<Counted, u64>,
     /// The most recent losses, newest first.
     recent: VecDeque<LossStatus>,
 }
@@ -90,6 +92,20 @@ impl LossReport {
     ) {
         let what = format!("{}; it was sent, and a rollback to {release} would lose it", loss.what);
         self.count(&Loss { what, ..loss.clone() }, peer, at_unix_s, true);
+    }
+
+    /// Notes that a loss that has just been recorded is in content that the local server has received unchanged from `master`.
+    pub(crate) fn mark_received(&self, loss: &Loss, master: Option<&PeerName>) {
+        let counted = Counted { kind: loss.kind, grade: loss.grade.label(), peer: master.cloned() };
+        let mut inner = self.inner.lock();
+        if inner.counts.contains_key(&counted) {
+            let count = inner.received.entry(counted).or_default();
+            *count = count.saturating_add(1);
+        }
+    }
+
+    pub(crate) fn received(&self) -> Vec<LossCount> {
+        self.inner.lock().received.iter().map(|(counted, count)| counted.status(*count)).collect()
     }
 
     /// Returns the peers whose links have had user-visible data losses.

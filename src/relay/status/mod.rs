@@ -4,6 +4,7 @@ pub(crate) mod loss_report;
 pub(crate) mod metrics;
 pub(crate) mod notices;
 pub(crate) mod tap;
+pub(crate) mod traffic;
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},

@@ -1,5 +1,7 @@
 //! Reports anything unusual about a link's servers, and the findings of shadow translations.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use segue_core::{Grade, Loss, Shadowed};
 use segue_store::directory::ResolvedRelease;
 
@@ -86,6 +88,11 @@ fn is_of_same_content(loss: &Loss, other: &str) -> bool {
     }
 }
 
+/// Returns whether the local server is the link's replica.
+fn is_to_own_server(context: &RelayContext, link: &Link) -> bool {
+    link.info().dialer.name.as_ref() == Some(context.directory.own_name())
+}
+
 /// Records content that upgraded nodes exchange and that a rollback would lose.
 pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadowed) {
     let peer = link.peer(context.directory.own_name());
@@ -96,6 +103,9 @@ pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadow
         && !is_of_same_content(loss, &counted)
     {
         context.sessions.losses.record_for_rollback(loss, peer.as_ref(), &release, unix_now_s());
+        if is_to_own_server(context, link) {
+            context.sessions.losses.mark_received(loss, peer.as_ref());
+        }
     }
 }
 
@@ -109,8 +119,13 @@ pub fn count_shadowed(context: &RelayContext, link: &Link, shadowed: Shadowed) {
         Shadowed::Lost(loss) => {
             metrics.shadow_losses.with_label_values(&[loss.kind, loss.grade.label()]).inc();
             context.sessions.shadow_losses.record(&loss, peer.as_ref(), unix_now_s());
+            if is_to_own_server(context, link) {
+                context.sessions.shadow_losses.mark_received(&loss, peer.as_ref());
+            }
         }
         Shadowed::Ended(fault) => {
+            context.report_bytes(link);
+            link.is_shadowed.store(false, Relaxed);
             metrics.shadow_ends.with_label_values(&[fault.label()]).inc();
             let peer = peer.as_deref().unwrap_or("-");
             if let Some(unsaid) = context.log_allowed(&format!("shadow {} {peer}", fault.label())) {

@@ -558,6 +558,9 @@ impl SessionHost {
                 let way_back = sessions.translation.way_back(peer.as_ref());
                 let counts_way_back = verdict == Verdict::Same && !self.configured.bus && way_back.is_some();
                 link.counts_way_back.store(counts_way_back, Relaxed);
+                let has_shadow =
+                    matches!(sessions.translation.effective(peer.as_ref()).mode, Mode::Shadow(_));
+                link.is_shadowed.store(has_shadow && verdict == Verdict::Same && !counts_way_back, Relaxed);
                 {
                     let mut info = link.info();
                     if verdict == Verdict::Same

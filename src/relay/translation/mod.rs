@@ -23,7 +23,7 @@ use segue_core::{LossPolicy, Mode, PeerName, Release};
 
 use audit_file::AuditFile;
 use pin_file::{KeptPin, PinFile, ReleasePin};
-use setting::Term;
+use setting::{Term, TermEnding};
 use settings::{ChangedSettings, Ended, Settings, TranslationSettings};
 use temporary_file::TemporaryFile;
 
@@ -234,12 +234,21 @@ impl Translation {
         self.save_temporary(&inner);
     }
 
-    /// Reverts the temporary settings that have expired. If reverting the mode would disconnect one of the older peers in
+    /// Reverts the temporary settings that are over. If reverting the mode would disconnect one of the older peers in
     /// `dependants`, the mode stays in effect.
-    pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
+    pub fn end_temporary(
+        &self,
+        is_over: impl Fn(&Term) -> bool,
+        ending: TermEnding,
+        dependants: &[PeerName],
+        at_unix_s: u64,
+    ) {
         let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {
-            let mut reason = format!("the change by {who} has expired");
+            let mut reason = match ending {
+                TermEnding::Expired => format!("the change by {who} has expired"),
+                TermEnding::Replaced => format!("the change by {who} was replaced by a later one"),
+            };
             if !dependants.is_empty() {
                 reason += &format!(
                     ", but the mode stays: {} of an older release would lose its link; upgrade it first, or force the \
@@ -442,9 +451,9 @@ mod tests {
         );
         assert_eq!((&*translation.status().mode, reasons(&translation)), ("redis-6.0", Vec::new()));
 
-        translation.end_temporary(|term| term.end <= boot_time::now(), &[], 9);
+        translation.end_temporary(|term| term.end <= boot_time::now(), TermEnding::Expired, &[], 9);
         assert_eq!(translation.status().mode, "redis-6.0");
-        translation.end_temporary(|_| true, &[], 9);
+        translation.end_temporary(|_| true, TermEnding::Expired, &[], 9);
         assert_eq!((&*translation.status().mode, translation.status().mode_ends), ("auto", None));
         assert_eq!(reasons(&translation), ["the change by operator has expired"]);
         assert_eq!(open().status().mode, "auto");
@@ -473,8 +482,17 @@ mod tests {
         let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
         change(&translation, "off", None);
         change(&translation, "auto", Some(60));
-        translation.end_temporary(|_| true, &["n2".into()], 9);
+        translation.end_temporary(|_| true, TermEnding::Expired, &["n2".into()], 9);
         assert_eq!((&*translation.status().mode, translation.status().mode_ends), ("auto", None));
         assert!(reasons(&translation)[0].contains("but the mode stays: n2 of an older release"));
+    }
+
+    #[test]
+    fn a_replaced_change_is_not_recorded_as_expired() {
+        let dir = tempfile::tempdir().unwrap();
+        let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
+        change(&translation, "off", Some(120));
+        translation.end_temporary(|_| true, TermEnding::Replaced, &[], 9);
+        assert_eq!(reasons(&translation)[0], "the change by operator was replaced by a later one");
     }
 }

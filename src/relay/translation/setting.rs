@@ -19,6 +19,14 @@ pub struct Term {
     pub forced: bool,
 }
 
+/// Why a temporary setting is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TermEnding {
+    Expired,
+    /// A later change for all nodes takes its place.
+    Replaced,
+}
+
 impl<T> Default for Setting<T> {
     fn default() -> Self {
         Self { lasting: None, temporary: None }

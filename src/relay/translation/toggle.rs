@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_base::boot_time;
 use segue_core::{LossPolicy, Mode, PeerName, Verdict};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    setting::Term,
+    setting::{Term, TermEnding},
     settings::{ChangedSettings, Settings},
 };
 use crate::{
@@ -142,21 +143,48 @@ pub async fn watch_temporary(context: Arc<RelayContext>, stop: CancellationToken
         loop {
             tokio::time::sleep(TERM_CHECK_PERIOD).await;
             let now = boot_time::now();
-            end_temporary(&context, |term| term.end <= now);
+            let is_over = |term: &Term| term.end <= now;
+            if context.sessions.translation.settings().has_ended(is_over) {
+                refresh_releases(&context).await;
+                end_temporary(&context, is_over, TermEnding::Expired);
+            }
         }
     };
     stop.run_until_cancelled(watch).await;
 }
 
+/// Queries the servers whose releases are known again, because a change must be judged by what they run now. Otherwise only a new
+/// link updates a release, and two replicas have none. For a server that doesn't answer, its own sidecar's report is used.
+pub async fn refresh_releases(context: &RelayContext) {
+    let mut queries = JoinSet::new();
+    let nodes = context.directory.all_names().into_iter();
+    for node in nodes.filter(|node| context.directory.last_known(node).is_some()) {
+        let directory = context.directory.clone();
+        queries.spawn(async move {
+            if directory.release(&node).await.is_none()
+                && let Some(reported) = directory.remembered_release(&node)
+            {
+                directory.record_release(&node, reported);
+            }
+        });
+    }
+    while queries.join_next().await.is_some() {}
+}
+
+/// Removes the temporary settings that were made by `who`.
+pub fn end_translation_of(context: &RelayContext, who: &str, ending: TermEnding) {
+    end_temporary(context, |term| term.who == who, ending);
+}
+
 /// Removes the temporary settings selected by `is_over`. A temporary translation mode is kept if removing it would disconnect a
 /// peer, unless the operator forced the setting.
-pub fn end_temporary(context: &RelayContext, is_over: impl Fn(&Term) -> bool) {
+fn end_temporary(context: &RelayContext, is_over: impl Fn(&Term) -> bool, ending: TermEnding) {
     let translation = &context.sessions.translation;
     let before = translation.settings();
     if !before.has_ended(&is_over) {
         return;
     }
-    translation.end_temporary(is_over, &dependants(context), unix_now_s());
+    translation.end_temporary(is_over, ending, &dependants(context), unix_now_s());
     context.metrics.translation_changes.with_label_values(&["changed"]).inc();
     end_changed_links(context, &before);
 }

@@ -190,3 +190,28 @@ fn a_client_of_a_replaced_sidecar_keeps_its_node_from_leaving() -> Result<()> {
     drop(client);
     await_condition("the sidecar is no longer needed", || Ok(segue(&lab, 1, &["leave"])?.0 == 0))
 }
+
+#[test]
+fn a_toggle_for_all_nodes_is_judged_by_the_current_releases_and_fails_for_a_direct_link() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    run_to_goal(&lab, &["start", "--to", "redis-8.0"])?;
+    let master = lab.await_in_sync()?;
+    // Each replica has last queried the other one before that was upgraded, if at all.
+    for mode in ["off", "shadow:redis-6.2"] {
+        let (exit, text) = segue(&lab, master, &["translate", mode, "--all", "--for", "1h"])?;
+        ensure!(exit == 0 && text.contains("applies to all nodes"), "{mode}: {text}");
+        ensure!(text.contains("2 replication links have this mode"), "{mode}: {text}");
+    }
+    let (_, audit) = segue(&lab, master, &["audit"])?;
+    ensure!(audit.contains("replaced") && !audit.contains("expired"), "{audit}");
+
+    segue(&lab, master, &["translate", "auto", "--all"])?;
+    run_to_goal(&lab, &["finalize"])?;
+    let replica = (master + 1) % NODES.len();
+    command!("REPLICAOF", "127.0.0.1", lab.ports()[master])
+        .exec(&mut client::connect(lab.ports()[replica])?)?;
+    await_condition("a direct link", || Ok(segue(&lab, master, &["status"])?.1.contains("direct")))?;
+    let (exit, text) = segue(&lab, master, &["translate", "redis-7.0", "--all"])?;
+    ensure!(exit == 1 && text.contains("bypasses the sidecars") && text.contains("replicate from"), "{text}");
+    Ok(())
+}

@@ -196,9 +196,8 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
         &["a rollback is possible"],
     )?;
     site.await_status("translated")?;
-    let losses =
-        ["db1", "db2", "db3"].map(|node| format!("{node}: nothing was omitted in replication")).join(" ");
-    site.expect("segue losses", 0, &[&losses])?;
+    let losses = ["db1", "db2", "db3"].map(|node| format!("{node}: nothing was omitted in replication"));
+    site.expect("segue losses", 0, &losses.each_ref().map(String::as_str))?;
     access::assert_hosts_are_protected(&site)?;
     access::assert_page_is_protected(&site)?;
     site.expect("segue rehearse", 0, &["redis-7.0", "different 0"])?;

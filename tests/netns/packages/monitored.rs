@@ -37,6 +37,33 @@ fn prometheus_scrapes_every_node_and_the_laptop_sees_every_toggle() -> Result<()
     Ok(())
 }
 
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_toggle_reaches_the_links_that_predate_the_deployment() -> Result<()> {
+    let site = Site::start()?;
+    let master = &site.machines[0];
+    let writers = site.write()?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    site.await_status("db1, direct")?;
+    site.expect("segue losses", 0, &["none has passed this sidecar"])?;
+    let full_syncs = || master.run("redis-cli info stats | grep sync_full");
+    let before = full_syncs()?;
+
+    site.expect(
+        "segue translate shadow:redis-6.2 --all --for 1h",
+        0,
+        &["2 replication links have this mode"],
+    )?;
+    ensure!(full_syncs()? == before, "a replica has needed a full sync");
+    master.run(r#"printf '#!lua name=lib\nredis.register_function("f", function() return 1 end)' | redis-cli -x function load"#)?;
+    master.run("redis-cli wait 2 10000")?;
+    let losses =
+        site.expect("segue losses", 0, &["would have lost: 2 (", "listed under its master instead: 1"])?;
+    ensure!(losses.matches("would have lost:").count() == 1, "both ends list the loss: {losses}");
+    site.expect("segue translate off --all --for 1h", 0, &["applies to all nodes"])?;
+    site.assert_nothing_lost(writers)
+}
+
 fn toggle(site: &Site) -> Result<()> {
     site.expect(
         "segue translate off --node db2",

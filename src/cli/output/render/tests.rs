@@ -254,7 +254,7 @@ refused links, newest first:
 
 #[test]
 fn no_losses() {
-    assert_eq!(losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was omitted in replication\n");
+    assert_eq!(older_losses(&LossesStatus::default(), NOW_UNIX_S), "nothing was omitted in replication\n");
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn losses_by_kind_and_one_by_one() {
         recent: (1..=22).map(loss).collect(),
         shadow: None,
     };
-    let text = losses(&status, NOW_UNIX_S);
+    let text = older_losses(&status, NOW_UNIX_S);
     let (head, tail) = text.split_once("newest first:\n").unwrap();
     assert_eq!(
         head,
@@ -303,11 +303,11 @@ fn losses_by_kind_and_one_by_one() {
 
     // Nobody but the author of a description can advise on its losses.
     let counts = vec![count("retention", "data", Some("n2"), 1)];
-    let described = losses(&LossesStatus { total: 1, counts, ..LossesStatus::default() }, NOW_UNIX_S);
+    let described = older_losses(&LossesStatus { total: 1, counts, ..LossesStatus::default() }, NOW_UNIX_S);
     assert!(described.contains("retention") && !described.contains("what to do"), "{described}");
 
     let shadow = LossesStatus { shadow: Some(Box::new(status)), ..LossesStatus::default() };
-    let text = losses(&shadow, NOW_UNIX_S);
+    let text = older_losses(&shadow, NOW_UNIX_S);
     let heading =
         "nothing was omitted in replication\n\nSHADOW: sent, but the shadowed release would have lost: 23\n";
     assert!(text.starts_with(heading) && text.ends_with(tail), "{text}");
@@ -351,4 +351,30 @@ fn links_with_many_nodes_are_counted() {
     // A small cluster may have many links too.
     status.links = (0..50).map(|id| link(id % 20)).collect();
     assert_eq!(brief_status(&status, NOW_UNIX_S), super::status(&status, NOW_UNIX_S));
+}
+
+/// Renders the response of a sidecar that doesn't report what it has seen.
+fn older_losses(status: &LossesStatus, now_unix_s: u64) -> String {
+    losses(&ObservedLosses { losses: status.clone(), ..ObservedLosses::default() }.into(), now_unix_s)
+}
+
+#[test]
+fn having_seen_nothing_is_not_an_all_clear() {
+    let after = |links, bytes| {
+        let seen = Some(TrafficSeen { links, bytes, received: Vec::new() });
+        losses(
+            &ObservedLosses { shadow_seen: seen.clone(), seen, ..ObservedLosses::default() }.into(),
+            NOW_UNIX_S,
+        )
+    };
+    assert_eq!(
+        after(0, 0),
+        "nothing was omitted in replication, but none has passed this sidecar\n\
+         SHADOW: no link has been examined, so its losses are unknown; see segue status\n"
+    );
+    assert_eq!(
+        after(2, 2048),
+        "nothing was omitted in replication (2.00 KiB seen, 2 links now)\n\
+         SHADOW: nothing would have been lost (2.00 KiB seen, 2 links now)\n"
+    );
 }

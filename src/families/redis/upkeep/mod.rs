@@ -267,6 +267,11 @@ impl Upkeep for RedisDriver {
         disconnect_from(&mut connect(&options).await?, is_selected).await.map_err(not_yet(&options))
     }
 
+    async fn reconnect_to_master(&self) -> Result<(), DriverError> {
+        self.on_own(async |mut own| own.ask(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await)
+            .await
+    }
+
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError> {
         let options = match server {
             Some(server) => self.directory.connect_options(server).await,
