@@ -112,7 +112,7 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "the upgrade is being rolled back"
-              description: "An operator or on_failure started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
+              description: "A node has failed, and on_failure has started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
               runbook: "docs/troubleshooting.md#segueupgradegoesback"
       - { eval_time: 5m, alertname: SegueLinkSilent }
       - eval_time: 12m
@@ -137,7 +137,7 @@ tests:
           - exp_labels: { severity: critical, job: segue, instance: n1 }
             exp_annotations:
               summary: "n1: the sidecar does not answer"
-              description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs."
+              description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs. After `segue remove`, delete the target from the scrape config."
               runbook: "docs/troubleshooting.md#seguedown"
 
   # A master goes down at 5m, and nobody takes over until 10m. The other cluster has a master whose disk is full.
@@ -512,5 +512,40 @@ tests:
           - exp_labels: { severity: critical, cluster: orders }
             exp_annotations:
               summary: "orders: acknowledged writes have disappeared during the upgrade"
-              description: "Segue's probes have lost writes, so applications may have too. Read `segue upgrade report`, and look for a failover or a second master. The count remains until the next upgrade, so silence the alert afterwards."
+              description: "Segue's probes have lost writes, so applications may have too. Read `segue upgrade report`, and look for a failover or a second master. The alert ends an hour after the last loss."
               runbook: "docs/troubleshooting.md#seguewriteslost"
+
+  # An upgrade and its rollback restart a server twice, and an operator has requested that rollback.
+  - interval: 15s
+    input_series:
+      - { series: 'segue_dial_failures_total{instance="n1", peer="n2"}', values: 0x4 4x9 9x9 12x30 }
+      - { series: 'segue_mesh_refusals_total{instance="n1", reason="tls"}', values: 0x4 4x9 9x9 12x30 }
+      - { series: 'segue_accept_failures_total{instance="n1", listen="127.0.0.1:7000"}', values: 0x4 1x50 }
+      - { series: 'segue_refusals_total{instance="n1", reason="unknown-release"}', values: _x4 1x9 2x40 }
+      - { series: 'segue_upgrade_transaction{instance="n1", phase="rolling-back"}', values: 1x50 }
+      - { series: 'segue_upgrade_rollback_automatic{instance="n1"}', values: 0x50 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: SegueConnectionsNotAccepted }
+      - { eval_time: 4m, alertname: SegueLinkRefused }
+      - { eval_time: 4m, alertname: SegueUpgradeGoesBack }
+      - { eval_time: 8m, alertname: SegueStoreUnreachable }
+      - { eval_time: 8m, alertname: SegueMeshRefused }
+
+  # Each of these causes lasts, and is then removed.
+  - interval: 1m
+    input_series:
+      - { series: 'segue_dial_failures_total{instance="n1", peer="n2"}', values: 0+60x10 600x80 }
+      - { series: 'segue_refusals_total{instance="n1", reason="unknown-release"}', values: 0+2x10 20x80 }
+      - { series: 'segue_config_reload_failed{instance="n1"}', values: 0 1x10 0x80 }
+      - { series: 'segue_config_reloads_total{instance="n1", outcome="refused"}', values: 0 1x9 2x80 }
+      - { series: 'segue_upgrade_transaction{instance="n1", phase="rolling-back"}', values: 1x10 0x80 }
+      - { series: 'segue_upgrade_rollback_automatic{instance="n1"}', values: 1x10 0x80 }
+      - { series: 'segue_upgrade_probe_lost_writes{instance="n1"}', values: 0 3x90 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: [{ labels: "{}", value: 5 }] }
+      - expr: group by (alertname) (ALERTS)
+        eval_time: 13m
+        exp_samples:
+          - { labels: '{alertname="SegueLinkRefused"}', value: 1 }
+          - { labels: '{alertname="SegueWritesLost"}', value: 1 }
+      - { expr: ALERTS, eval_time: 65m, exp_samples: [] }

@@ -4,6 +4,8 @@
 # Check: promtool check rules FILE; promtool test rules config/monitoring/prometheus-alerts-*test.yml
 #
 # To Prometheus, a counter that has just appeared has not increased. "unless … offset" catches its first value.
+# An alert for a lasting failure must not count failures long after they have stopped, or separate restarts would add up to one
+# outage. It looks at the last minute, or with `irate` at the last two scrapes if those are further apart.
 groups:
   - name: segue
     rules:
@@ -13,7 +15,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: the sidecar does not answer"
-          description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs."
+          description: "Its links are closed too. Check `systemctl status segue`, and that Prometheus reaches metrics.listen. Replicas resume once the sidecar runs. After `segue remove`, delete the target from the scrape config."
           runbook: "docs/troubleshooting.md#seguedown"
 
       - alert: SegueLoginRejected
@@ -72,9 +74,16 @@ groups:
           runbook: "docs/troubleshooting.md#seguerestartsoften"
 
       - alert: SegueLinkRefused
+        # A server that is stopped or demoted during its handshake misses the query for its release, and succeeds at its next attempt.
         expr: >
-          sum by (instance, reason) (increase(segue_refusals_total[5m])) > 0
-          or sum by (instance, reason) (segue_refusals_total unless segue_refusals_total offset 5m) > 0
+          (
+            sum by (instance, reason) (increase(segue_refusals_total[5m])) > 0
+            or sum by (instance, reason) (segue_refusals_total unless segue_refusals_total offset 5m) > 0
+          )
+          unless sum by (instance, reason) (
+            segue_refusals_total{reason="unknown-release"} - segue_refusals_total offset 5m >= 0
+            or segue_refusals_total{reason="unknown-release"}
+          ) < 3
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: links are refused ({{ $labels.reason }})"
@@ -92,7 +101,9 @@ groups:
           runbook: "docs/troubleshooting.md#seguelinkfault"
 
       - alert: SegueStoreUnreachable
-        expr: sum by (instance, peer) (increase(segue_dial_failures_total[5m])) > 0
+        expr: >
+          sum by (instance, peer) (increase(segue_dial_failures_total[1m])) > 0
+          or sum by (instance, peer) (irate(segue_dial_failures_total[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -101,8 +112,10 @@ groups:
           runbook: "docs/troubleshooting.md#seguestoreunreachable"
 
       - alert: SegueConnectionsNotAccepted
-        expr: sum by (instance, listen) (increase(segue_accept_failures_total[5m])) > 0
-        for: 1m
+        expr: >
+          sum by (instance, listen) (increase(segue_accept_failures_total[1m])) > 0
+          or sum by (instance, listen) (irate(segue_accept_failures_total[5m])) > 0
+        for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: connections at {{ $labels.listen }} can't be accepted"
@@ -127,7 +140,11 @@ groups:
           runbook: "docs/troubleshooting.md#segueinterceptionremoved"
 
       - alert: SegueConfigNotReloaded
-        expr: sum by (instance) (increase(segue_config_reloads_total{outcome="refused"}[5m])) > 0
+        # Sidecars before 0.7 only count their reloads.
+        expr: >
+          max by (instance) (segue_config_reload_failed) == 1
+          or sum by (instance) (increase(segue_config_reloads_total{outcome="refused"}[5m])) > 0
+          unless on (instance) segue_config_reload_failed
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: a changed configuration was not applied"
@@ -222,11 +239,17 @@ groups:
           runbook: "docs/troubleshooting.md#segueroutebroken"
 
       - alert: SegueWritesLost
-        expr: max by (cluster) (segue_upgrade_probe_lost_writes) > 0
+        # The count remains until the next upgrade.
+        expr: >
+          max by (cluster) (segue_upgrade_probe_lost_writes) > 0
+          unless (
+            max by (cluster) (segue_upgrade_probe_lost_writes offset 1h) > 0
+            and max by (cluster) (changes(segue_upgrade_probe_lost_writes[1h])) == 0
+          )
         labels: { severity: critical }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}acknowledged writes have disappeared during the upgrade"
-          description: "Segue's probes have lost writes, so applications may have too. Read `segue upgrade report`, and look for a failover or a second master. The count remains until the next upgrade, so silence the alert afterwards."
+          description: "Segue's probes have lost writes, so applications may have too. Read `segue upgrade report`, and look for a failover or a second master. The alert ends an hour after the last loss."
           runbook: "docs/troubleshooting.md#seguewriteslost"
 
       - alert: SegueUpgradePaused
@@ -247,11 +270,15 @@ groups:
           runbook: "docs/troubleshooting.md#seguesecondmaster"
 
       - alert: SegueUpgradeGoesBack
-        expr: max by (cluster) (segue_upgrade_transaction{phase="rolling-back"}) == 1
+        # A rollback that an operator has requested is no news. Sidecars before 0.7 don't report who has begun it.
+        expr: >
+          max by (cluster) (
+            segue_upgrade_transaction{phase="rolling-back"} unless on (cluster, instance) segue_upgrade_rollback_automatic == 0
+          ) == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ with $labels.cluster }}{{ . }}: {{ end }}the upgrade is being rolled back"
-          description: "An operator or on_failure started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
+          description: "A node has failed, and on_failure has started a rollback. When it is done, fix the cause that `segue upgrade status` shows, and start again."
           runbook: "docs/troubleshooting.md#segueupgradegoesback"
 
       - alert: SegueUpgradeNotFinalized
@@ -318,7 +345,9 @@ groups:
           runbook: "docs/troubleshooting.md#seguemeshwithoutleader"
 
       - alert: SegueMeshRefused
-        expr: sum by (instance, reason) (increase(segue_mesh_refusals_total[5m])) > 0
+        expr: >
+          sum by (instance, reason) (increase(segue_mesh_refusals_total[1m])) > 0
+          or sum by (instance, reason) (irate(segue_mesh_refusals_total[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -8,7 +8,10 @@ use prometheus::{
 use segue_api::assessment::Answer;
 use segue_core::PeerName;
 use segue_store::driver::Manager;
-use segue_upgrade::{state::State, steps::Generation, transaction::Phase};
+use segue_upgrade::{
+    plan::Command, state::State, status::operator_commands, steps::Generation, strategy::OnFailure,
+    transaction::Phase,
+};
 
 use crate::mesh::report::StoreReport;
 
@@ -157,6 +160,7 @@ pub struct UpgradeMetrics {
     transaction: IntGaugeVec,
     paused: IntGauge,
     generation: IntGaugeVec,
+    rollback_automatic: IntGauge,
     rollback_losses: IntGauge,
     rollback_possible: IntGaugeVec,
     interruption: Gauge,
@@ -189,6 +193,10 @@ impl UpgradeMetrics {
                 "segue_upgrade_node_generation",
                 "1 if the node is known to run the new release, 0 if it runs the old one",
                 &["node"],
+            )?,
+            rollback_automatic: IntGauge::new(
+                "segue_upgrade_rollback_automatic",
+                "1 during a rollback that on_failure has started, rather than an operator",
             )?,
             rollback_losses: IntGauge::new(
                 "segue_upgrade_rollback_losses",
@@ -227,6 +235,7 @@ impl UpgradeMetrics {
             Box::new(self.transaction.clone()),
             Box::new(self.paused.clone()),
             Box::new(self.generation.clone()),
+            Box::new(self.rollback_automatic.clone()),
             Box::new(self.rollback_losses.clone()),
             Box::new(self.rollback_possible.clone()),
             Box::new(self.interruption.clone()),
@@ -244,6 +253,7 @@ impl UpgradeMetrics {
             self.transaction.with_label_values(&[label]).set((phase == Some(label)).into());
         }
         self.paused.set(state.running().is_some_and(|transaction| transaction.paused.is_some()).into());
+        self.rollback_automatic.set(rolls_back_unasked(state).into());
         let would_be_lost =
             state.running().map_or(0, |running| running.topology.rollback_only.values().sum());
         self.rollback_losses.set(i64::try_from(would_be_lost).unwrap_or(i64::MAX));
@@ -285,6 +295,16 @@ impl UpgradeMetrics {
 
 fn gauges(name: &str, help: &str, labels: &[&str]) -> Result<IntGaugeVec, prometheus::Error> {
     IntGaugeVec::new(Opts::new(name, help), labels)
+}
+
+/// Returns whether `on_failure` has started a rollback, and no operator has requested it since.
+fn rolls_back_unasked(state: &State) -> bool {
+    let Some(running) = state.running() else { return false };
+    let requests = [false, true].map(|accept_losses| Command::Rollback { accept_losses }.label());
+    matches!(running.phase, Phase::RollingBack { .. })
+        && running.strategy.on_failure == OnFailure::Rollback
+        && running.facts().is_none_or(|facts| facts.consent.is_none())
+        && operator_commands(state).last().is_none_or(|(_, _, command)| !requests.contains(&command))
 }
 
 #[cfg(test)]

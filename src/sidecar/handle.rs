@@ -197,6 +197,7 @@ impl admin::AdminBackend for SidecarHandle {
     fn gather_metrics(&self) -> Vec<MetricFamily> {
         let mut metrics = self.relay.gather_metrics();
         self.process_metrics.translation_off.set((self.relay.translation().mode == "off").into());
+        self.process_metrics.reload_failed.set(self.relay.has_refused_reload().into());
         let directory = self.relay.directory();
         self.process_metrics.login_rejected.set(directory.rejects_login(directory.own_name()).into());
         metrics.extend(self.process_metrics.gather());

@@ -10,6 +10,7 @@ pub struct ProcessMetrics {
     pub intercept_repairs: IntCounter,
     pub(crate) translation_off: IntGauge,
     pub(crate) login_rejected: IntGauge,
+    pub(crate) reload_failed: IntGauge,
     cpu_seconds: Counter,
     memory_bytes: IntGauge,
     started: IntGauge,
@@ -35,6 +36,10 @@ impl ProcessMetrics {
                 "segue_login_rejected",
                 "1 while this node's server rejects the sidecar's login",
             )?,
+            reload_failed: IntGauge::new(
+                "segue_config_reload_failed",
+                "1 while the sidecar runs with an earlier config, because the last reload failed",
+            )?,
             cpu_seconds: Counter::new(
                 "process_cpu_seconds_total",
                 "Processor time that the sidecar has used",
@@ -57,6 +62,7 @@ impl ProcessMetrics {
             Box::new(self.intercept_repairs.clone()),
             Box::new(self.translation_off.clone()),
             Box::new(self.login_rejected.clone()),
+            Box::new(self.reload_failed.clone()),
             Box::new(self.cpu_seconds.clone()),
             Box::new(self.memory_bytes.clone()),
             Box::new(self.started.clone()),

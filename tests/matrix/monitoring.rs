@@ -99,6 +99,34 @@ fn a_prometheus_accepts_every_alert_and_has_data_for_every_panel() -> Result<()>
     await_data(&prometheus, queries.iter().filter(|query| query.is_after_fault()))
 }
 
+#[test]
+fn no_alert_fires_during_or_after_a_healthy_upgrade_and_rollback() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    let prometheus = Prometheus::start(
+        &lab.nodes.iter().map(|node| node.sidecar.metrics_port()).collect::<Result<Vec<_>>>()?,
+    )?;
+    let await_series = |query: &str| {
+        wait_for(DATA_TIME_MAX, || Ok(prometheus.query(query)?.pop()))?
+            .with_context(|| format!("{query} is empty"))
+    };
+    await_series("sum(up) == 3")?;
+    let writers = Writers::start(lab.ports());
+    lab.start_upgrade(0, "redis-8.0")?;
+    lab.await_phase("upgraded")?;
+    lab.command(0, &["rollback"])?;
+    lab.await_phase("rolled-back")?;
+    writers.assert_nothing_lost(lab.ports()[lab.await_in_sync()?])?;
+    await_series(r#"max_over_time(segue_upgrade_transaction{phase="rolling-back"}[1h]) == 1"#)?;
+    await_series(r#"sum(segue_upgrade_transaction{phase="rolled-back"}) == 3"#)?;
+
+    // Once no alert is pending, none can fire without a new cause.
+    let is_quiet = wait_for(ALERT_TIME_MAX, || Ok(prometheus.query("ALERTS")?.is_empty().then_some(())))?;
+    ensure!(is_quiet.is_some(), "alerts outlast their cause: {:#?}", prometheus.query("ALERTS")?);
+    let fired = prometheus.query(r#"max_over_time(ALERTS{alertstate="firing"}[1h])"#)?;
+    ensure!(fired.is_empty(), "alerts have fired: {fired:#?}");
+    Ok(())
+}
+
 /// Makes the master refuse writes for a while, as if its replicas were missing.
 fn assert_refused_writes_raise_an_alert(lab: &Lab, master: usize, prometheus: &Prometheus) -> Result<()> {
     let set = |replicas: u8| {

@@ -336,6 +336,7 @@ pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operato
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }
     let remaining = cluster.without(&skipped.iter().map(|host| &*host.id).collect::<Vec<_>>());
+    let is_scraped = !cluster.metrics_addresses().is_empty();
     let record = saved_report::fetch(&remaining, &operator).await;
     let work = move || {
         let questions = Prompts::new(operator.asks);
@@ -356,6 +357,11 @@ pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operato
     let (saved, packaged) =
         interruptible(work, "the servers keep running: run the command again to complete the removal")
             .await?;
+    if is_scraped {
+        progress::notify(&format!(
+            "delete the targets of cluster {name} from your Prometheus config, or SegueDown will fire for them"
+        ));
+    }
     if args.json {
         return print(&format!(
             "{:#}\n",

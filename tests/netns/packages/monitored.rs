@@ -34,7 +34,10 @@ fn prometheus_scrapes_every_node_and_the_laptop_sees_every_toggle() -> Result<()
     await_series(alert)?;
     let everything = Value::from(query(r#"{job="segue"}"#)?).to_string();
     ensure!(everything.contains("segue_refusals_total") && !everything.contains("private-key"));
-    Ok(())
+
+    site.machines[0].run("redis-cli del private-key")?;
+    site.expect("segue translate auto --all && segue upgrade finalize", 0, &[])?;
+    site.expect("segue remove --full-sync", 0, &["delete the targets of cluster db1"]).map(drop)
 }
 
 #[test]
