@@ -23,6 +23,9 @@ pub struct NodeSettings {
     pub has_refused_reload: bool,
     /// The setting `return_master`. Absent without `[upgrade]`, as on a witness.
     pub returns_master: Option<bool>,
+    /// Whether the sidecar has discovered a manager such as Sentinel, even if that has gone silent since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_seen_manager: bool,
     /// The modes of the peers that have settings of their own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub peer_modes: BTreeMap<String, String>,

@@ -52,6 +52,12 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
     found.extend(silent_servers(status));
     found.extend(problems::reported(&status.nodes));
     if let Some((problem, remedy)) = problems::loop_of_stores(&status.nodes) {
+        // The ring is why there is no master, and two remedies could contradict each other.
+        let remedy = if has_master {
+            remedy
+        } else {
+            "restore a master as described above, and find out who has set this".to_owned()
+        };
         found.push(Cause::new(Code::StoreLoop.label(), problem, remedy));
     }
     // Restoring a master comes before any decision.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use segue_api::{
     cause_code::CauseCode,
     code::Code,
+    facts::FullStatus,
     upgrade::{NodeProblem, NodeRole, PendingStatus, StepState, UpgradeNode, UpgradeStatus},
 };
 use segue_ops::escape_control;
@@ -18,7 +19,7 @@ use crate::{
 
 /// Returns a single cause if the cluster has no working master, either because a sidecar reports so or because no master is
 /// reachable.
-pub fn no_master(status: &UpgradeStatus) -> Option<Cause> {
+pub fn no_master(status: &FullStatus) -> Option<Cause> {
     let mut cause = missing_master(status)?;
     let unqueried: Vec<_> =
         status.nodes.iter().filter(|node| rejects_login(node)).map(|node| &node.id).collect();
@@ -30,7 +31,36 @@ pub fn no_master(status: &UpgradeStatus) -> Option<Cause> {
     Some(cause)
 }
 
-fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
+/// What replaces a failed master. A remedy has only the part that applies.
+#[derive(Clone, Copy)]
+enum Layout {
+    Shards,
+    Sentinel,
+    /// Nothing but an operator.
+    Unmanaged,
+}
+
+impl Layout {
+    fn of(status: &FullStatus) -> Self {
+        if status.nodes.iter().any(|node| node.shard.is_some()) {
+            Self::Shards
+        } else if status.managers.is_empty() && !status.settings.values().any(|node| node.has_seen_manager) {
+            Self::Unmanaged
+        } else {
+            Self::Sentinel
+        }
+    }
+
+    const fn promotion(self) -> &'static str {
+        match self {
+            Self::Shards => "promote the replica with the newest data (CLUSTER FAILOVER FORCE)",
+            Self::Sentinel => "fail over: start the Sentinels, or run SENTINEL FAILOVER on one",
+            Self::Unmanaged => "promote the replica with the newest data (REPLICAOF NO ONE)",
+        }
+    }
+}
+
+fn missing_master(status: &FullStatus) -> Option<Cause> {
     if let [single] = &*status.nodes
         && !is_running(single)
     {
@@ -43,13 +73,8 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
         let remedy = format!("promote the server of {elected} yourself, and no other one");
         return Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy));
     }
-    let has_shards = status.nodes.iter().any(|node| node.shard.is_some());
-    let promote = if has_shards {
-        "promote the replica with the newest data (CLUSTER FAILOVER FORCE)"
-    } else {
-        "fail over: under Sentinel, start the Sentinels or run SENTINEL FAILOVER on one; otherwise promote the replica with the \
-         newest data (REPLICAOF NO ONE)"
-    };
+    let layout = Layout::of(status);
+    let promote = layout.promotion();
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
     let is_master_hidden =
         status.nodes.iter().any(|node| node.role == NodeRole::Master && rejects_login(node));
@@ -73,7 +98,7 @@ fn missing_master(status: &UpgradeStatus) -> Option<Cause> {
                 absent_masters(status).into_iter().partition(|absent| !absent.claimants.is_empty());
             vacant.retain(|absent| !is_being_restarted(absent.agreed, status));
             if vacant.is_empty() {
-                return replaced.first().map(AbsentMaster::takeover);
+                return replaced.first().map(|absent| absent.takeover(layout));
             }
             (
                 describe_vacancies(&vacant),
@@ -106,8 +131,10 @@ fn is_being_restarted(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
     let mut pending = status.transaction.iter().flat_map(|upgrade| &upgrade.pending);
     let has_sidecar = status.mesh.members.iter().any(|member| member.id == node.id && member.reachable);
     let is_restarting = |action: &PendingStatus| {
-        let has_just_started = action.step == Step::GateAfter.label()
-            && status.at_ms.saturating_sub(action.asked_at_ms) <= REPORT_DELAY_MS_MAX;
+        // On a slow host, the agreed state can lag further behind the node's own report, which has a replication status.
+        let is_recent = status.at_ms.saturating_sub(action.asked_at_ms) <= REPORT_DELAY_MS_MAX;
+        let has_just_started =
+            action.step == Step::GateAfter.label() && (is_recent || node.replication.is_some());
         steps.contains(&&*action.step) || has_just_started
     };
     has_sidecar && pending.any(|action| action.node == node.id && is_restarting(action))
@@ -132,7 +159,7 @@ struct AbsentMaster<'a> {
 }
 
 impl AbsentMaster<'_> {
-    fn takeover(&self) -> Cause {
+    fn takeover(&self, layout: Layout) -> Cause {
         let agreed = escape_control(&self.agreed.id);
         let claimants = names(self.claimants.iter().map(|node| &node.id));
         let (verb, first_step) = match self.claimants.len() {
@@ -142,15 +169,22 @@ impl AbsentMaster<'_> {
             ),
             _ => ("report", "keep the one with the newest data, and make the others its replicas".to_owned()),
         };
+        let old_master = match layout {
+            Layout::Shards => format!("Start the server of {agreed}, which then rejoins as a replica"),
+            Layout::Sentinel => format!(
+                "Don't start the server of {agreed}, because it would be a second master. Sentinels that are down may choose \
+                 another master when they return"
+            ),
+            Layout::Unmanaged => {
+                format!("Don't start the server of {agreed}, because it would be a second master")
+            }
+        };
         Cause::new(
             NodeProblem::NO_MASTER,
             format!(
                 "{claimants} {verb} the master role, but the agreed master is still {agreed}, which does not answer"
             ),
-            format!(
-                "{first_step}. Don't start the server of {agreed}, because it would be a second master. Sentinels that \
-                 are down may choose another master when they return. If {agreed} is lost, run segue upgrade forget {agreed}"
-            ),
+            format!("{first_step}. {old_master}. If {agreed} is lost, run segue upgrade forget {agreed}"),
         )
     }
 }
@@ -329,8 +363,8 @@ pub fn loop_of_stores(nodes: &[UpgradeNode]) -> Option<(String, String)> {
             ids.join(", ")
         ),
     };
-    let remedy = "promote the server with the newest data (REPLICAOF NO ONE), then point the others at it; \
-                  find out who has set this, such as Sentinels that see the sidecars' addresses";
+    let remedy = "promote the server with the newest data (REPLICAOF NO ONE), then point the others at it, and find out who has \
+                  set this";
     Some((problem, remedy.to_owned()))
 }
 
@@ -374,6 +408,24 @@ mod tests {
         let pending = &mut status.transaction.as_mut().unwrap().pending[0];
         (pending.node, pending.step) = (single, "start".to_owned());
         assert!(no_master(&status).is_none());
+
+        let pending = &mut status.transaction.as_mut().unwrap().pending[0];
+        (pending.step, pending.asked_at_ms) = ("gate-after".to_owned(), 0);
+        for (at_ms, is_reported, is_missed) in [
+            (REPORT_DELAY_MS_MAX, false, false),
+            (REPORT_DELAY_MS_MAX + 1, false, true),
+            (60_000, true, false),
+        ] {
+            status.at_ms = at_ms;
+            status.nodes[0].replication = is_reported.then_some(Replication {
+                at_ms,
+                offset: 1,
+                lag_bytes: None,
+                source: None,
+                link: None,
+            });
+            assert_eq!(no_master(&status).is_some(), is_missed, "after {at_ms} ms");
+        }
         status.transaction = None;
         assert_eq!(no_master(&status).unwrap().remedy, "see its log, and start it");
     }
@@ -459,5 +511,24 @@ mod tests {
         };
         assert!(cause_if_rejected_by(NodeRole::Master).is_none());
         assert!(cause_if_rejected_by(NodeRole::Secondary).unwrap().remedy.starts_with("check with ROLE"));
+    }
+
+    #[test]
+    fn a_remedy_fits_the_layout() {
+        let remedies = |managers: &[&str], shard| {
+            let mut status = upgrading();
+            status.managers = managers.iter().map(|manager| (*manager).to_owned()).collect();
+            for node in &mut status.nodes {
+                (node.reachable, node.shard) = (node.role != NodeRole::Master, shard);
+            }
+            let vacant = no_master(&status).unwrap().remedy;
+            status.nodes[1].replication =
+                Some(Replication { at_ms: 0, offset: 1, lag_bytes: None, source: None, link: None });
+            let both = vacant + &no_master(&status).unwrap().remedy;
+            ["CLUSTER", "Sentinel", "REPLICAOF", "second master"].map(|part| both.contains(part))
+        };
+        assert_eq!(remedies(&[], Some(1)), [true, false, false, false]);
+        assert_eq!(remedies(&["3 Sentinels"], None), [false, true, false, true]);
+        assert_eq!(remedies(&[], None), [false, false, true, true]);
     }
 }

@@ -334,10 +334,16 @@ impl RelayContext {
         let directory = &self.directory;
         let nodes = directory.names().into_iter().chain([directory.own_name().clone()]);
         let known: Vec<_> = nodes.filter_map(|node| directory.last_known(&node)).collect();
-        let modules = known.iter().filter_map(|store| store.capabilities.modules()).flatten();
-        let modules = modules.filter(|module| !self.protocol().brings_module(&module.name, release));
-        let names: BTreeSet<_> =
-            modules.map(|module| format!("{} {}", module.name, module.version)).collect();
+        let mut names = BTreeSet::new();
+        for store in &known {
+            for module in store.capabilities.modules().into_iter().flatten() {
+                // One that is built into the current release wasn't loaded by anybody, and can't be loaded into another.
+                let is_built_in = |release| self.protocol().brings_module(&module.name, release);
+                if !is_built_in(release) && !is_built_in(&store.release) {
+                    names.insert(format!("{} {}", module.name, module.version));
+                }
+            }
+        }
         names.into_iter().collect()
     }
 

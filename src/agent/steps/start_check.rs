@@ -94,7 +94,8 @@ impl StepContext<'_> {
         run: &mut StepRun<'_>,
     ) -> Result<(), StepError> {
         self.run_task(task, generation, run).await.map_err(|error| match error {
-            StepError::Failed(Cause::Family(_, why)) => {
+            // The other tasks fail for a package, a disk or the data.
+            StepError::Failed(Cause::Family(_, why)) if task == Task::Examine => {
                 StepError::Failed(Cause::Family(Code::ConfigCheck, why))
             }
             other => other,

@@ -52,7 +52,9 @@ pub fn own_settings(node: &Node, state: &State) -> Option<NodeSettings> {
     let TranslationObstacles { refused_change, direct_link_remedy } =
         node.translation_obstacles.lock().clone();
     let was_changed = settings.was_changed || !state.translations.is_empty();
-    Some(NodeSettings { was_changed, refused_change, direct_link_remedy, ..settings })
+    let misses_manager = node.driver.as_ref().is_some_and(|driver| driver.managers().silent(None).is_some());
+    let has_seen_manager = node.has_managers() || misses_manager;
+    Some(NodeSettings { has_seen_manager, was_changed, refused_change, direct_link_remedy, ..settings })
 }
 
 /// Returns the master of the running upgrade, unless this sidecar may have missed a newer decision.

@@ -201,7 +201,11 @@ fn next_step(nodes: &[Planned]) -> String {
     let mut masters = nodes.iter().filter(|node| node.is_master == Some(true));
     let (Some(master), None) = (masters.next(), masters.next()) else { return UPGRADE.to_owned() };
     match nodes.iter().find(|node| node.release.is_some() && node.release != master.release) {
-        Some(other) => format!("segue hand-over --to {} to move there, or {UPGRADE}", other.id),
+        Some(other) => format!(
+            "{id} runs another release than the master. To bring all servers to one release, run {UPGRADE}. To make {id} the \
+             master instead, run segue hand-over --to {id}",
+            id = other.id
+        ),
         None => UPGRADE.to_owned(),
     }
 }

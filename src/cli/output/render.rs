@@ -11,7 +11,7 @@ use segue_api::{
     PeerTranslation, PinStatus, RefusalStatus, SettingEnd, Status, TranslationStatus,
     observed::{ObservedLosses, TrafficSeen},
 };
-use segue_core::LossPolicy;
+use segue_core::{LossPolicy, Mode};
 
 use super::{
     brief::{LISTED_MAX, NAMED_MAX, fit},
@@ -117,6 +117,10 @@ pub(crate) fn settings(translation: &TranslationStatus) -> String {
 
 /// Like [`settings`], but states the effect of the loss policy instead of its name.
 pub(crate) fn explained_settings(translation: &TranslationStatus) -> String {
+    // Without translation, the policy has no effect.
+    if translation.mode.parse() == Ok(Mode::Off) {
+        return settings_with(&TranslationStatus { loss_ends: None, ..translation.clone() }, "");
+    }
     match LossPolicy::named(&translation.loss) {
         Some(LossPolicy::Refuse) => {
             settings_with(translation, "; refuses content that an older release can't hold")
@@ -195,8 +199,7 @@ fn pin(translation: &TranslationStatus) -> String {
         );
     }
     if !in_force {
-        let mode = escape_control(&translation.mode);
-        return format!(", not pinned to {release} by {who}: mode {mode} takes precedence");
+        return format!(", which overrides the pin to {release} of {who}");
     }
     let orphaned =
         if *orphaned { " (restore the [mesh], or unpin the links: segue translate auto)" } else { "" };

@@ -134,7 +134,7 @@ pub struct Overrides {
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Manner {
     /// Show the progress in a live view.
-    #[arg(long, conflicts_with = "wait")]
+    #[arg(long, conflicts_with_all = ["wait", "timeout"])]
     pub watch: bool,
     /// Don't ask for confirmation, as `finalize` does in a terminal.
     #[arg(long)]

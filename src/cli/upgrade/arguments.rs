@@ -68,7 +68,8 @@ pub struct RequestArgs {
     /// bypass the sidecars.
     #[arg(long)]
     pub force: bool,
-    /// After `start`, show the progress until all nodes are upgraded, or on a node until the upgrade ends.
+    /// After `start`, show the progress until all nodes are upgraded, or on a node until the upgrade ends. Without a terminal,
+    /// a pause ends it with exit code 3.
     #[arg(long)]
     pub watch: bool,
     /// List every node and step, also for more than 20 nodes.
@@ -106,9 +107,15 @@ pub struct WaitArgs {
     /// Print the progress until the goal is reached, or the upgrade pauses or fails. The exit code distinguishes these.
     #[arg(long)]
     pub wait: bool,
-    /// Longest time to wait, such as 30m [default: no limit].
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "wait")]
+    /// Longest time to wait, such as 30m. Implies --wait [default: no limit].
+    #[arg(long, value_name = "TIME", value_parser = time)]
     pub timeout: Option<Duration>,
+}
+
+impl WaitArgs {
+    pub(super) const fn waits(self) -> bool {
+        self.wait || self.timeout.is_some()
+    }
 }
 
 #[derive(Clone, Debug, Args)]
@@ -116,7 +123,7 @@ pub struct ShowArgs {
     /// Print the response of `GET /v1/upgrade`; with --watch, one line every second.
     #[arg(long)]
     pub json: bool,
-    /// Show the progress until the upgrade ends.
+    /// Show the progress until the upgrade ends. Without a terminal or --json, a pause ends it with exit code 3.
     #[arg(long)]
     pub watch: bool,
     /// List every node and step, also for more than 20 nodes.

@@ -15,9 +15,12 @@ use super::{
 };
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
-    diagnosis::{line::all_lines, obstacles, outcome},
+    diagnosis::{causes::Cause, line::all_lines, obstacles, outcome},
     wording,
 };
+
+/// Introduces a remedy.
+pub(super) const ADVICE: &str = "what to do: ";
 
 /// Turns successive upgrade statuses into progress lines, tracking what has been printed so that each event appears only once.
 #[derive(Default)]
@@ -33,8 +36,10 @@ pub(super) struct EventLines {
     /// The upgrade's ID and phase as of the previous status.
     phase: Option<(u64, String)>,
     pause: Option<PauseStatus>,
-    alarm: Vec<String>,
-    notices: Vec<String>,
+    alarm: Option<Cause>,
+    notices: Vec<Cause>,
+    /// The remedies that have been printed. A problem that comes back is reported again, but without its remedy.
+    advised: BTreeSet<String>,
     /// IDs of the pending steps that have already been reported as slow.
     slow_steps: BTreeSet<String>,
     /// Whether the last request to the sidecar failed.
@@ -51,7 +56,8 @@ impl EventLines {
     pub fn after(mut self, status: &FullStatus) -> Self {
         self.update(status);
         // These still apply, and the operator hasn't seen them.
-        self.alarm.clear();
+        self.alarm = None;
+        self.advised.clear();
         self.slow_steps.clear();
         self
     }
@@ -88,20 +94,30 @@ impl EventLines {
         format!("{}\nstill waiting\n", describe_silence(failure, &self.hosts))
     }
 
-    /// Shortens `message` by replacing a failure reason that has already been printed with "(see above)".
+    /// Shortens `message` by replacing a failure reason or a remedy that has already been printed with "(see above)".
     pub fn abbreviate(&self, message: &str) -> String {
-        self.narrator.abbreviate(message)
+        let is_advised = |line: &str| self.advised.iter().any(|remedy| line == format!("{ADVICE}{remedy}"));
+        let shortened = self.narrator.abbreviate(message);
+        let lines = shortened
+            .split('\n')
+            .map(|line| if is_advised(line) { format!("{ADVICE}(see above)") } else { line.to_owned() });
+        lines.collect::<Vec<_>>().join("\n")
+    }
+
+    fn report(&mut self, Cause { code, problem, remedy, .. }: &Cause) -> Vec<String> {
+        let advice = self.advised.insert(remedy.clone()).then(|| format!("{ADVICE}{remedy}"));
+        [format!("[{code}] {problem}")].into_iter().chain(advice).collect()
     }
 
     fn alarm_change(&mut self, status: &FullStatus) -> Vec<String> {
-        let alarm = render::alarm(status);
+        let alarm = obstacles::no_master(status);
         // A master that is being restarted raises no alarm, but doesn't end one either.
         let is_restarting = status.nodes.iter().any(|node| node.role == NodeRole::Master && !node.reachable);
-        if alarm == self.alarm || alarm.is_empty() && is_restarting {
+        if alarm == self.alarm || alarm.is_none() && is_restarting {
             return Vec::new();
         }
         self.alarm.clone_from(&alarm);
-        if alarm.is_empty() { vec!["a master is available again".to_owned()] } else { alarm }
+        alarm.map_or_else(|| vec!["a master is available again".to_owned()], |cause| self.report(&cause))
     }
 
     fn journal_events(&mut self, status: &FullStatus) -> String {
@@ -140,10 +156,9 @@ impl EventLines {
     }
 
     fn new_notices(&mut self, status: &FullStatus) -> Vec<String> {
-        let notices = render::notices(status);
-        let new = notices.iter().filter(|notice| !self.notices.contains(notice)).cloned().collect();
-        self.notices = notices;
-        new
+        let earlier = std::mem::replace(&mut self.notices, render::lasting_problems(status));
+        let new: Vec<_> = self.notices.iter().filter(|notice| !earlier.contains(notice)).cloned().collect();
+        new.iter().flat_map(|notice| self.report(notice)).collect()
     }
 
     fn state_change(&mut self, status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
@@ -155,6 +170,7 @@ impl EventLines {
         }
         if transaction.paused != self.pause && !self.omits_pauses {
             lines.extend(render::pause(transaction).iter().map(|line| self.abbreviate(line)));
+            self.advised.extend(transaction.paused.iter().map(|pause| escape_control(&pause.advice)));
         }
         self.pause.clone_from(&transaction.paused);
         lines

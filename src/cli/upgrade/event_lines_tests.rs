@@ -55,3 +55,16 @@ fn a_wait_is_reported_once_and_only_when_it_is_long() {
     assert!(line.contains("Z n2: gate-before is waiting: n3 is not in sync (times out in "), "{line}");
     assert_eq!(events.update(&status), "");
 }
+
+#[test]
+fn a_problem_that_returns_is_reported_without_its_remedy() {
+    let healthy = crate::cli::upgrade::tests::upgrading();
+    let mut failing = healthy.clone();
+    failing.nodes.iter_mut().for_each(|node| node.reachable = node.role != NodeRole::Master);
+    let mut events = EventLines::new(View::default(), &HostNames::default()).after(&healthy);
+    let text: String = [&failing, &healthy, &failing].map(|status| events.update(status)).concat();
+    assert_eq!([text.matches("[no-master]").count(), text.matches(ADVICE).count()], [2, 1], "{text}");
+
+    let remedy = obstacles::no_master(&failing).unwrap().remedy;
+    assert_eq!(events.abbreviate(&format!("paused\n{ADVICE}{remedy}")), "paused\nwhat to do: (see above)");
+}

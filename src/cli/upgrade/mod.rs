@@ -62,7 +62,9 @@ pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failu
         Action::Start(Start { args, dry_run: true, terms, .. }) => show_plan(&args.request, terms).await,
         Action::Start(args) => start(args, &caller).await,
         Action::Status(args) if args.watch => {
-            let caller = Caller { until: Until::Over, ..caller };
+            // A stream of statuses is read by a monitor, for which a pause is just another status.
+            let caller =
+                Caller { until: if args.json { Until::OverDespitePauses } else { Until::Over }, ..caller };
             watch::run(&args.admin.sidecar()?, args.json, View { details: args.details }, &caller, None).await
         }
         Action::Status(args) => status(args, View::status).await,
@@ -158,7 +160,7 @@ async fn show_plan(args: &RequestArgs, terms: &StartTerms) -> Result<(), Failure
 
 async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
     let StartArgs { request: args, waiting } = &start.args;
-    if args.watch && waiting.wait {
+    if args.watch && waiting.waits() {
         let message =
             "segue: --watch shows the upgrade until it is over, and --wait ends earlier: choose one of them";
         return Err(Failure { exit: Exit::Usage, message: message.to_owned() });
@@ -166,7 +168,7 @@ async fn start(start: &Start, caller: &Caller) -> Result<(), Failure> {
     let admin = args.admin.sidecar()?;
     let before = settle::await_replicas(&admin).await?;
     let view = View { details: args.details };
-    if (args.watch || waiting.wait) && is_heading_for(&before, &args.to) {
+    if (args.watch || waiting.waits()) && is_heading_for(&before, &args.to) {
         progress::notify(
             "this upgrade has already started, and keeps its options; only new waivers are added",
         );
@@ -258,7 +260,7 @@ impl LongAction {
     ) -> Result<(), Failure> {
         let LongActionArgs { waiting, action } = args;
         let admin = action.admin.sidecar()?;
-        if !waiting.wait && !manner.watch {
+        if !waiting.waits() && !manner.watch {
             return print_answer(&post_action(&admin, self.name, self.body).await?, action.json, self.begun);
         }
         if self.is_under_way {

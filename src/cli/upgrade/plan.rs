@@ -160,7 +160,7 @@ pub(super) fn shard(shard: &PlannedShard) -> String {
     let spare = match lacks_spare_ms.map(|time| time.div_ceil(1000)) {
         _ if !lacks_spare => String::new(),
         Some(time) => format!("; no spare while one of them is upgraded, for about {} each", seconds(time)),
-        None => "; no spare while one of them is upgraded (its duration was never measured)".to_owned(),
+        None => "; no spare while one of them is upgraded".to_owned(),
     };
     format!("shard {shard}: {}, replicated by {replicas}{spare}\n", escape_control(master))
 }

@@ -216,15 +216,17 @@ pub(super) fn pause(transaction: &TransactionStatus) -> Vec<String> {
 
 /// Lists the reported problems that won't resolve on their own. Transient problems appear only in `explain`.
 pub(super) fn notices(status: &FullStatus) -> Vec<String> {
+    let lines = |Cause { code, problem, remedy, .. }| {
+        [format!("[{code}] {problem}"), format!("what to do: {remedy}")]
+    };
+    lasting_problems(status).into_iter().flat_map(lines).collect()
+}
+
+pub(super) fn lasting_problems(status: &FullStatus) -> Vec<Cause> {
     let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
-    let mut lines = Vec::new();
-    for Cause { code, problem, remedy, .. } in problems::reported(&status.nodes) {
-        if lasting.contains(&&*code) {
-            lines.push(format!("[{code}] {problem}"));
-            lines.push(format!("what to do: {remedy}"));
-        }
-    }
-    lines
+    let mut problems = problems::reported(&status.nodes);
+    problems.retain(|problem| lasting.contains(&&*problem.code));
+    problems
 }
 
 /// Describes the upgrade's impact so far: the number of losses and the longest write pause.

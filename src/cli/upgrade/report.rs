@@ -265,13 +265,21 @@ impl Record {
 
     fn checks(&self) -> String {
         let nodes = &self.report.nodes;
+        let have_done = |step: Step| {
+            nodes.iter().filter(|node| node.steps.iter().any(|done| done.step == step.label())).count()
+        };
+        let stopped = have_done(Step::Stop);
+        // A node that had the new release already isn't restarted, so only its preflight is due.
+        let of_all_nodes = [Step::Preflight, Step::Finalize].map(Step::label);
+        let has_begun =
+            |node: &&NodeRecord| node.steps.iter().any(|done| !of_all_nodes.contains(&&*done.step));
+        let begun = nodes.iter().filter(has_begun).count();
         let row = |(step, meaning): (Step, &str)| {
-            let passed = nodes.iter().filter(|node| node.steps.iter().any(|done| done.step == step.label()));
-            [meaning.to_owned(), format!("{} of {} nodes", passed.count(), nodes.len())]
+            let due = if step == Step::Preflight { nodes.len() } else { begun };
+            let unit = if due == 1 { "node" } else { "nodes" };
+            [meaning.to_owned(), format!("{} of {due} {unit}", have_done(step))]
         };
         let checks = table(["Check", "Passed on"], CHECKS.map(row));
-        let was_stopped = |node: &&NodeRecord| node.steps.iter().any(|done| done.step == Step::Stop.label());
-        let stopped = nodes.iter().filter(was_stopped).count();
         if stopped == nodes.len() {
             return checks;
         }

@@ -2,7 +2,10 @@
 
 use std::{io, time::Duration};
 
-use segue_api::{facts::FullStatus, upgrade::TransactionStatus};
+use segue_api::{
+    facts::FullStatus,
+    upgrade::{PauseStatus, TransactionStatus},
+};
 use segue_ops::client::Sidecar;
 use segue_upgrade::status::phase_kind::PhaseKind;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -10,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{
     super::{Exit, Failure, print, print_prose},
     WaitArgs,
-    event_lines::EventLines,
+    event_lines::{ADVICE, EventLines},
     view::View,
     watch::{REFRESH, fetch},
 };
@@ -54,7 +57,7 @@ impl Waiting {
     /// Prepares to wait for the current upgrade. `before` is its status before the command was sent. Returns `None` without
     /// `--wait`.
     pub fn for_running(args: WaitArgs, before: &FullStatus, hosts: &HostNames) -> Option<Self> {
-        if !args.wait {
+        if !args.waits() {
             return None;
         }
         let events = EventLines::new(View::default(), hosts).without_pauses().after(before);
@@ -76,7 +79,7 @@ impl Waiting {
         let mut last = None;
         let time_max = self.time_max;
         let watching = self.watch(admin, goal, json, &mut last);
-        let mut outcome = match time_max {
+        let outcome = match time_max {
             None => watching.await,
             Some(time_max) => {
                 let time_out = |_| {
@@ -94,13 +97,7 @@ impl Waiting {
         {
             print(&format!("{:#}\n", serde_json::to_value(last).map_err(Failure::failed)?))?;
         }
-        if let Err(failure) = &mut outcome
-            && !json
-            && is_output_merged()
-        {
-            failure.message = self.events.abbreviate(&failure.message);
-        }
-        outcome
+        if json { outcome } else { outcome.map_err(|failure| abbreviated(failure, &self.events)) }
     }
 
     async fn watch(
@@ -164,13 +161,22 @@ impl Waiting {
             let message = format!("the upgrade {result}{}", reason.unwrap_or_default());
             return Some(Err(failure(Exit::Missed, message)));
         }
-        let pause = paused.as_ref()?;
-        let message = format!(
-            "the upgrade is paused: {}\nwhat to do: {}",
-            escape_control(&pause.why),
-            escape_control(&pause.advice)
-        );
-        Some(Err(failure(Exit::Paused, message)))
+        Some(Err(pause_failure(paused.as_ref()?)))
+    }
+}
+
+pub(super) fn pause_failure(PauseStatus { why, advice, .. }: &PauseStatus) -> Failure {
+    let message =
+        format!("the upgrade is paused: {}\n{ADVICE}{}", escape_control(why), escape_control(advice));
+    failure(Exit::Paused, message)
+}
+
+/// Shortens an error by what the events have shown, if its reader has seen those.
+pub(super) fn abbreviated(failure: Failure, events: &EventLines) -> Failure {
+    if is_output_merged() {
+        Failure { message: events.abbreviate(&failure.message), ..failure }
+    } else {
+        failure
     }
 }
 

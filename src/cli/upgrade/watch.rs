@@ -16,6 +16,7 @@ use super::{
     event_lines::{EventLines, describe_silence},
     tui::Screen,
     view::View,
+    wait::{abbreviated, pause_failure},
 };
 use crate::cli::deployed::host_names::HostNames;
 
@@ -26,7 +27,9 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(10);
 /// When to stop watching an upgrade.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum Until {
+    /// Stop when the upgrade is over. Without a terminal, nobody watches, so a pause stops it too.
     Over,
+    OverDespitePauses,
     /// Stop when the upgrade is over, or when it is waiting for the operator to finalize or roll back.
     Decision,
 }
@@ -37,6 +40,7 @@ struct End {
     until: Until,
     /// Whether an upgrade existed when `--watch` started. If so, a later status without one is an error.
     had_upgrade: bool,
+    is_at_pause: bool,
 }
 
 /// The context of a command invocation: who ran it, and how to present its output.
@@ -71,7 +75,8 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let &Caller { terminal, until, ref hosts, .. } = caller;
     let first = client::get(admin, "/v1/upgrade").await?;
-    let end = End { until, had_upgrade: !first["transaction"].is_null() };
+    let is_at_pause = until != Until::OverDespitePauses && !io::stdout().is_terminal();
+    let end = End { until, had_upgrade: !first["transaction"].is_null(), is_at_pause };
     let watching = async {
         if json {
             return print_json(admin, first, end).await;
@@ -83,6 +88,7 @@ pub(super) async fn run(
             Some(screen) => show_view(screen, admin, view, hosts, first, end).await,
             None => {
                 let events = EventLines::new(view, hosts);
+                let events = if is_at_pause { events.without_pauses() } else { events };
                 let events = match before {
                     Some(before) => events.after(before),
                     None => events,
@@ -138,7 +144,7 @@ async fn print_events(
             return Ok(());
         }
         if let Some(outcome) = outcome(&status, end) {
-            return outcome;
+            return outcome.map_err(|failure| abbreviated(failure, &events));
         }
         status = loop {
             tokio::time::sleep(REFRESH).await;
@@ -193,7 +199,7 @@ pub(in crate::cli) async fn fetch(admin: &Sidecar) -> Result<FullStatus, Failure
     Ok(typed(client::get(admin, "/v1/upgrade").await?)?)
 }
 
-/// Returns the command's result once the upgrade is over.
+/// Returns the command's result once the upgrade has reached the `end`.
 fn outcome(status: &FullStatus, end: End) -> Option<Result<(), Failure>> {
     let Some(transaction) = &status.transaction else {
         let vanished = "the sidecar has no record of the upgrade any more; see segue status";
@@ -205,7 +211,11 @@ fn outcome(status: &FullStatus, end: End) -> Option<Result<(), Failure>> {
         return Some(Ok(()));
     }
     if !transaction.over {
-        return None;
+        return transaction
+            .paused
+            .as_ref()
+            .filter(|_| end.is_at_pause)
+            .map(|pause| Err(pause_failure(pause)));
     }
     Some(match (phase, &transaction.reason) {
         (PhaseKind::Failed, Some(reason)) => Err(Failure::failed(reason)),
@@ -221,8 +231,24 @@ mod tests {
     fn an_upgrade_that_disappears_is_not_a_success() {
         let mut status = upgrading();
         status.transaction = None;
-        let result = |had_upgrade| outcome(&status, End { until: Until::Over, had_upgrade }).unwrap();
+        let result = |had_upgrade| {
+            outcome(&status, End { until: Until::Over, had_upgrade, is_at_pause: false }).unwrap()
+        };
         assert!(result(false).is_ok());
         assert!(result(true).unwrap_err().message.contains("no record of the upgrade"));
+    }
+
+    #[test]
+    fn a_pause_ends_the_command_unless_somebody_is_watching() {
+        let mut status = upgrading();
+        let result = |status: &FullStatus, is_at_pause| {
+            outcome(status, End { until: Until::Decision, had_upgrade: true, is_at_pause })
+        };
+        assert_eq!(result(&status, true), None);
+        let pause =
+            json!({ "cause": "step-failed", "node": "n2", "why": "install failed", "advice": "resume" });
+        status.transaction.as_mut().unwrap().paused = Some(serde_json::from_value(pause).unwrap());
+        assert_eq!(result(&status, false), None);
+        assert_eq!(result(&status, true).unwrap().unwrap_err().exit, crate::cli::Exit::Paused);
     }
 }

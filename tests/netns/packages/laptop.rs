@@ -186,15 +186,15 @@ fn five_commands_upgrade_a_cluster_and_leave_no_trace() -> Result<()> {
         machine.run("printf '[upgrade.hooks]\\nevent = [\"logger\", \"-t\", \"event\"]\\n' >>/etc/segue/segue.toml && systemctl reload segue")?;
     }
     site.expect("segue check --live --to valkey-8.1", 0, &["ready:"])?;
-    site.expect("segue upgrade start --to valkey-8.1 --watch --hold-before-master >log 2>&1 & until grep -q 'barrier\\|^segue:' log; do sleep 1; done; tail log", 0, &[])?;
+    site.expect(
+        "segue upgrade start --to valkey-8.1 --watch --hold-before-master",
+        3,
+        &["the upgrade is paused"],
+    )?;
     site.await_status("db1, passed through")?;
     site.await_status("next: segue upgrade resume, or segue upgrade rollback")?;
     site.expect("segue remove", 1, &["is not over", "nothing was removed"])?;
-    site.expect(
-        "segue upgrade resume --wait && sleep 2 && ! pgrep -x segue && tail -n 3 log",
-        0,
-        &["a rollback is possible"],
-    )?;
+    site.expect("segue upgrade resume --watch", 0, &["a rollback is possible"])?;
     site.await_status("translated")?;
     let losses = ["db1", "db2", "db3"].map(|node| format!("{node}: nothing was omitted in replication"));
     site.expect("segue losses", 0, &losses.each_ref().map(String::as_str))?;

@@ -92,8 +92,7 @@ fn a_pin_is_shown_with_the_mode_that_takes_precedence() {
     status.translation.spoken = pin(false);
     assert_eq!(
         second_line(&status),
-        "segue 0.1.0, up 3h 12m; translation off, not pinned to redis-6.0 by upgrade transaction 3: mode off \
-         takes precedence, loss refuse"
+        "segue 0.1.0, up 3h 12m; translation off, which overrides the pin to redis-6.0 of upgrade transaction 3, loss refuse"
     );
 }
 
@@ -104,10 +103,7 @@ fn a_setting_that_ends_by_itself_is_shown_with_its_end() {
     let (then, who) = ("auto".to_owned(), "operator".to_owned());
     status.translation.mode_ends = Some(SettingEnd { in_s: 1790, then, who });
     assert_eq!(settings(&status.translation), "off (for 29m 50s, then auto), loss refuse");
-    assert_eq!(
-        explained_settings(&status.translation),
-        "off (for 29m 50s, then auto); refuses content that an older release can't hold"
-    );
+    assert_eq!(explained_settings(&status.translation), "off (for 29m 50s, then auto)");
 
     let (peer, loss) = ("n2".to_owned(), "refuse".to_owned());
     let mode_ends = status.translation.mode_ends.take();

@@ -37,6 +37,15 @@ use crate::{
 const LOG_TAIL_BYTES: u64 = 256 << 10;
 /// Number of lines at the start of a crash report that state its cause.
 const CAUSE_LINES: usize = 2;
+/// Parts of the lines that every start logs, and that explain no failure.
+const ROUTINE_LINES: [&str; 6] = [
+    "# WARNING",
+    "oO0OoO0OoO0Oo",
+    ", just started",
+    " Configuration loaded",
+    " monotonic clock: ",
+    " Running mode=",
+];
 
 /// The service, paths and settings needed to restart a server or Sentinel.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -283,7 +292,8 @@ pub fn log_tail(file: &Path) -> Option<String> {
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
     let text = String::from_utf8_lossy(&end);
-    let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(|line| {
+    let is_routine = |line: &&str| ROUTINE_LINES.iter().any(|part| line.contains(part));
+    let lines = up_to_cause(&text).into_iter().filter(|line| !is_routine(line)).map(|line| {
         let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
         line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)
     });
@@ -441,6 +451,19 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn the_tail_of_a_log_omits_the_routine_of_a_start() {
+        let lines = [
+            "# Configuration loaded",
+            "* monotonic clock: POSIX",
+            "* Running mode=standalone, port=0.",
+            "# Bad ACL",
+        ];
+        let log = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&log, lines.map(|line| format!("7:M 04 Jan 2027 05:00:00.000 {line}\n")).concat()).unwrap();
+        assert_eq!(log_tail(log.path()).unwrap(), "Bad ACL");
+    }
 
     #[test]
     fn a_crash_report_at_the_end_of_a_log_is_reduced_to_its_cause() {
