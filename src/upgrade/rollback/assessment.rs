@@ -96,6 +96,9 @@ impl Transaction {
             Some(found) if found.answer == Answer::No => found,
             Some(found) if is_answered && (!has_changed || found.answer == Answer::Unknown) => found,
             _ if is_answered => changed(),
+            _ if self.repairs().is_some() => doubt(format!(
+                "the assessment has not finished, so it is not known whether {release} can hold the data"
+            )),
             _ => doubt("the data has not been read to its end".to_owned()),
         }
         .on(reader)
