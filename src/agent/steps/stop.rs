@@ -78,8 +78,14 @@ impl StepContext<'_> {
     pub(super) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         run.is_undoable = true;
         let state = self.mesh.state();
-        let node = state.running().and_then(|running| running.nodes.get(&self.node.name));
-        if node.is_some_and(|node| node.touched) {
+        let is_recorded = |running: &Transaction| match running.repairs() {
+            // The upgrade has changed the node already, but `abort` may still cancel this stop.
+            Some(repairs) if matches!(running.phase, Phase::RollingBack { .. }) => {
+                repairs.stopping.contains(&self.node.name)
+            }
+            _ => running.nodes.get(&self.node.name).is_some_and(|node| node.touched),
+        };
+        if state.running().is_some_and(is_recorded) {
             return Ok(());
         }
         if self.mesh.add(AddedEntry::Touch { stop: run.action.id }).await == Ok(EntryResponse::Done) {

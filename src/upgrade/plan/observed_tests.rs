@@ -503,3 +503,25 @@ fn a_node_that_has_just_joined_a_shard_is_rolled_back_alone() {
     let stopped: Vec<_> = cluster.transaction().unfinished().map(|action| &*action.node).collect();
     assert_eq!(stopped, ["n5"]);
 }
+
+#[test]
+fn a_paused_rollback_can_be_withdrawn_until_its_pending_stop_has_passed_its_checks() {
+    for has_passed in [false, true] {
+        let mut cluster = Cluster::upgraded();
+        let roll_back =
+            AddedEntry::RollBack { who: "operator".to_owned(), terms: Default::default(), verdict: None };
+        assert_eq!(cluster.state.apply(roll_back.wrap(cluster.now).unwrap()), EntryResponse::Done);
+        let stop = cluster.run_until_stop();
+        assert_ne!(cluster.command(Command::Abort), EntryResponse::Done, "it isn't paused");
+        cluster.command(Command::Pause);
+        if has_passed {
+            assert_eq!(cluster.touch(stop), EntryResponse::Done);
+        }
+        assert_eq!(cluster.command(Command::Abort) == EntryResponse::Done, !has_passed);
+        assert_eq!(
+            cluster.touch(stop) == EntryResponse::Done,
+            has_passed,
+            "a cancelled stop must not go ahead"
+        );
+    }
+}

@@ -164,9 +164,14 @@ impl Transaction {
     /// Marks the node of the pending action `stop` as changed. If the action is stale, the node must not act.
     pub(crate) fn touch(&mut self, stop: ActionId, now: Timestamp) -> EntryResponse {
         let action = self.unfinished().find(|action| action.id == stop && action.deadline > now);
-        let name = action.map(|action| action.node.clone());
-        let Some(node) = name.and_then(|name| self.nodes.get_mut(&name)) else { return EntryResponse::Stale };
+        let Some(name) = action.map(|action| action.node.clone()) else { return EntryResponse::Stale };
+        let Some(node) = self.nodes.get_mut(&name) else { return EntryResponse::Stale };
         node.touched = true;
+        if matches!(self.phase, Phase::RollingBack { .. })
+            && let Some(repairs) = self.repairs_mut()
+        {
+            repairs.stopping.insert(name);
+        }
         EntryResponse::Done
     }
 

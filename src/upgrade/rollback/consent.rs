@@ -128,7 +128,18 @@ impl Transaction {
     pub fn may_withdraw(&self) -> bool {
         let has_checkpoint = self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some());
         let mut begun = self.nodes.iter().filter(|(_, node)| node.progress.is_some());
-        has_checkpoint && self.pending.is_empty() && begun.all(|(name, _)| self.topology.answers(name))
+        let is_idle = self.pending.is_empty() || self.only_waits_to_stop();
+        has_checkpoint && is_idle && begun.all(|(name, _)| self.topology.answers(name))
+    }
+
+    /// Returns whether the rollback is paused, and each pending step is a stop that has yet to announce its first change.
+    fn only_waits_to_stop(&self) -> bool {
+        let Some(repairs) = self.repairs() else { return false };
+        self.paused.is_some()
+            && repairs.revivals.is_empty()
+            && self
+                .unfinished()
+                .all(|action| action.step == Step::Stop && !repairs.stopping.contains(&action.node))
     }
 
     /// Ends the chance to withdraw once a node's files have been changed.
@@ -146,6 +157,7 @@ impl Transaction {
         else {
             return;
         };
+        self.pending.clear();
         for node in self.nodes.values_mut() {
             node.progress = None;
             node.blocked = None;
@@ -160,6 +172,7 @@ impl Transaction {
         if let Some(repairs) = self.repairs_mut() {
             repairs.revivals.clear();
             repairs.restarting.clear();
+            repairs.stopping.clear();
         }
         self.paused = paused;
         // An automatic finalize may have become due meanwhile.

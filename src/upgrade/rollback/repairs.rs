@@ -14,6 +14,9 @@ pub struct Repairs {
     /// The failed replicas that the rollback is restarting out of turn.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<PeerName>,
+    /// The nodes whose stop in the rollback has passed its checks, so that `abort` can no longer cancel it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stopping: BTreeSet<PeerName>,
     /// The shards for which the rollback is restoring a master.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub revivals: Vec<Revival>,
