@@ -21,7 +21,7 @@ use segue_store::{
 use segue_upgrade::{
     format,
     roles::TIMERS,
-    state::{Entry, EntryResponse, NodeRecord, State},
+    state::{Entry, EntryResponse, NodeRecord, State, added::AddedEntry},
 };
 use tokio::sync::watch;
 
@@ -166,11 +166,18 @@ impl Reporter {
             if self.mesh.state().nodes.get(&self.node.name).zip(registered_at).is_some_and(is_agreed) {
                 continue;
             }
-            if self.mesh.propose(Entry::Register(record)).await == Ok(EntryResponse::Done) {
-                if self.mesh.set_current() {
-                    self.node.poll_now.notify_one();
+            match self.mesh.propose(Entry::Register(record)).await {
+                Ok(EntryResponse::Done) => {
+                    if self.mesh.set_current() {
+                        self.node.poll_now.notify_one();
+                    }
+                    registered_at = Some(self.node.clock.now());
                 }
-                registered_at = Some(self.node.clock.now());
+                // The node was dropped, but it is running after all.
+                Ok(EntryResponse::Stale) => {
+                    let _retried = self.mesh.add(AddedEntry::Rejoin { node: self.node.name.clone() }).await;
+                }
+                Ok(EntryResponse::Rejected(_)) | Err(_) => {}
             }
         }
     }

@@ -525,3 +525,28 @@ fn a_paused_rollback_can_be_withdrawn_until_its_pending_stop_has_passed_its_chec
         );
     }
 }
+
+#[test]
+fn a_delayed_registration_does_not_bring_a_forgotten_node_back() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    assert_eq!(cluster.forget("n3"), EntryResponse::Done);
+    cluster.register("n3", OLD);
+    assert!(!cluster.state.nodes.contains_key("n3"));
+
+    cluster.state.apply(AddedEntry::Rejoin { node: "n3".into() }.wrap(cluster.now).unwrap());
+    cluster.register("n3", OLD);
+    assert!(cluster.state.nodes.contains_key("n3"));
+}
+
+#[test]
+fn only_the_newest_forgotten_nodes_are_remembered() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    for number in 0..=64 {
+        cluster.forget(&format!("gone{number}"));
+    }
+    let returns = |node: &str| {
+        cluster.register(node, OLD);
+        cluster.state.nodes.contains_key(node)
+    };
+    assert_eq!(["gone0", "gone1"].map(returns), [true, false]);
+}

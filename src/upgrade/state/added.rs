@@ -76,6 +76,9 @@ pub enum AddedEntry {
     Demoted { node: PeerName, writes: Option<u64> },
     /// Records what a node has found out about its own server. Requires format level 13.
     Server { transaction: u64, node: PeerName, report: ServerReport },
+    /// Lets a dropped node register again. Only a running sidecar proposes it, in response to a rejected registration. Requires
+    /// format level 13.
+    Rejoin { node: PeerName },
 }
 
 impl AddedEntry {
@@ -99,6 +102,10 @@ impl AddedEntry {
     pub(crate) fn apply(self, state: &mut State, at: Timestamp) -> EntryResponse {
         match self {
             Self::Forget { who, node } => state.forget(&who, &node, at),
+            Self::Rejoin { node } => {
+                state.forgotten.retain(|forgotten| *forgotten != node);
+                EntryResponse::Done
+            }
             Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
             Self::Measured { .. } if state.running().is_none() => EntryResponse::Stale,
             Self::Measured { node, measurement } => {

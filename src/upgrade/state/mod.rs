@@ -60,6 +60,8 @@ pub const HISTORY_MAX: usize = 16;
 pub const STEPS_MAX: usize = 1024;
 /// Maximum number of mesh-wide translation changes to keep.
 pub const CHANGES_MAX: usize = 256;
+/// Maximum number of dropped nodes whose delayed registrations are ignored.
+const FORGOTTEN_MAX: usize = 64;
 
 /// The replicated state that all sidecars agree on. Its JSON representation depends on its [`format`] level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +86,9 @@ pub struct State {
     pub translations: VecDeque<TranslationAuditEntry>,
     /// The latest action that each node has claimed.
     pub claimed: BTreeMap<PeerName, ActionId>,
+    /// The nodes that were dropped, and haven't shown since that they are running. Newest first.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    forgotten: VecDeque<PeerName>,
     next_transaction: u64,
     steps_done: u64,
 }
@@ -232,6 +237,7 @@ impl StateMachine for State {
             return added.apply(self, at);
         }
         match entry {
+            Entry::Register(node) if self.forgotten.contains(&node.node) => EntryResponse::Stale,
             Entry::Register(node) => {
                 if let Some(running) =
                     self.transaction.as_mut().filter(|transaction| !transaction.phase.is_over())
@@ -300,6 +306,7 @@ impl Default for State {
             translations: VecDeque::new(),
             claimed: BTreeMap::new(),
             next_transaction: 0,
+            forgotten: VecDeque::new(),
             steps_done: 0,
         }
     }
@@ -556,6 +563,10 @@ impl State {
         let successor = running.and_then(|running| running.acting_master(node, &self.nodes));
         if running.is_some() && successor.is_none() {
             return EntryResponse::Rejected(master_is_needed(node));
+        }
+        if self.format >= format::REPAIRS && !self.forgotten.contains(node) {
+            self.forgotten.truncate(FORGOTTEN_MAX - 1);
+            self.forgotten.push_front(node.clone());
         }
         if self.nodes.remove(node).is_none() {
             return EntryResponse::Done;
