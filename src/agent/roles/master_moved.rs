@@ -16,13 +16,14 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use segue_base::atomic_file;
 use segue_config::{StoreAddress, hook::Placeholder};
+use segue_core::PeerName;
 use segue_hosts::hooks::MASTER_MOVED;
 use segue_store::{
     control::Store,
     driver::{RoleListener, StoreStatus},
     switchover::reachable_from,
 };
-use segue_upgrade::transaction::Transaction;
+use segue_upgrade::{topology::Topology, transaction::Transaction};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -222,16 +223,17 @@ impl MasterMoved {
         let has_started_as_master = driver.origin(None).await.has_configured_role;
         let state = self.mesh.state();
         let running = state.running();
-        if running.is_some_and(|running| running.topology.has_shards()) {
-            return false;
-        }
         // The agreed master may be serving behind a partition, so its silence proves nothing.
         if has_started_as_master && running.is_some_and(|running| !self.is_settled_master(running)) {
             return true;
         }
         // A sidecar that has just started may not know of the last switchover.
-        let may_be_agreed =
-            |node| running.is_some_and(|running| running.topology.is_master(node) || !self.mesh.is_current());
+        let may_be_agreed = |node| {
+            running.is_some_and(|running| {
+                is_in_same_shard(&running.topology, [node, &self.node.name])
+                    && (running.topology.is_master(node) || !self.mesh.is_current())
+            })
+        };
         let mut queries = Vec::new();
         for node in state.nodes.keys() {
             let is_other_server = *node != self.node.name && self.node.store_of(node).is_some();
@@ -282,6 +284,12 @@ impl MasterMoved {
     }
 }
 
+/// Returns whether two nodes hold the same keys, so that only one of them may be a master.
+fn is_in_same_shard(topology: &Topology, nodes: [&PeerName; 2]) -> bool {
+    let [one, other] = nodes.map(|node| topology.members.get(node).and_then(|member| member.shard));
+    one == other
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -328,5 +336,16 @@ mod tests {
             let _written = record.saving.lock().await;
             assert_eq!(std::fs::read_to_string(&file).unwrap(), stored);
         }
+    }
+
+    #[test]
+    fn only_a_master_of_the_same_shard_is_a_rival() {
+        let mut topology = Topology::of_nodes(3);
+        let [n1, n2, n3] = ["n1", "n2", "n3"].map(PeerName::from);
+        assert!(is_in_same_shard(&topology, [&n1, &n3]));
+        for (member, shard) in topology.members.values_mut().zip([1, 1, 2]) {
+            member.shard = Some(shard);
+        }
+        assert!(is_in_same_shard(&topology, [&n1, &n2]) && !is_in_same_shard(&topology, [&n1, &n3]));
     }
 }
