@@ -152,7 +152,7 @@ async fn serve_connection(
             if streams.load(Relaxed) {
                 return;
             }
-            connection.as_mut().graceful_shutdown();
+            // A graceful shutdown would drop a request that hasn't been read yet, and its client can't know that a retry is safe.
             connection.await
         }
     };

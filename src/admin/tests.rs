@@ -541,3 +541,18 @@ async fn stopping_closes_the_listener() {
     timeout(Duration::from_secs(60), server.task).await.expect("the server did not stop").unwrap();
     assert!(TcpStream::connect(server.address).await.is_err(), "the listener is still open");
 }
+
+#[tokio::test]
+async fn a_connection_that_was_accepted_before_the_stop_gets_its_response() {
+    let server = start(Routes::Admin, FakeBackend::default()).await;
+    let mut early = TcpStream::connect(server.address).await.unwrap();
+    assert_eq!(server.get("/livez").await.status(), "200", "connections are accepted in order");
+    server.stop.cancel();
+    while TcpStream::connect(server.address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    early.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    early.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
+}

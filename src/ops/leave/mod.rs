@@ -30,6 +30,8 @@ use crate::{
 
 /// Timeout for a replica to start replicating directly from its master. It doesn't apply while a full sync is being loaded.
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);
+/// How long a replica may take to reconnect, as after its sidecar has been replaced.
+const RELINK_TIME_MAX: Duration = Duration::from_secs(10);
 const POLL_PERIOD: Duration = Duration::from_millis(250);
 
 pub struct Report {
@@ -259,7 +261,11 @@ async fn leave_sidecars(
     progress: &Progress,
 ) -> Result<Option<StoreAddress>, Error> {
     let node = &config.node.id;
-    let own = driver.status().await.map_err(Error::failed)?;
+    let poller = Poller::new(RELINK_TIME_MAX, POLL_PERIOD);
+    let mut own = driver.status().await.map_err(Error::failed)?;
+    while !own.is_master && !own.link_up && poller.again().await {
+        own = driver.status().await.map_err(Error::failed)?;
+    }
     let Some(followed) = own.follows.as_ref().filter(|_| !own.is_master) else { return Ok(None) };
     if !own.link_up {
         return Err(Error::failed(format_args!(

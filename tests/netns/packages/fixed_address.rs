@@ -148,17 +148,11 @@ fn a_node_does_not_leave_while_a_replaced_sidecar_carries_a_client() -> Result<(
     let replaced = main_pid()?;
     home.run("systemctl kill --kill-who=main --signal=SIGUSR2 segue")?;
     let is_unlisted = || {
-        // The replaced process closes its admin connections, including one with a request in progress.
-        let Ok(status) = home.segue("status --json") else { return Ok(None) };
+        let status = home.segue("status --json")?;
         Ok((main_pid()? != replaced && !status.contains(&format!("{}:", site.clients.ipv4()))).then_some(()))
     };
     wait_for(SETTLE_TIME_MAX, is_unlisted)?.context("the sidecar isn't replaced")?;
     write(&mut carried)?;
-    // The replaced process is about to close the replication link, and a replica without one may not leave either.
-    home.run("redis-cli client kill type master")?;
-    let is_linked =
-        || Ok(home.run("redis-cli info replication")?.contains("master_link_status:up").then_some(()));
-    wait_for(SETTLE_TIME_MAX, is_linked)?.context("the replica doesn't reconnect")?;
 
     let refusal = home.segue("leave").err().context("the node has left")?.to_string();
     ensure!(refusal.contains("these clients reach the master"), "{refusal}");
