@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     Error, Progress,
+    init::tls,
     init::{self, CA_DIRECTORY, CONFIG_FILE, Context, keys::MeshCa},
     scrape,
 };
@@ -197,7 +198,12 @@ impl Deployment {
         let own_ip = metrics::choose_ip(&host.inspection.ips, &known_ips);
         let mut scraped = host.members.metrics.open_listener();
         let mut changes = Vec::new();
+        let has_client_certificate = files.iter().any(|(name, _)| name == tls::CLIENT_CERTIFICATE_FILE);
         if let Some((_, config)) = files.iter_mut().find(|(name, _)| name == CONFIG_FILE) {
+            if has_client_certificate {
+                *config = tls::add_client_files(config)
+                    .map_err(|error| Error::failed(format_args!("{id}: {error}")))?;
+            }
             (*config, changes) =
                 sidecars::config_and_changes(&host, config, &self.trust).map_err(Error::failed)?;
             if self.opens_metrics && scraped.is_none() {

@@ -49,13 +49,15 @@ pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
 
 /// The keys, certificates and passwords that `init` may write beside a config.
-pub const SECRET_FILES: [&str; 9] = [
+pub const SECRET_FILES: [&str; 11] = [
     keys::KEY_FILE,
     keys::CERTIFICATE_FILE,
     keys::CA_FILE,
     tls::KEY_FILE,
     tls::CERTIFICATE_FILE,
     tls::CA_FILE,
+    tls::CLIENT_KEY_FILE,
+    tls::CLIENT_CERTIFICATE_FILE,
     hooks::PASSWORD_FILE,
     MANAGER_PASSWORD_FILE,
     TOKEN_FILE,

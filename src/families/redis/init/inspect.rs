@@ -160,13 +160,11 @@ async fn log_in(
             .map_err(|name| anyhow!("the server uses TLS without {name}: use segue init instead"))?;
         let demand =
             settings.get("tls-auth-clients").and_then(|value| AuthClients::named(&value.to_lowercase()));
-        if files.needs_both(demand.unwrap_or_default()) {
-            bail!(
-                "{} is only for servers: reissue it with clientAuth too, or set Segue up by hand with client_certificate_file in [tls]",
-                files.server.certificate.display()
-            );
-        }
-        let keys = tls::keys(&files.server)?;
+        let keys = if files.needs_both(demand.unwrap_or_default()) {
+            tls::separate_keys(&files.server, &files.client)?
+        } else {
+            tls::keys(&files.server)?
+        };
         Ok((tls::copies(&keys)?.into_iter().map(|(name, text, _)| (name, text)).collect(), keys))
     };
     let (tls_files, keys): (Option<Vec<_>>, _) =
