@@ -11,6 +11,7 @@
 //! | [`supervisor`] | supervisors other than systemd |
 //! | [`service`], [`systemd`] | stopping and starting a server, with or without a systemd unit |
 //! | [`packages`], [`directory`] | obtaining a release's binaries |
+//! | [`restart_mark`] | shows a rescue that an upgrade is restarting a server |
 //! | [`root_hooks`] | operator-defined commands that run as root |
 //!
 //! Internal crate. It may depend on `store` and the crates below it, but not on any server family.
@@ -25,6 +26,7 @@ pub mod hooks;
 pub mod packages;
 pub mod process;
 pub mod properties;
+pub mod restart_mark;
 pub mod root_hooks;
 pub mod service;
 pub mod supervisor;

@@ -73,7 +73,12 @@ impl MeshSupervisor {
             // Stays in place after a failure, so that the last known state can be read until the next agent starts.
             handle.set_joined(agent.clone());
             let agent_stop = stop.child_token();
-            tokio::join!(agent.run(agent_stop.clone()), cancel_on_failure(&*consensus, &agent_stop));
+            let config = handle.relay.config();
+            tokio::join!(
+                agent.run(agent_stop.clone()),
+                cancel_on_failure(&*consensus, &agent_stop),
+                agent_stop.run_until_cancelled(super::restarts::mark(&*consensus, &config)),
+            );
             consensus.stop().await;
             stop.run_until_cancelled(self.stay_out()).await;
         }

@@ -8,6 +8,7 @@
 //! | `control` | the thread that runs the admin API, the metrics endpoint and the mesh |
 //! | `mesh` | joins the mesh and runs the upgrade agent |
 //! | `metrics` | process metrics |
+//! | `restarts` | keeps a rescue away from a server that an upgrade is restarting |
 //! | `takeover` | hands the listening sockets to a successor process, so that no connection is refused |
 //! | `successor` | spawns the successor process |
 //! | `signals` | Unix signal handling |
@@ -17,6 +18,7 @@ mod control;
 mod handle;
 mod mesh;
 pub(crate) mod metrics;
+mod restarts;
 mod signals;
 mod successor;
 mod systemd;

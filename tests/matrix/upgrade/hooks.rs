@@ -294,3 +294,25 @@ fn the_hook_master_moved_of_a_killed_sidecar_is_stopped_on_a_replica() -> Result
     lab.nodes[1].restart_sidecar()?;
     await_stopped(hook)
 }
+
+#[test]
+fn a_rescue_is_refused_while_the_hooks_restart_its_server() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    let server = segue_lab::stores::Store::want("redis-7.0")?.server;
+    let directory = tempfile::tempdir()?;
+    let is_refused = |number: usize| -> Result<bool> {
+        let mut rescue = std::process::Command::new(super::lab::SEGUE);
+        rescue.arg("rescue").arg(directory.path()).arg("--").arg(&server);
+        let output = rescue.args(["--port", &lab.ports()[number].to_string()]).output()?;
+        Ok(String::from_utf8_lossy(&output.stderr).contains("an upgrade is restarting"))
+    };
+    lab.stores[1].block("install")?;
+    lab.start_upgrade(0, "redis-8.0")?;
+    lab.await_blocked_hook("n2", "install")?;
+    super::await_condition("the refusal of a rescue", || is_refused(1))?;
+    ensure!(!is_refused(0)?, "the rescue of another server is refused too");
+
+    lab.stores[1].unblock("install")?;
+    lab.await_upgraded("n2")?;
+    super::await_condition("the end of the refusal", || Ok(!is_refused(1)?))
+}

@@ -20,6 +20,7 @@ use segue_family_redis::{
 use segue_hosts::{
     account::Account,
     process::Process,
+    restart_mark::RestartMark,
     systemd::{Loaded, Unit, services},
 };
 use segue_store::upkeep::Settings;
@@ -31,6 +32,8 @@ use super::{
     owner_of,
     service::{has_failed, has_property},
 };
+
+const PORT_DEFAULT: u16 = 6379;
 use crate::{
     ServerCommand,
     prepare::{self, stand_in::is_server},
@@ -241,6 +244,13 @@ impl Subject {
             bail!(
                 "an upgrade is restarting {} right now, so nothing was changed: see segue upgrade status",
                 unit.0
+            );
+        }
+        let port = |name: &str| str::from_utf8(self.command.settings.get(name)?).ok()?.parse().ok();
+        let mut ports = [port("port").or(Some(PORT_DEFAULT)), port("tls-port")].into_iter().flatten();
+        if let Some(port) = ports.find(|port| RestartMark::is_set(*port)) {
+            bail!(
+                "an upgrade is restarting the server on port {port} right now, so nothing was changed: see segue upgrade status"
             );
         }
         Ok(())
