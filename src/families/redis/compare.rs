@@ -9,7 +9,10 @@ use redis::{Cmd, RedisResult, Value, from_redis_value};
 use segue_redis::carry::COUNTERS_KEY;
 use segue_store::driver::{ConnectOptions, DriverError};
 
-use super::connection::{Connection, StoreError, connect, not_yet};
+use super::connection::{
+    Connection, StoreError, connect, not_yet,
+    reply::{Rejection, ReplyKind},
+};
 use crate::server::probe::next;
 
 /// Upper limit on the number of keys compared, regardless of how many are requested.
@@ -24,8 +27,6 @@ const ROUND_PERIOD: Duration = Duration::from_millis(250);
 const READ_MAX: usize = 32;
 /// The `COUNT` argument of each `SCAN` call.
 const LISTED_MAX: usize = 1000;
-/// The error that `SELECT` returns for a nonexistent database. It occurs if the compared servers have different database counts.
-const NO_DATABASE: &str = "DB index is out of range";
 
 /// A key name together with its database number.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -330,7 +331,10 @@ impl StoredValue {
     /// Builds a value from the replies to `SELECT`, `TYPE` and `PTTL`, leaving its size and content unset.
     fn described([selected, kind, ttl_ms]: [RedisResult<Value>; 3]) -> RedisResult<Self> {
         let (kind, ttl_ms) = match selected {
-            Err(error) if error.to_string().contains(NO_DATABASE) => ("none".to_owned(), -2),
+            // The servers may have different numbers of databases.
+            Err(error) if ReplyKind::of(&error) == Some(ReplyKind::Rejected(Rejection::NoSuchDatabase)) => {
+                ("none".to_owned(), -2)
+            }
             selected => {
                 selected?;
                 (from_redis_value(kind?)?, from_redis_value::<i64>(ttl_ms?)?)

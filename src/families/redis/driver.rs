@@ -32,7 +32,7 @@ use tokio::sync::{Mutex, RwLock};
 use super::{
     cluster::RedisCluster,
     compare,
-    connection::{Connection, StoreError, connect, not_yet, status},
+    connection::{Connection, connect, not_yet, status},
     sentinels::{OldPriority, SentinelWatch},
     switchover::{self, PauseBackoff, RedisSession, Shared, Tools, links::CallOffs},
     upkeep::{FullSyncs, PersistenceWatch},
@@ -241,7 +241,7 @@ impl Store for RedisDriver {
     async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
         let options = self.options_of(store).await?;
         write_refusal::quorum(&options).await.map_err(|error| match &error {
-            StoreError::Redis(reply) if acl::is_unavailable(reply) => DriverError::Failed(format!(
+            reply if reply.is_unavailable() => DriverError::Failed(format!(
                 "{}: CONFIG is disabled, or the sidecar may not run it",
                 options.address
             )),

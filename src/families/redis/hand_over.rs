@@ -34,7 +34,7 @@ use crate::{
     RedisDriver, assess,
     clients::census,
     cluster,
-    connection::{Connection, StoreError, same_address},
+    connection::{Connection, StoreError, reply::ReplyKind, same_address},
     files::{config_rewrite, role_file},
     info::Info,
     server::replica_login,
@@ -438,7 +438,7 @@ async fn read(options: &ConnectOptions) -> Result<Info, StoreError> {
 async fn read_when_free(options: &ConnectOptions, until: Instant) -> Result<Info, StoreError> {
     loop {
         let answer = read(options).await;
-        let is_busy = matches!(&answer, Err(StoreError::Redis(error)) if error.code() == Some("BUSY"));
+        let is_busy = matches!(&answer, Err(error) if error.reply() == Some(ReplyKind::Busy));
         if !is_busy || Instant::now() + RETRY_PAUSE >= until {
             return answer;
         }

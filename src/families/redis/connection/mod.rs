@@ -2,6 +2,7 @@
 
 pub(crate) mod bounded;
 pub(crate) mod pool;
+pub mod reply;
 
 use std::{fmt::Display, future::poll_fn, io, path::Path, pin::Pin, time::Duration};
 
@@ -21,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::info::Info;
 use bounded::{AnswerLimit, Bounded};
+use reply::{Rejection, ReplyKind};
 
 /// Default size limit for a server reply or pub/sub message. The largest expected reply is `CLIENT LIST`, at about 400 bytes per
 /// client.
@@ -46,9 +48,29 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns the kind of the server's error reply, or `None` if the failure is not a reply.
+    pub fn reply(&self) -> Option<ReplyKind> {
+        let Self::Redis(error) = self else { return None };
+        ReplyKind::of(error)
+    }
+
+    /// Returns whether the server lacks the command or one of its arguments.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.reply().is_some_and(ReplyKind::is_unknown)
+    }
+
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self.reply(), Some(ReplyKind::Forbidden(_)))
+    }
+
+    /// Returns whether the command is unknown, or this user may not run it.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.is_unknown() || self.is_forbidden()
+    }
+
     /// Returns whether the server requires authentication and none was provided (`NOAUTH`).
     pub fn is_no_login(&self) -> bool {
-        matches!(self, Self::Redis(error) if error.code() == Some("NOAUTH"))
+        self.reply() == Some(ReplyKind::NoLogin)
     }
 
     /// Reduces a pipeline's failure to the server's first error reply, which is all that an operator needs.
@@ -60,16 +82,13 @@ impl StoreError {
 
     /// Returns whether the server can't begin a save, because another one or a rewrite is in progress.
     pub(crate) fn is_busy_saving(&self) -> bool {
-        let Self::Redis(error) = self else { return false };
-        ["in progress", "is active"].iter().any(|phrase| error.to_string().contains(phrase))
+        self.reply() == Some(ReplyKind::Rejected(Rejection::AlreadySaving))
     }
 
     /// Returns whether the credentials are missing or wrong, or the user lacks a required permission.
     pub fn is_refused_login(&self) -> bool {
         let Self::Redis(error) = self else { return matches!(self, Self::Login(_)) };
-        self.is_no_login()
-            || error.kind() == redis::ErrorKind::AuthenticationFailed
-            || error.code() == Some("NOPERM")
+        self.is_no_login() || error.kind() == redis::ErrorKind::AuthenticationFailed || self.is_forbidden()
     }
 }
 

@@ -17,12 +17,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{arrival, is_down};
 use crate::{
-    connection::{Connection, StoreError},
+    connection::{Connection, StoreError, reply::ReplyKind},
     info::Info,
-    server::{
-        acl,
-        permissions::{self, Missing},
-    },
+    server::permissions::{self, Missing},
 };
 
 /// How long writes stay paused without a renewal.
@@ -298,7 +295,7 @@ impl Paused<'_> {
                 Ok(()) => Files::Saving,
                 // A save point has been reached just now.
                 Err(error) if error.is_busy_saving() => Files::Behind,
-                Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
+                Err(error) if matches!(error.reply(), Some(ReplyKind::Rejected(_))) => {
                     return Err(Unproven::Unsaved);
                 }
                 Err(error) => return Err(error.into()),
@@ -320,9 +317,7 @@ impl Paused<'_> {
         // The save may outlast the pause.
         commands.cmd(foreground).ignore().add_command(self.write_pause()).ignore();
         match self.server.ask_all_within(&commands, Duration::MAX).await.map_err(StoreError::first_reply) {
-            Err(StoreError::Redis(error)) if acl::is_unavailable(&error) => {
-                self.server.ask(&redis::cmd(background)).await
-            }
+            Err(error) if error.is_unavailable() => self.server.ask(&redis::cmd(background)).await,
             saved => saved,
         }
     }

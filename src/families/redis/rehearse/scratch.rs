@@ -8,7 +8,7 @@ use segue_config::{Config, Credentials, secret};
 use segue_core::{Protocol, Release};
 use segue_ops::{Error, split_command};
 use segue_redis::{Redis, capabilities::DATABASES};
-use segue_store::driver::{ConnectOptions, Probe};
+use segue_store::driver::{ConnectOptions, DriverError, Probe};
 
 use super::stage::Stage;
 use crate::{RedisProbe, rehearse::commands};
@@ -148,7 +148,7 @@ async fn await_release(
         stage.check()?;
         match probe.identify(store).await {
             Ok(identified) => break identified,
-            Err(error) if error.to_string().contains("NOAUTH") => {
+            Err(DriverError::NoLogin(_)) => {
                 return Err(stage.failure(&format!(
                     "{name} requires a password; omit its requirepass, because the rehearsal sets one"
                 )));

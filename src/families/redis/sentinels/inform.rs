@@ -279,9 +279,7 @@ pub(super) async fn open(
     let mut sentinel = Connection::open(&options).await?;
     let Some(login) = &group.login else { return Ok(sentinel) };
     match sentinel.ask::<redis::Value>(&query("MASTER", group)).await {
-        Err(StoreError::Redis(error))
-            if matches!(error.code(), Some("NOAUTH" | "NOPERM")) && is_connected(hello, own).await? =>
-        {
+        Err(error) if (error.is_no_login() || error.is_forbidden()) && is_connected(hello, own).await? => {
             Connection::open(&ConnectOptions { credentials: Some(login.clone()), ..options }).await
         }
         _ => Ok(sentinel),

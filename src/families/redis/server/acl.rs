@@ -5,10 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use redis::RedisError;
 use segue_store::driver::{ConnectOptions, DriverError};
 
-use crate::connection::{Connection, StoreError, connect, not_yet};
+use crate::connection::{Connection, StoreError, connect, not_yet, reply::Forbidden};
 
 /// Returns the paths of the server's config file and ACL file, omitting either one if it isn't configured.
 pub async fn settings_files(options: &ConnectOptions) -> Result<Vec<PathBuf>, DriverError> {
@@ -37,7 +36,7 @@ pub async fn rights(options: &ConnectOptions) -> Result<Vec<String>, DriverError
 
 async fn list(store: &mut Connection) -> Result<Vec<String>, StoreError> {
     match store.ask(redis::cmd("ACL").arg("LIST")).await {
-        Err(StoreError::Redis(error)) if is_unknown(&error) => Ok(Vec::new()),
+        Err(error) if error.is_unknown() => Ok(Vec::new()),
         answer => answer,
     }
 }
@@ -104,23 +103,13 @@ async fn uses_channels(store: &mut Connection, user: &str) -> Result<bool, Store
         let mut ask = redis::cmd("ACL");
         ask.arg("DRYRUN").arg(user).arg(command);
         match store.ask::<String>(&ask).await {
-            Ok(answer) if answer.contains("no permissions to run") => {}
+            Ok(answer) if answer != "OK" && Forbidden::parse(&answer) == Forbidden::Command => {}
             Ok(_) => return Ok(true),
-            Err(StoreError::Redis(error)) if is_unknown(&error) => return Ok(false),
+            Err(error) if error.is_unknown() => return Ok(false),
             Err(error) => return Err(error),
         }
     }
     Ok(false)
-}
-
-/// Returns whether `error` reports an unknown command or subcommand.
-pub(crate) fn is_unknown(error: &RedisError) -> bool {
-    error.to_string().to_ascii_lowercase().contains("unknown ")
-}
-
-/// Returns whether `error` reports a command that is unknown, or that this user may not run.
-pub(crate) fn is_unavailable(error: &RedisError) -> bool {
-    error.code() == Some("NOPERM") || is_unknown(error)
 }
 
 /// The parts of an ACL user that every release formats the same way.

@@ -11,7 +11,7 @@ use segue_redis::releases::settings::portable_name;
 use segue_store::upkeep::Settings;
 
 use crate::{
-    connection::{Connection, StoreError},
+    connection::{Connection, StoreError, reply::ReplyKind},
     files::{ConfigFiles, Word},
     info::Info,
     switchover::settings::without_hold,
@@ -141,7 +141,9 @@ pub async fn set(server: &mut Connection, config: &[u8], name: &str, value: &[u8
 /// Maps the error for an unknown, disabled or denied command to `None`.
 fn answered<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
     match answer {
-        Err(StoreError::Redis(error)) if matches!(error.code(), Some("ERR" | "NOPERM")) => Ok(None),
+        Err(error) if matches!(error.reply(), Some(ReplyKind::Rejected(_) | ReplyKind::Forbidden(_))) => {
+            Ok(None)
+        }
         answer => answer.map(Some),
     }
 }

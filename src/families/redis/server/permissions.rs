@@ -13,7 +13,10 @@ use redis::{RedisError, RedisResult, Value};
 use segue_store::driver::{ConnectOptions, DriverError, Survey};
 
 use crate::{
-    connection::{Connection, StoreError, connect, not_yet},
+    connection::{
+        Connection, StoreError, connect, not_yet,
+        reply::{Forbidden, Rejection, ReplyKind},
+    },
     info::Info,
     sentinels,
 };
@@ -234,22 +237,22 @@ pub async fn missing_rights(mut store: Connection, commands: &[&[&str]]) -> Resu
 
 /// Derives the missing permission or command from the error that `command` produced. Returns `None` for unrelated errors.
 fn missing_right(command: &[&str], error: &RedisError) -> Option<Missing> {
-    let text = error.to_string();
     let name = command.first()?.to_lowercase();
-    if text.to_lowercase().contains("unknown command") {
-        // Every use of `CONFIG` has a fallback.
-        return (name != "config").then_some(Missing::Command(name));
-    }
-    if error.code() != Some("NOPERM") {
-        return None;
-    }
     let subcommand = command.get(1).filter(|_| CONTAINERS.contains(&name.to_uppercase().as_str()));
-    Some(Missing::Right(match subcommand {
-        _ if text.contains("access") && text.contains("channel") => format!("&{}", sentinels::CHANNEL),
-        _ if text.contains("access") => "~*".to_owned(),
-        Some(subcommand) => format!("+{name}|{}", subcommand.to_lowercase()),
-        None => format!("+{name}"),
-    }))
+    let right = match (ReplyKind::of(error)?, subcommand) {
+        // Every use of `CONFIG` has a fallback.
+        (ReplyKind::Rejected(Rejection::UnknownCommand), _) => {
+            return (name != "config").then_some(Missing::Command(name));
+        }
+        (ReplyKind::Forbidden(Forbidden::Channel), _) => format!("&{}", sentinels::CHANNEL),
+        (ReplyKind::Forbidden(Forbidden::Key), _) => "~*".to_owned(),
+        (ReplyKind::Forbidden(Forbidden::Command), Some(subcommand)) => {
+            format!("+{name}|{}", subcommand.to_lowercase())
+        }
+        (ReplyKind::Forbidden(Forbidden::Command), None) => format!("+{name}"),
+        _ => return None,
+    };
+    Some(Missing::Right(right))
 }
 
 /// Returns how many milliseconds the server's clock is ahead of the local clock.

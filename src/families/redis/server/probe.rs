@@ -29,7 +29,11 @@ use tokio::{
 
 use super::{describe::describe, origin, write_refusal};
 use crate::{
-    connection::{Connection, StoreError, client_field, not_yet, pool, prepare_stream, within},
+    connection::{
+        Connection, StoreError, client_field, not_yet, pool, prepare_stream,
+        reply::{Rejection, ReplyKind},
+        within,
+    },
     info::Info,
     sentinels,
     switchover::links,
@@ -141,7 +145,7 @@ impl Probe for RedisProbe {
             Ok(Some(is_protected)) => Ok(is_protected),
             Ok(None) => Err(not_yet(&options)("it has no protected-mode")),
             // It wants a password from everyone.
-            Err(StoreError::Redis(error)) if error.code() == Some("NOAUTH") => Ok(false),
+            Err(error) if error.is_no_login() => Ok(false),
             Err(error) => Err(not_yet(&options)(error)),
         }
     }
@@ -400,11 +404,11 @@ async fn count(connection: &mut Connection, command: &str) -> Option<u64> {
 async fn accepts(connection: &mut Connection, command: &str, number: u64) -> Option<bool> {
     match connection.ask::<()>(redis::cmd(command).arg(number)).await {
         Ok(()) => Some(true),
-        Err(StoreError::Redis(error)) if error.code() == Some("ERR") => {
-            let is_unknown = error.detail().is_some_and(|detail| detail.contains("unknown command"));
-            (!is_unknown).then_some(false)
-        }
-        Err(_) => None,
+        Err(error) => match error.reply()? {
+            ReplyKind::Rejected(Rejection::UnknownCommand) => None,
+            ReplyKind::Rejected(_) => Some(false),
+            _ => None,
+        },
     }
 }
 

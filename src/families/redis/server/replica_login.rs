@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use segue_config::{Credentials, Secret, StoreAddress};
 use segue_store::driver::ConnectOptions;
 
-use crate::connection::{Connection, StoreError};
+use crate::connection::{Connection, StoreError, reply::ReplyKind};
 
 /// The `masteruser` and `masterauth` of a server.
 pub type Login = [String; 2];
@@ -32,8 +32,16 @@ pub async fn try_at(
     let mut server = Connection::open(&ConnectOptions { address, credentials, ..master.clone() }).await?;
     match server.ask::<()>(&redis::cmd("PING")).await {
         // A replica goes on without that right, and a busy server has accepted the login.
-        Err(StoreError::Redis(error))
-            if matches!(error.code(), Some("NOPERM" | "LOADING" | "MASTERDOWN" | "ERR")) => {}
+        Err(error)
+            if matches!(
+                error.reply(),
+                Some(
+                    ReplyKind::Forbidden(_)
+                        | ReplyKind::Loading
+                        | ReplyKind::MasterDown
+                        | ReplyKind::Rejected(_)
+                )
+            ) => {}
         answer => answer?,
     }
     let user = if user.is_empty() { "default" } else { user };

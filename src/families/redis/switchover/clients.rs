@@ -8,7 +8,7 @@ use segue_store::cause::StepError;
 use super::{RedisSession, StorePair, links, pause::WritePause, session};
 use crate::{
     clients::PROBE_NAME,
-    connection::{Connection, StoreError, client_field},
+    connection::{Connection, StoreError, client_field, reply::ReplyKind},
     info::Info,
     sentinels::rulings,
     switchover::role_notice,
@@ -132,7 +132,7 @@ impl StorePair<'_> {
     pub(super) async fn disconnect_late(&mut self) -> Result<Option<String>, StepError> {
         let error = match self.disconnect_error.take() {
             // A server with `replica-serve-stale-data no` refuses this until it has the new master's data.
-            Some(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN") => {
+            Some(error) if error.reply() == Some(ReplyKind::MasterDown) => {
                 let mut own = RedisSession::open(self.shared, None).await?;
                 let killed = own.connection.ask_all::<()>(&disconnect_all()).await;
                 own.restore_settings().await?;

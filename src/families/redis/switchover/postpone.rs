@@ -15,7 +15,7 @@ use crate::{
     connection::{Connection, StoreError},
     files::config_rewrite,
     info::Info,
-    server::{acl, permissions},
+    server::permissions,
     switchover::settings,
 };
 
@@ -114,7 +114,7 @@ pub async fn restore_read_only(old_master: &mut Connection, info: &Info) -> Resu
     }
     match old_master.ask(&read_only()).await {
         // Without the command, no attempt can have made the server writable.
-        Err(StoreError::Redis(error)) if acl::is_unavailable(&error) => Ok(()),
+        Err(error) if error.is_unavailable() => Ok(()),
         Err(error) => Err(error),
         Ok(()) => {
             tracing::warn!(

@@ -44,5 +44,5 @@ pub async fn check(master: &ConnectOptions, key: &str) -> Result<(), DriverError
 
 /// Returns whether `error` is an ACL denial (`NOPERM`) for a command or key.
 pub fn is_denied(error: &StoreError) -> bool {
-    matches!(error, StoreError::Redis(error) if error.code() == Some("NOPERM"))
+    error.is_forbidden()
 }

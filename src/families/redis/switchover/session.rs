@@ -15,7 +15,9 @@ use segue_store::{
 
 use super::{
     super::{
-        connection::{Connection, StoreError, client_field, connect, not_yet, same_address, status},
+        connection::{
+            Connection, StoreError, client_field, connect, not_yet, reply::ReplyKind, same_address, status,
+        },
         sentinels,
     },
     ReplicaAddresses, Shared, postpone,
@@ -49,7 +51,7 @@ impl<'a> RedisSession<'a> {
         };
         let mut connection = connect(&options).await?;
         let mut fenced = fence(&mut connection).await;
-        if matches!(&fenced, Err(StoreError::Redis(error)) if error.code() == Some("MASTERDOWN")) {
+        if matches!(&fenced, Err(error) if error.reply() == Some(ReplyKind::MasterDown)) {
             fenced = Ok(());
             if server.is_none() {
                 shared

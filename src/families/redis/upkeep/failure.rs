@@ -20,7 +20,7 @@ use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 use super::set;
 use crate::{
     RedisDriver,
-    connection::{Connection, StoreError, pool},
+    connection::{Connection, StoreError, pool, reply::ReplyKind},
     files::{DataFiles, path_of},
     info::Info,
     server::effective::{config_command, read_settings},
@@ -159,7 +159,7 @@ fn presence_after(error: &StoreError) -> Presence {
         StoreError::Dial(error) if error.kind() == ErrorKind::TimedOut => Presence::Hangs,
         StoreError::TimedOut(_) | StoreError::Tls(TlsError::TimedOut(_)) => Presence::Hangs,
         // A script or a module's command doesn't end.
-        StoreError::Redis(error) if error.code() == Some("BUSY") => Presence::Hangs,
+        error if error.reply() == Some(ReplyKind::Busy) => Presence::Hangs,
         _ => Presence::Unknown,
     }
 }

@@ -13,7 +13,7 @@ use segue_store::{
 use super::{failed_saves, set};
 use crate::{
     RedisDriver,
-    connection::{StoreError, connect, not_yet},
+    connection::{StoreError, connect, not_yet, reply::ReplyKind},
     server::{
         effective::{Effective, is_ignored},
         probe::binds_remotely,
@@ -109,7 +109,7 @@ async fn check_logins(
     let Source { node, dial, .. } = peer;
     let problem = format!("the server could not replicate from {node} at {dial}: {error}");
     let remedy = match &error {
-        StoreError::Redis(error) if error.code() == Some("DENIED") => {
+        error if error.reply() == Some(ReplyKind::Protected) => {
             format!("set a password on {node}, or run CONFIG SET protected-mode no there")
         }
         StoreError::Redis(error) if !error.is_io_error() => {

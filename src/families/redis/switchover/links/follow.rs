@@ -85,7 +85,7 @@ fn refusal(options: &ConnectOptions, error: &StoreError) -> DriverError {
     if error.is_no_login() || matches!(error, StoreError::Login(_)) {
         return DriverError::Failed(format!("{} rejects the sidecar's password: {error}", options.address));
     }
-    if error.is_refused_login() || error.to_string().contains("unknown command") {
+    if error.is_refused_login() || error.is_unknown() {
         let rights = "the sidecar's user needs +publish, +subscribe, +pubsub and &__segue__:*";
         return DriverError::Failed(format!("{}: {error}; {rights}", options.address));
     }

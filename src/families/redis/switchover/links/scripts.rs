@@ -4,7 +4,7 @@ use bytes::Bytes;
 use redis::{FromRedisValue, RedisResult};
 use segue_store::carried::Scripts;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, reply::ReplyKind};
 
 /// Loads the clients' scripts on the successor. Scripts known only by their SHA are fetched from the old master with `SCRIPT
 /// SHOW`, which requires Valkey 8.0 or later.
@@ -26,7 +26,9 @@ pub async fn copy(scripts: &Scripts, [old, successor]: [&mut Connection; 2]) {
 pub async fn load(bodies: &[Bytes], successor: &mut Connection) {
     let answers = each::<String>(successor, "LOAD", bodies).await;
     // Other errors concern single scripts, and may quote them.
-    if answers.iter().any(|answer| answer.as_ref().is_err_and(|error| error.code() == Some("NOPERM"))) {
+    if answers.iter().any(|answer| {
+        answer.as_ref().is_err_and(|error| matches!(ReplyKind::of(error), Some(ReplyKind::Forbidden(_))))
+    }) {
         tracing::warn!("clients get NOSCRIPT after the switchover, because the sidecar's user lacks +script");
     }
 }
