@@ -19,6 +19,7 @@
 //! port code that was written before the final 0.3.0 build.
 
 pub mod admin;
+mod author;
 pub mod cli;
 mod diagnosis;
 mod failure;

@@ -3,14 +3,8 @@
 
 /// Looks up the remedy for a refused link, given the reason and detail that the sidecar reported.
 pub(crate) fn for_refused_link(reason: &str, detail: &str) -> Option<&'static str> {
-    let kind = loss_kind(detail).filter(|_| reason == "loss");
+    let kind = segue_api::legacy::refused_loss_kind(detail).filter(|_| reason == "loss");
     kind.and_then(for_refused_loss).or_else(|| for_refusal(reason))
-}
-
-/// Extracts the loss kind from a refused link's detail message, such as `vector-set` from `redis-6.0 cannot represent vector-set:
-/// …`. That format must not change, because the released API has no separate field for the kind.
-fn loss_kind(detail: &str) -> Option<&str> {
-    detail.split_once(" cannot represent ")?.1.split(':').next()
 }
 
 /// Returns the remedy for a link that was refused because of this kind of loss, or `None` if the generic advice (delete the key)

@@ -8,9 +8,7 @@ use super::{
     backend::AdminBackend,
     http::{Answer, ApiError, json},
 };
-
-/// Suffix appended to the author of an upgrade that was started with `--force`. The journal has no separate field for the flag.
-pub(super) const BY_FORCE: &str = ", by force,";
+use crate::author::CommandAuthor;
 
 /// Handles `GET /v1/audit`.
 pub(super) fn audit(sidecar: &dyn AdminBackend) -> Result<Answer, ApiError> {
@@ -46,13 +44,15 @@ fn of_translation(change: TranslationAuditEntry) -> AuditEntry {
 
 fn commands(state: &State) -> Vec<AuditEntry> {
     let entry = |(at_ms, author, what): (u64, &str, &str)| {
-        let forced_by = author.strip_suffix(BY_FORCE);
-        let author = forced_by.unwrap_or(author);
-        let named = author.strip_suffix(')').and_then(|author| author.split_once(" ("));
-        let (who, why) = named.map_or((author, None), |(who, why)| (who, Some(why.to_owned())));
-        let who = who.to_owned();
-        let what = what.to_owned();
-        AuditEntry { at_unix_s: at_ms / 1000, who, what, why, forced: forced_by.is_some() }
+        let CommandAuthor { who, reason, is_forced } = CommandAuthor::decode(author);
+        let why = reason.map(str::to_owned);
+        AuditEntry {
+            at_unix_s: at_ms / 1000,
+            who: who.to_owned(),
+            what: what.to_owned(),
+            why,
+            forced: is_forced,
+        }
     };
     operator_commands(state).map(entry).collect()
 }

@@ -35,13 +35,13 @@ use serde_json::{Value, json};
 
 use super::{
     access::{Client, author},
-    audit::BY_FORCE,
     backend::{AdminBackend, UpgradeUnavailable},
     hidden_keys::Keys,
     http::{Answer, ApiError, json, parse},
     translation::{complete_first_change, read_change},
 };
 use crate::{
+    author::{of_command, of_start},
     diagnosis::{data, diagnose},
     registry,
 };
@@ -199,7 +199,7 @@ pub(super) async fn run_action(
                 let transaction = commands.plan(&request, restart_master).await?;
                 return Ok(json(StatusCode::OK, &plan(control, &transaction, &waivers).await));
             }
-            let who = author(request.who.clone(), client) + if request.force { BY_FORCE } else { "" };
+            let who = of_start(author(request.who.clone(), client), request.force);
             commands.start(who, &request, restart_master, waivers).await?
         }
         UpgradeAction::Pause => simple(Command::Pause).await?,
@@ -210,7 +210,7 @@ pub(super) async fn run_action(
         UpgradeAction::Rollback => {
             let CommandBody { who, accept_losses, waive, force, assessed, .. } = CommandBody::parse(body)?;
             let terms = Terms { accept_losses, waive: waivers(&waive)?, force };
-            let who = author(who, client) + if force { " (by force)" } else { "" };
+            let who = of_command(author(who, client), force);
             commands.roll_back(who, terms, assessed).await?
         }
         UpgradeAction::Waive => {

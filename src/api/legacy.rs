@@ -1,4 +1,4 @@
-//! Finds the keys in text that has no typed parts: that of older sidecars, hooks, servers and translators.
+//! Decodes text that has no typed parts: that of older sidecars, hooks, servers and translators.
 
 use crate::message::HIDDEN;
 
@@ -14,6 +14,13 @@ pub fn without_keys(text: &str) -> String {
     let kept = &text[..start];
     let open_parentheses = kept.matches('(').count().saturating_sub(kept.matches(')').count());
     format!("{kept}{HIDDEN}{}", ")".repeat(open_parentheses))
+}
+
+/// Returns the kind of loss in the `detail` of a refused link, such as `vector-set` in `redis-6.0 cannot represent vector-set: …`.
+/// That wording must not change, because the released types have no field for the kind.
+#[must_use]
+pub fn refused_loss_kind(detail: &str) -> Option<&str> {
+    detail.split_once(" cannot represent ")?.1.split(':').next()
 }
 
 /// Returns the offset of the first quoted string, ignoring config values such as `loss = "refuse"`.

@@ -57,6 +57,16 @@ pub fn exposure(listen: SocketAddr) -> String {
     format!("{who} can upgrade the cluster, change the translation and read values")
 }
 
+/// Returns whether every user could read the token's file when this config was loaded. [`Admin`] can't gain a field for that.
+#[must_use]
+pub fn is_token_exposed(config: &crate::Config) -> bool {
+    config.warnings.iter().any(|warning| warning.message == exposed_token_warning())
+}
+
+fn exposed_token_warning() -> String {
+    format!("{EXPOSED_TOKEN}; {EXPOSED_TOKEN_REMEDY}")
+}
+
 #[derive(Default)]
 pub(super) struct RawAdmin {
     /// Line of the table's header, if the file has one.
@@ -125,7 +135,7 @@ pub(super) fn check(
 fn token(file: &Located<String>, directory: &Path, problems: &mut Problems) -> Option<Secret> {
     let token = secret(file, "token", directory, problems)?;
     if is_readable_by_all(&directory.join(&file.value)) {
-        file.warning(problems, format!("{EXPOSED_TOKEN}; {EXPOSED_TOKEN_REMEDY}"));
+        file.warning(problems, exposed_token_warning());
     }
     if token.reveal().contains(char::is_control) {
         file.warning(

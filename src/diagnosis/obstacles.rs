@@ -186,7 +186,7 @@ fn halt(status: &FullStatus) -> Option<Cause> {
 }
 
 fn unfinished_step(step: &PendingStatus, status: &FullStatus) -> Cause {
-    let timeout = on_timeout(&step.step).replace("{deadline}", &since(status.at_ms, step.deadline_ms));
+    let timeout = on_timeout(&step.step, &since(status.at_ms, step.deadline_ms));
     let code = step.waits_for.as_ref().and_then(|why| causes::of_node(status, &step.node, why));
     let remedy = match &code {
         Some(code) if is_slow(step, status) => {
@@ -384,16 +384,16 @@ fn abandoned_nodes(status: &FullStatus, transaction: &TransactionStatus) -> Vec<
     status.nodes.iter().filter(is_idle_and_old).filter_map(cause).collect()
 }
 
-/// Describes what happens if `step` times out. The text may contain a `{deadline}` placeholder.
-fn on_timeout(step: &str) -> &'static str {
+/// Describes what happens if `step` times out, after the time that is `left`.
+fn on_timeout(step: &str, left: &str) -> String {
     // The upgrade of a node has every gate.
     let is_gate =
         Step::sequence(Generation::New).iter().any(|known| known.label() == step && known.is_gate());
     if is_gate {
-        "the upgrade pauses if this takes longer than another {deadline}"
+        format!("the upgrade pauses if this takes longer than another {left}")
     } else if step == Step::Finalize.label() {
-        "the step is repeated until it succeeds"
+        "the step is repeated until it succeeds".to_owned()
     } else {
-        "after {deadline}, the step counts as failed, and is repeated up to attempts_max times"
+        format!("after {left}, the step counts as failed, and is repeated up to attempts_max times")
     }
 }

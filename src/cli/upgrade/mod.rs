@@ -101,7 +101,7 @@ pub(super) async fn execute(action: &Action, caller: Caller) -> Result<(), Failu
 /// Combines the user name and reason into `user (reason)`, because the agreed state stores both in a single field.
 pub(super) fn author(user: Option<String>, reason: Option<&String>) -> Option<String> {
     match reason {
-        Some(reason) => Some(format!("{} ({reason})", user.as_deref().unwrap_or("unnamed"))),
+        Some(reason) => Some(crate::author::with_reason(user.as_deref().unwrap_or("unnamed"), reason)),
         None => user,
     }
 }

@@ -4,7 +4,7 @@ use segue_store::family::Wording;
 
 pub const WORDING: Wording = Wording {
     manager: "Sentinel",
-    manager_guide: "see docs/master.md, With Sentinel",
+    manager_guide: "docs/master.md, With Sentinel",
     unprotected: "the server has no password, so its protected-mode refuses everyone there whose address no [[peer]] names; \
                   for others, set a password in the server, or auth_clients = \"yes\" under [tls]",
     tls_port: "tls-port",

@@ -9,7 +9,7 @@ pub fn access(&Inspection { config, .. }: &Inspection<'_>, report: &mut Report) 
     if !config.admin.restricts_changes() {
         report.note(node, admin::exposure(config.admin.listen), admin::OPEN_REMEDY);
     }
-    if config.warnings.iter().any(|warning| warning.message.starts_with(admin::EXPOSED_TOKEN)) {
+    if admin::is_token_exposed(config) {
         report.note(node, admin::EXPOSED_TOKEN, admin::EXPOSED_TOKEN_REMEDY);
     }
 }

@@ -88,8 +88,12 @@ pub(super) fn protect(config: &str, knows_hide_keys: bool) -> Result<String> {
 }
 
 /// Removes `hide_keys` from a generated config, for a host that stays on a Segue 0.3 package, which would reject it.
-pub(super) fn without_hide_keys(generated: &str) -> String {
-    generated.replace("hide_keys = true\n", "")
+pub(super) fn without_hide_keys(generated: &str) -> Result<String> {
+    let mut document: DocumentMut = generated.parse()?;
+    if let Some(admin) = document.get_mut("admin").and_then(|admin| admin.as_table_like_mut()) {
+        admin.remove("hide_keys");
+    }
+    Ok(document.to_string())
 }
 
 #[cfg(test)]

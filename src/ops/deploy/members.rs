@@ -92,9 +92,10 @@ impl Members {
 pub fn add_joined(existing: &str, fresh: &str) -> Result<String> {
     let old = Members::parse(existing)?;
     let new = Members::parse(fresh)?;
-    let tables = fresh.split("\n\n").filter(|table| table.starts_with("[[peer]]"));
+    let document: toml_edit::DocumentMut = fresh.parse()?;
+    let tables = document.get("peer").and_then(toml_edit::Item::as_array_of_tables).into_iter().flatten();
     let joined = tables.zip(&new.peer).filter(|(_, peer)| old.peer.iter().all(|known| known.id != peer.id));
-    let joined: String = joined.map(|(table, _)| format!("\n{table}\n")).collect();
+    let joined: String = joined.map(|(table, _)| format!("\n[[peer]]\n{table}")).collect();
     let mut text = existing.to_owned();
     // An empty list includes everybody.
     if let (Some(include), Some(all)) =

@@ -105,7 +105,7 @@ pub fn config_and_changes(
     let knows_hide_keys = host.inspection.is_after_0_3;
     let Some(existing) = &host.inspection.config else {
         let config =
-            if knows_hide_keys { generated.to_owned() } else { access::without_hide_keys(generated) };
+            if knows_hide_keys { generated.to_owned() } else { access::without_hide_keys(generated)? };
         return Ok((config, vec![Change::Install]));
     };
     let with_peers = members::add_joined(existing, generated)?;

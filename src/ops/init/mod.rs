@@ -524,8 +524,7 @@ fn way(
         None if needs_user && !has_shards => Err(Error::failed(format_args!(
             "{}s watch the servers, and would take them off explicit links: specify the user that the servers run as with \
              --store-user, so that the kernel redirects their connections; or see --links in {}",
-            context.wording.manager,
-            context.wording.manager_guide.trim_start_matches("see ")
+            context.wording.manager, context.wording.manager_guide
         ))),
         None if needs_user => Err(Error::failed(
             "the nodes of a cluster with shards keep their addresses if the kernel redirects their connections: name the user \

@@ -76,18 +76,6 @@ pub fn warn_of_releases(context: &RelayContext, link: &Link) {
     }
 }
 
-/// Returns whether `loss` has the same kind and key as the loss described by `other`. The full texts can't be compared, because
-/// the same loss is worded differently for a snapshot and for a command.
-fn is_of_same_content(loss: &Loss, other: &str) -> bool {
-    let text = loss.to_string();
-    let key_at = loss.key.as_ref().and_then(|_| text.rfind(" (key "));
-    let kind_of_other = other.split_once(": ").map(|(kind, _)| kind);
-    match key_at.and_then(|at| text.get(at..)) {
-        Some(key) => kind_of_other == Some(loss.kind) && other.ends_with(key),
-        None => text == other,
-    }
-}
-
 /// Returns whether the local server is the link's replica.
 fn is_to_own_server(context: &RelayContext, link: &Link) -> bool {
     link.info().dialer.name.as_ref() == Some(context.directory.own_name())
@@ -99,8 +87,8 @@ pub fn count_for_rollback(context: &RelayContext, link: &Link, shadowed: &Shadow
     // The link continues with the content by which the pin has lost its effect, which is counted already.
     if let Shadowed::Lost(loss) = shadowed
         && loss.grade == Grade::Data
-        && let Some((release, counted)) = context.sessions.translation.way_back(peer.as_ref())
-        && !is_of_same_content(loss, &counted)
+        && let Some((release, _)) = context.sessions.translation.way_back(peer.as_ref())
+        && !context.sessions.translation.is_first_loss(loss)
     {
         context.sessions.losses.record_for_rollback(loss, peer.as_ref(), &release, unix_now_s());
         if is_to_own_server(context, link) {
@@ -134,27 +122,5 @@ pub fn count_shadowed(context: &RelayContext, link: &Link, shadowed: Shadowed) {
                      link; it goes on unchanged");
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn content_is_recognized_by_kind_and_key() {
-        let loss = |kind, what: &str, key: Option<&str>| Loss {
-            kind,
-            grade: Grade::Data,
-            what: what.to_owned(),
-            key: key.map(|key| key.as_bytes().to_vec()),
-            db: 0,
-        };
-        let counted = loss("hash-field-ttl", "the expiry of 1 fields of a hash", Some("h")).to_string();
-        assert!(is_of_same_content(&loss("hash-field-ttl", "a hash", Some("h")), &counted));
-        assert!(!is_of_same_content(&loss("hash-field-ttl", "a hash", Some("other")), &counted));
-        assert!(!is_of_same_content(&loss("array", "an array", Some("h")), &counted));
-        assert!(is_of_same_content(&loss("function-library", "a", None), "function-library: a"));
-        assert!(!is_of_same_content(&loss("function-library", "b", None), "function-library: a"));
     }
 }

@@ -19,7 +19,7 @@ use segue_api::{
 };
 use segue_base::boot_time;
 use segue_config as config;
-use segue_core::{LossPolicy, Mode, PeerName, Release};
+use segue_core::{Loss, LossPolicy, Mode, PeerName, Release};
 
 use audit_file::AuditFile;
 use pin_file::{KeptPin, PinFile, ReleasePin};
@@ -46,6 +46,8 @@ struct Inner {
     /// Describes the first content seen that the upgrade's source release can't hold. Once this is set, links are no longer
     /// limited to that release's formats.
     exceeded_by: Option<String>,
+    /// The loss in that content, if this process has counted it.
+    first_loss: Option<Loss>,
     /// True during a rollback whose losses the operator has accepted.
     accepts_losses: bool,
     /// Recent changes to the settings, newest first.
@@ -89,6 +91,7 @@ impl Translation {
                 settings: Arc::new(Settings::new(settings)),
                 pin,
                 exceeded_by: exceeded_by.flatten(),
+                first_loss: None,
                 accepts_losses: false,
                 changes: VecDeque::new(),
             }),
@@ -140,6 +143,20 @@ impl Translation {
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
         inner.exceeded_by = Some(content.to_owned());
         Some(release)
+    }
+
+    /// Notes that the loss by which the pin has lost its effect has been counted.
+    pub fn note_first_loss(&self, loss: &Loss) {
+        self.inner.lock().first_loss = Some(loss.clone());
+    }
+
+    /// Returns whether `loss` is about the same content as the one of [`Self::note_first_loss`]. A snapshot and a command describe
+    /// it differently, so the description matters only if there is no key.
+    pub fn is_first_loss(&self, loss: &Loss) -> bool {
+        self.inner.lock().first_loss.as_ref().is_some_and(|first| {
+            (first.kind, &first.key, first.db) == (loss.kind, &loss.key, loss.db)
+                && (loss.key.is_some() || first.what == loss.what)
+        })
     }
 
     /// If upgraded nodes have exchanged content that the upgrade's source release can't hold, returns that release and a
@@ -303,7 +320,7 @@ impl Translation {
             Record { peer: None, who: who.to_owned(), reason: Some(reason), forced: false, for_s: None };
         self.record(&mut inner, record, at_unix_s);
         inner.pin = pin;
-        inner.exceeded_by = None;
+        (inner.exceeded_by, inner.first_loss) = (None, None);
         true
     }
 
@@ -494,5 +511,25 @@ mod tests {
         change(&translation, "off", Some(120));
         translation.end_temporary(|_| true, TermEnding::Replaced, &[], 9);
         assert_eq!(reasons(&translation)[0], "the change by operator was replaced by a later one");
+    }
+
+    #[test]
+    fn the_first_loss_is_recognized_by_kind_and_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
+        let loss = |kind, what: &str, key: Option<&str>| Loss {
+            kind,
+            grade: segue_core::Grade::Data,
+            what: what.to_owned(),
+            key: key.map(|key| key.as_bytes().to_vec()),
+            db: 0,
+        };
+        translation.note_first_loss(&loss("hash-field-ttl", "the expiry of 1 fields of a hash", Some("h")));
+        assert!(translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("h"))));
+        assert!(!translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("other"))));
+        assert!(!translation.is_first_loss(&loss("array", "an array", Some("h"))));
+        translation.note_first_loss(&loss("function-library", "a", None));
+        assert!(translation.is_first_loss(&loss("function-library", "a", None)));
+        assert!(!translation.is_first_loss(&loss("function-library", "b", None)));
     }
 }

@@ -38,6 +38,7 @@ pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>)
 /// can't represent. `loss` is recorded as a loss that a rollback would cause.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
     if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
+        context.sessions.translation.note_first_loss(loss);
         let peer = link.peer(context.directory.own_name());
         context.sessions.losses.record_for_rollback(loss, peer.as_ref(), &release, unix_now_s());
     }
