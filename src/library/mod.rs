@@ -18,6 +18,9 @@
 //!
 //! Most released types are exhaustive and can't be extended. `docs/architecture.md` lists where additions go instead.
 //!
+//! A new method of a released trait needs a default. If that skips a safeguard, list the method in `defaults_tests.rs`. Other traits
+//! get no such default.
+//!
 //! Changing a `Config` key requires a restart unless `relay/reload.rs` applies it. A metric must be listed in its crate's
 //! `collectors`. Tests fail until the generated reference covers every command, key and metric.
 
@@ -26,6 +29,8 @@ pub mod api;
 pub mod base;
 pub mod config;
 pub mod consensus;
+#[cfg(test)]
+mod defaults_tests;
 pub mod intercept;
 pub mod relay;
 pub mod stores;

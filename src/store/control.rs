@@ -41,25 +41,16 @@ pub trait Store: Send + Sync {
 
     /// Edits the server's config files so that it will start in the given role. Fails without a change if somebody else changes
     /// the server's role or those files meanwhile.
-    #[doc(hidden)]
-    async fn write_role(&self, _role: StartRole<'_>) -> Result<(), DriverError> {
-        Ok(())
-    }
+    async fn write_role(&self, role: StartRole<'_>) -> Result<(), DriverError>;
 
     /// Has the server write its current role and settings to its config file, unless it might then be unable to load that.
-    #[doc(hidden)]
-    async fn rewrite_config(&self) -> Result<(), DriverError> {
-        Ok(())
-    }
+    async fn rewrite_config(&self) -> Result<(), DriverError>;
 
     /// Returns the reason why the server, a master, is rejecting writes, or `None` if it isn't known to be.
     async fn write_refusal(&self) -> Result<Option<String>, DriverError>;
 
     /// Queries how many replicas a server needs to accept writes as a master. A `store` of `None` selects the local server.
-    #[doc(hidden)]
-    async fn write_quorum(&self, _store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
-        Ok(WriteQuorum::default())
-    }
+    async fn write_quorum(&self, store: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError>;
 
     /// Waits until the running server goes down. Never completes if the driver can't detect that immediately.
     async fn wait_until_down(&self);
@@ -181,14 +172,10 @@ pub trait Setup: Send + Sync {
 
     /// Returns the interface that prepares the server for a restart and restores its settings, or `None` if that is left to the
     /// operator's hooks.
-    fn upkeep(&self) -> Option<&dyn Upkeep> {
-        None
-    }
+    fn upkeep(&self) -> Option<&dyn Upkeep>;
 
     /// Returns `None` if the driver can neither see the server's clients nor act as one.
-    fn clients(&self) -> Option<&dyn Clients> {
-        None
-    }
+    fn clients(&self) -> Option<&dyn Clients>;
 }
 
 /// Tracks managers: systems other than Segue, such as Sentinel, that decide which server is master.
@@ -277,6 +264,14 @@ impl Setup for Unknown {
     }
 
     fn promotion_command(&self) -> Option<&'static str> {
+        None
+    }
+
+    fn upkeep(&self) -> Option<&dyn Upkeep> {
+        None
+    }
+
+    fn clients(&self) -> Option<&dyn Clients> {
         None
     }
 }

@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::{
     cause::StepError,
-    control::{DataPlan, Managers, Setup, Store, Unknown},
+    control::{DataPlan, Managers, Setup, StartRole, Store, Unknown, WriteQuorum},
     directory::NodeDirectory,
     driver::{
         ClusterDriver, ConnectOptions, Demoted, DriverError, Moved, Probe, ServerVersion, StoreStatus,
@@ -99,7 +99,7 @@ impl Changes {
         &self,
         command: &[String],
         time_max: Duration,
-        control: &(dyn SwitchoverControl + '_),
+        control: Option<&(dyn SwitchoverControl + '_)>,
     ) -> Result<(), DriverError> {
         let Ok(_alone) = self.running.try_lock() else {
             return Err(DriverError::NotYet("another command that changes the server still runs".to_owned()));
@@ -122,7 +122,7 @@ async fn ask<T: DeserializeOwned>(
     time_max: Duration,
 ) -> Result<T, DriverError> {
     let command = placeholders.fill(command);
-    parse_output(&command, &run(&command, time_max, &NoSwitchover, None).await?)
+    parse_output(&command, &run(&command, time_max, None, None).await?)
 }
 
 /// Queries servers for their release using the operator's `see` command.
@@ -135,6 +135,20 @@ impl Probe for ExecProbe {
         let time_max = options.limit.max(self.0.time_max);
         let StatusOutput { store, version, .. } = ask(&self.0.see, &placeholders, time_max).await?;
         Ok((ServerVersion { store, version, is_borrowed: false }, Capabilities::default()))
+    }
+
+    /// The `see` command can't report this, so such a server has to protect itself from the sidecar's address.
+    async fn trusts_its_host(&self, _: &ConnectOptions) -> Result<bool, DriverError> {
+        Ok(false)
+    }
+
+    async fn accepts_other_hosts(
+        &self,
+        _: &ConnectOptions,
+        _: std::net::IpAddr,
+        _: bool,
+    ) -> Result<bool, DriverError> {
+        Ok(true)
     }
 }
 
@@ -172,7 +186,7 @@ impl Store for ExecDriver {
         let placeholders =
             Placeholders::default().address("store", &self.own_store()?).address("master", master);
         let command = placeholders.fill(&self.commands.follow);
-        self.changes.run(&command, self.commands.time_max, &NoSwitchover).await?;
+        self.changes.run(&command, self.commands.time_max, None).await?;
         Ok(demoted)
     }
 
@@ -192,7 +206,7 @@ impl Store for ExecDriver {
             .number("pause_ms", switchover.pause_time_max.as_millis());
         let command = placeholders.fill(&self.commands.switch);
         let time_max = self.commands.time_max.saturating_add(switchover.pause_time_max);
-        self.changes.run(&command, time_max, control).await?;
+        self.changes.run(&command, time_max, Some(control)).await?;
         Ok(Moved::default())
     }
 
@@ -246,6 +260,20 @@ impl Store for ExecDriver {
 
     fn cluster(&self) -> Option<&dyn ClusterDriver> {
         None
+    }
+
+    /// The operator's `follow` and `switch_over` commands have to make a role last.
+    async fn write_role(&self, _: StartRole<'_>) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    /// The commands have no way to report a quorum.
+    async fn write_quorum(&self, _: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
+        Ok(WriteQuorum::default())
     }
 }
 
@@ -323,17 +351,6 @@ fn program(command: &[String]) -> &str {
     command.first().map(String::as_str).unwrap_or_default()
 }
 
-/// The [`SwitchoverControl`] for commands that run outside of a switchover. If such a command sends the `still-wanted` query, the
-/// reply is "no".
-struct NoSwitchover;
-
-#[async_trait]
-impl SwitchoverControl for NoSwitchover {
-    async fn still_wanted(&self) -> bool {
-        false
-    }
-}
-
 /// An output line with which a command queries the sidecar. It is not part of the command's result.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -352,7 +369,7 @@ enum Question {
 async fn run(
     command: &[String],
     time_max: Duration,
-    control: &(dyn SwitchoverControl + '_),
+    control: Option<&(dyn SwitchoverControl + '_)>,
     note: Option<&Path>,
 ) -> Result<String, DriverError> {
     let [program, arguments @ ..] = command else {
@@ -391,7 +408,7 @@ impl RunningCommand {
     }
 
     /// Answers the command's queries until it exits, and returns the rest of its output.
-    async fn finish(&mut self, control: &(dyn SwitchoverControl + '_)) -> Result<String, String> {
+    async fn finish(&mut self, control: Option<&(dyn SwitchoverControl + '_)>) -> Result<String, String> {
         let output = read_output(&mut self.stdout, &mut self.stdin, control);
         let error_text = async { Ok(read_error_text(&mut self.stderr).await) };
         // Returns as soon as the output is too long, because standard error stays open while the command runs.
@@ -405,7 +422,7 @@ impl RunningCommand {
 async fn read_output(
     stdout: &mut ChildStdout,
     stdin: &mut ChildStdin,
-    control: &(dyn SwitchoverControl + '_),
+    control: Option<&(dyn SwitchoverControl + '_)>,
 ) -> Result<String, String> {
     let mut lines = BufReader::new(stdout.take(OUTPUT_BYTES_MAX + 1));
     let mut output = String::new();
@@ -423,7 +440,12 @@ async fn read_output(
         let line = output.get(start..).unwrap_or_default();
         if let Ok(Asked { ask: Question::StillWanted }) = serde_json::from_str(line) {
             output.truncate(start);
-            let answer: &[u8] = if control.still_wanted().await { b"yes\n" } else { b"no\n" };
+            // Outside a switchover, nothing is wanted.
+            let is_wanted = match control {
+                Some(control) => control.still_wanted().await,
+                None => false,
+            };
+            let answer: &[u8] = if is_wanted { b"yes\n" } else { b"no\n" };
             // An error means that the command does not read the answer. Its output still tells what it has done.
             let _ = stdin.write_all(answer).await;
         }
@@ -480,7 +502,7 @@ mod tests {
     }
 
     async fn run_shell(script: &str, time_max: Duration, wanted: bool) -> Result<String, String> {
-        run(&shell(script), time_max, &Wanted(wanted), None).await.map_err(|error| error.to_string())
+        run(&shell(script), time_max, Some(&Wanted(wanted)), None).await.map_err(|error| error.to_string())
     }
 
     const LONG: Duration = Duration::from_secs(60);
@@ -497,7 +519,7 @@ mod tests {
         let error = run_shell("echo what a pity >&2; exit 3", LONG, true).await.unwrap_err();
         assert!(error.contains("exit status: 3") && error.contains("what a pity"), "{error}");
         let command = ["/missing/program".to_owned()];
-        let error = run(&command, LONG, &Wanted(true), None).await.unwrap_err().to_string();
+        let error = run(&command, LONG, Some(&Wanted(true)), None).await.unwrap_err().to_string();
         assert!(error.contains("/missing/program"), "{error}");
     }
 
@@ -524,12 +546,12 @@ mod tests {
             while !std::fs::read_to_string(&note).is_ok_and(|text| text.ends_with('}')) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            let beside = killed.run(&done, LONG, &Wanted(true)).await;
+            let beside = killed.run(&done, LONG, Some(&Wanted(true))).await;
             assert!(matches!(beside, Err(DriverError::NotYet(_))), "{beside:?}");
             // To the next sidecar, the command is one that a killed one has left.
-            next.run(&done, LONG, &Wanted(true)).await
+            next.run(&done, LONG, Some(&Wanted(true))).await
         };
-        let (left, changed) = tokio::join!(killed.run(&hangs, LONG, &Wanted(true)), change);
+        let (left, changed) = tokio::join!(killed.run(&hangs, LONG, Some(&Wanted(true))), change);
         assert_eq!(changed, Ok(()));
         assert!(left.unwrap_err().to_string().contains("signal: 15"), "it was not ended");
     }

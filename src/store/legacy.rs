@@ -8,7 +8,8 @@ use segue_core::{PeerName, Protocol, Release};
 
 use crate::{
     cause::{DriverError, StepError},
-    control::{DataPlan, Managers, Setup, Store, Unknown},
+    clients::Clients,
+    control::{DataPlan, Managers, Setup, StartRole, Store, Unknown, WriteQuorum},
     directory::{NodeDirectory, ResolvedRelease},
     driver::{
         ClusterDriver, ConnectOptions, Demoted, Manager, Moved, RoleListener, StoreStatus, Survey,
@@ -16,6 +17,7 @@ use crate::{
     },
     position::{Position, Progress},
     switchover::Fencing,
+    upkeep::Upkeep,
 };
 
 #[doc(hidden)]
@@ -338,6 +340,20 @@ impl<D: Deref<Target = dyn Driver> + Send + Sync> Store for Foreign<D> {
     fn managers(&self) -> &dyn Managers {
         self
     }
+
+    /// A released driver has to make a role last when it changes it.
+    async fn write_role(&self, _: StartRole<'_>) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    /// A released driver has no way to report a quorum.
+    async fn write_quorum(&self, _: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
+        Ok(WriteQuorum::default())
+    }
 }
 
 #[async_trait]
@@ -364,6 +380,14 @@ impl<D: Deref<Target = dyn Driver> + Send + Sync> Setup for Foreign<D> {
 
     fn promotion_command(&self) -> Option<&'static str> {
         self.0.promotion_command()
+    }
+
+    fn upkeep(&self) -> Option<&dyn Upkeep> {
+        None
+    }
+
+    fn clients(&self) -> Option<&dyn Clients> {
+        None
     }
 }
 

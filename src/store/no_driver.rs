@@ -6,7 +6,7 @@ use segue_core::{Protocol, Release};
 
 use crate::{
     cause::StepError,
-    control::{DataPlan, Managers, Setup, Store, Unknown},
+    control::{DataPlan, Managers, Setup, StartRole, Store, Unknown, WriteQuorum},
     driver::{ClusterDriver, Demoted, DriverError, Moved, StoreStatus, Switchover, SwitchoverControl},
     position::{Position, Progress},
     switchover::Fencing,
@@ -86,6 +86,18 @@ impl Store for NoDriver {
     }
 
     async fn compare(&self, _master: &StoreAddress, _keys: usize) -> Result<Vec<String>, DriverError> {
+        missing()
+    }
+
+    async fn write_role(&self, _: StartRole<'_>) -> Result<(), DriverError> {
+        missing()
+    }
+
+    async fn rewrite_config(&self) -> Result<(), DriverError> {
+        missing()
+    }
+
+    async fn write_quorum(&self, _: Option<&StoreAddress>) -> Result<WriteQuorum, DriverError> {
         missing()
     }
 }

@@ -64,19 +64,13 @@ pub trait Upkeep: FailureControl {
 
     /// Returns the replicas outside the deployment that replicate from a server or are trying to. `None` selects the local
     /// server.
-    #[doc(hidden)]
-    async fn outside_replicas(&self, _server: Option<&StoreAddress>) -> Vec<SocketAddr> {
-        Vec::new()
-    }
+    async fn outside_replicas(&self, server: Option<&StoreAddress>) -> Vec<SocketAddr>;
 
     /// Disconnects the local server's clients whose address matches the predicate, and returns how many there were.
-    #[doc(hidden)]
     async fn disconnect_clients(
         &self,
-        _is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
-    ) -> Result<usize, DriverError> {
-        Ok(0)
-    }
+        is_selected: &(dyn Fn(IpAddr) -> bool + Sync),
+    ) -> Result<usize, DriverError>;
 
     /// Closes the local replica's link to its master, so that it reconnects and resumes. This has no effect on a master.
     async fn reconnect_to_master(&self) -> Result<(), DriverError>;
@@ -110,33 +104,21 @@ pub trait Upkeep: FailureControl {
     ) -> Result<(), StepError>;
 
     /// Returns the keys that the last call of [`Upkeep::stop_only_copy`] has counted.
-    #[doc(hidden)]
-    fn paused_count(&self) -> Option<KeyCount> {
-        None
-    }
+    fn paused_count(&self) -> Option<KeyCount>;
 
     /// Gives the data files of the stopped server, which had these `settings`, a second name in a new directory, and returns that.
     /// Returns `None` if there are no files, or if one of the `earlier` directories has them.
     ///
     /// # Errors
     /// The sidecar has no access to the files.
-    #[doc(hidden)]
-    fn keep_files(&self, _settings: &Settings, _earlier: &[PathBuf]) -> io::Result<Option<PathBuf>> {
-        Ok(None)
-    }
+    fn keep_files(&self, settings: &Settings, earlier: &[PathBuf]) -> io::Result<Option<PathBuf>>;
 
     /// Compares the local server's keys with those from `before` its restart. Returns `None` if they have all arrived, or if there is no count.
     /// Fails with [`DriverError::NotYet`] while the server is loading.
-    #[doc(hidden)]
-    async fn shortfall(&self, _before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
-        Ok(None)
-    }
+    async fn shortfall(&self, before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError>;
 
     /// Judges whether the local server would load all of its data whenever it restarts with a release. `None` selects its present one.
-    #[doc(hidden)]
-    async fn check_restarts(&self, _release: Option<&Release>) -> Result<Option<Finding>, DriverError> {
-        Ok(None)
-    }
+    async fn check_restarts(&self, release: Option<&Release>) -> Result<Option<Finding>, DriverError>;
 }
 
 /// The keys that a server's files must have once it has stopped.

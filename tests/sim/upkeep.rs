@@ -1,7 +1,7 @@
 //! The part of the driver that looks after a server around its restart.
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -20,7 +20,7 @@ use segue_store::{
     control::Setup,
     driver::Survey,
     finding::{Finding, Severity},
-    upkeep::{Activity, Restart, Restored, Roles, Settings, Tolerance, Upkeep},
+    upkeep::{Activity, KeyCount, Restart, Restored, Roles, Settings, Shortfall, Tolerance, Upkeep},
 };
 
 use crate::{
@@ -212,5 +212,25 @@ impl Upkeep for Handle {
 
     async fn temporary_snapshot(&self) -> Option<PathBuf> {
         None
+    }
+
+    async fn outside_replicas(&self, _: Option<&StoreAddress>) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    fn paused_count(&self) -> Option<KeyCount> {
+        None
+    }
+
+    fn keep_files(&self, _: &Settings, _: &[PathBuf]) -> std::io::Result<Option<PathBuf>> {
+        Ok(None)
+    }
+
+    async fn shortfall(&self, _: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
+        Ok(None)
+    }
+
+    async fn check_restarts(&self, _: Option<&Release>) -> Result<Option<Finding>, DriverError> {
+        Ok(None)
     }
 }

@@ -440,4 +440,8 @@ impl SwitchoverControl for Mover<'_> {
     fn corrects_bus(&self) -> bool {
         self.node.relay.carries_bus_to(self.target)
     }
+
+    fn relies_on_acknowledgements(&self) -> bool {
+        false
+    }
 }

@@ -16,6 +16,7 @@ use segue_agent::checks::preconditions;
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::{boot_time, net};
 use segue_config::{Credentials, SaveRoles, StoreAddress};
+use segue_core::StreamPosition;
 use segue_hosts::addresses;
 use segue_ops::{Error, Event, Progress};
 use segue_store::{
@@ -26,6 +27,7 @@ use segue_store::{
     directory::DriverOptions,
     driver::{ConnectOptions, Switchover, SwitchoverControl},
     finding::{self, Finding, Occasion, Severity},
+    switchover::Agreement,
     switchover::{Fencing, Party, parking_address},
 };
 use tokio::time::Instant;
@@ -521,6 +523,20 @@ impl SwitchoverControl for HandOver<'_> {
 
     fn relies_on_acknowledgements(&self) -> bool {
         true
+    }
+
+    /// No other process would take a hand-over's switchover over.
+    fn agreement(&self) -> Option<&dyn Agreement> {
+        None
+    }
+
+    /// This process relays no link, so it relies on the replica's acknowledgements instead.
+    fn secondary_position(&self) -> Option<StreamPosition> {
+        None
+    }
+
+    fn carries_secondary(&self) -> Option<bool> {
+        None
     }
 }
 
