@@ -68,7 +68,10 @@ pub use status::loss_report::OTHER as LOSSES_UNLISTED;
 pub use status::metrics::Metrics;
 pub use status::tap::{Tap, TapFilter};
 pub use status::{ReplicationLink, ReplicationStatus};
-pub use translation::toggle::ChangeError;
+pub use translation::setting::TermEnding;
+// The library exports `RelayContext`, and each method would become part of its API. What only Segue needs is therefore a function.
+pub use status::traffic::{observed_losses, relayed_replicas};
+pub use translation::toggle::{ChangeError, end_translation_of, refresh_releases};
 
 #[doc(hidden)]
 pub use crate::legacy::*;
@@ -172,8 +175,7 @@ impl RelayContext {
     }
 
     pub fn losses(&self) -> LossesStatus {
-        let shadow = Some(self.sessions.shadow_losses.snapshot()).filter(|shadow| shadow.total > 0);
-        LossesStatus { shadow: shadow.map(Box::new), ..self.sessions.losses.snapshot() }
+        status::traffic::losses(self)
     }
 
     /// Opens a tap, through which an operator can watch the translation on live links.
@@ -332,10 +334,16 @@ impl RelayContext {
         let directory = &self.directory;
         let nodes = directory.names().into_iter().chain([directory.own_name().clone()]);
         let known: Vec<_> = nodes.filter_map(|node| directory.last_known(&node)).collect();
-        let modules = known.iter().filter_map(|store| store.capabilities.modules()).flatten();
-        let modules = modules.filter(|module| !self.protocol().brings_module(&module.name, release));
-        let names: BTreeSet<_> =
-            modules.map(|module| format!("{} {}", module.name, module.version)).collect();
+        let mut names = BTreeSet::new();
+        for store in &known {
+            for module in store.capabilities.modules().into_iter().flatten() {
+                // One that is built into the current release wasn't loaded by anybody, and can't be loaded into another.
+                let is_built_in = |release| self.protocol().brings_module(&module.name, release);
+                if !is_built_in(release) && !is_built_in(&store.release) {
+                    names.insert(format!("{} {}", module.name, module.version));
+                }
+            }
+        }
         names.into_iter().collect()
     }
 
@@ -395,7 +403,7 @@ impl RelayContext {
 
     /// Cancels the temporary translation settings that were made by `who`.
     pub fn end_translation_of(&self, who: &str) {
-        toggle::end_temporary(self, |term| term.who == who);
+        toggle::end_translation_of(self, who, TermEnding::Replaced);
     }
 
     /// Applies a new config while links are up; see [`reload::reload`].

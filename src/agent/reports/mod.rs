@@ -19,9 +19,9 @@ use segue_store::{
     driver::{Manager, StoreStatus},
 };
 use segue_upgrade::{
-    compat::own_version,
+    compat::{Feature, FormatRules, own_version},
     roles::TIMERS,
-    state::{Entry, EntryResponse, NodeRecord, State},
+    state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
 };
 use tokio::sync::watch;
 
@@ -43,6 +43,7 @@ use crate::{
     node::{Node, sightings::Expectation},
     roles::{Roles, master_moved::MasterMoved},
     routes::{Routes, outside_replicas::OutsideReplicas},
+    translation,
 };
 
 /// Minimum interval between registrations that only change the node's in-sync flag. Without it, a node hovering around the lag
@@ -165,11 +166,23 @@ impl Reporter {
             if self.mesh.state().nodes.get(&self.node.name).zip(registered_at).is_some_and(is_agreed) {
                 continue;
             }
-            if self.mesh.propose(Entry::Register(record)).await == Ok(EntryResponse::Done) {
-                if self.mesh.set_current() {
-                    self.node.poll_now.notify_one();
+            match self.mesh.propose(Entry::Register(record)).await {
+                Ok(EntryResponse::Done) => {
+                    if self.mesh.set_current() {
+                        self.node.poll_now.notify_one();
+                    }
+                    registered_at = Some(self.node.clock.now());
                 }
-                registered_at = Some(self.node.clock.now());
+                // The node was dropped, but it is running after all.
+                Ok(EntryResponse::Stale) => {
+                    // Only such a mesh rejects a registration, and the local copy of its state may be outdated.
+                    let rules = FormatRules::first_with(Feature::ForgottenNodes);
+                    let _retried = self
+                        .mesh
+                        .propose_under(rules, Proposal::Rejoin { node: self.node.name.clone() })
+                        .await;
+                }
+                Ok(EntryResponse::Rejected(_)) | Err(_) => {}
             }
         }
     }
@@ -186,7 +199,10 @@ impl Reporter {
     }
 
     pub fn own_supplement(&self) -> Supplement {
-        Supplement { host: self.sources.routes.own_host(), settings: self.node.relay.settings() }
+        Supplement {
+            host: self.sources.routes.own_host(),
+            settings: translation::own_settings(&self.node, &self.mesh.state()),
+        }
     }
 
     /// Polls the server and builds a new status report.

@@ -201,7 +201,11 @@ fn next_step(nodes: &[Planned]) -> String {
     let mut masters = nodes.iter().filter(|node| node.is_master == Some(true));
     let (Some(master), None) = (masters.next(), masters.next()) else { return UPGRADE.to_owned() };
     match nodes.iter().find(|node| node.release.is_some() && node.release != master.release) {
-        Some(other) => format!("segue hand-over --to {} to move there, or {UPGRADE}", other.id),
+        Some(other) => format!(
+            "{id} runs another release than the master. To bring all servers to one release, run {UPGRADE}. To make {id} the \
+             master instead, run segue hand-over --to {id}",
+            id = other.id
+        ),
         None => UPGRADE.to_owned(),
     }
 }
@@ -336,6 +340,7 @@ pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operato
         print(&format!("cluster {name}: removing Segue from {hosts}\n"))?;
     }
     let remaining = cluster.without(&skipped.iter().map(|host| &*host.id).collect::<Vec<_>>());
+    let is_scraped = !cluster.metrics_addresses().is_empty();
     let record = saved_report::fetch(&remaining, &operator).await;
     let work = move || {
         let questions = Prompts::new(operator.asks);
@@ -356,6 +361,11 @@ pub(crate) async fn uninstall(Removal { args, skip }: Removal, operator: Operato
     let (saved, packaged) =
         interruptible(work, "the servers keep running: run the command again to complete the removal")
             .await?;
+    if is_scraped {
+        progress::notify(&format!(
+            "delete the targets of cluster {name} from your Prometheus config, or SegueDown will fire for them"
+        ));
+    }
     if args.json {
         return print(&format!(
             "{:#}\n",

@@ -49,13 +49,15 @@ pub use instance::Instance;
 pub use keys::CERTIFICATE_DAYS;
 
 /// The keys, certificates and passwords that `init` may write beside a config.
-pub const SECRET_FILES: [&str; 9] = [
+pub const SECRET_FILES: [&str; 11] = [
     keys::KEY_FILE,
     keys::CERTIFICATE_FILE,
     keys::CA_FILE,
     tls::KEY_FILE,
     tls::CERTIFICATE_FILE,
     tls::CA_FILE,
+    tls::CLIENT_KEY_FILE,
+    tls::CLIENT_CERTIFICATE_FILE,
     hooks::PASSWORD_FILE,
     MANAGER_PASSWORD_FILE,
     TOKEN_FILE,
@@ -522,8 +524,7 @@ fn way(
         None if needs_user && !has_shards => Err(Error::failed(format_args!(
             "{}s watch the servers, and would take them off explicit links: specify the user that the servers run as with \
              --store-user, so that the kernel redirects their connections; or see --links in {}",
-            context.wording.manager,
-            context.wording.manager_guide.trim_start_matches("see ")
+            context.wording.manager, context.wording.manager_guide
         ))),
         None if needs_user => Err(Error::failed(
             "the nodes of a cluster with shards keep their addresses if the kernel redirects their connections: name the user \

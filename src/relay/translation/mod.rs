@@ -19,11 +19,11 @@ use segue_api::{
 };
 use segue_base::boot_time;
 use segue_config as config;
-use segue_core::{LossPolicy, Mode, PeerName, Release};
+use segue_core::{Loss, LossPolicy, Mode, PeerName, Release};
 
 use audit_file::AuditFile;
 use pin_file::{KeptPin, PinFile, ReleasePin};
-use setting::Term;
+use setting::{Term, TermEnding};
 use settings::{ChangedSettings, Ended, Settings, TranslationSettings};
 use temporary_file::TemporaryFile;
 
@@ -46,6 +46,8 @@ struct Inner {
     /// Describes the first content seen that the upgrade's source release can't hold. Once this is set, links are no longer
     /// limited to that release's formats.
     exceeded_by: Option<String>,
+    /// The loss in that content, if this process has counted it.
+    first_loss: Option<Loss>,
     /// True during a rollback whose losses the operator has accepted.
     accepts_losses: bool,
     /// Recent changes to the settings, newest first.
@@ -89,6 +91,7 @@ impl Translation {
                 settings: Arc::new(Settings::new(settings)),
                 pin,
                 exceeded_by: exceeded_by.flatten(),
+                first_loss: None,
                 accepts_losses: false,
                 changes: VecDeque::new(),
             }),
@@ -140,6 +143,20 @@ impl Translation {
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
         inner.exceeded_by = Some(content.to_owned());
         Some(release)
+    }
+
+    /// Notes that the loss by which the pin has lost its effect has been counted.
+    pub fn note_first_loss(&self, loss: &Loss) {
+        self.inner.lock().first_loss = Some(loss.clone());
+    }
+
+    /// Returns whether `loss` is about the same content as the one of [`Self::note_first_loss`]. A snapshot and a command describe
+    /// it differently, so the description matters only if there is no key.
+    pub fn is_first_loss(&self, loss: &Loss) -> bool {
+        self.inner.lock().first_loss.as_ref().is_some_and(|first| {
+            (first.kind, &first.key, first.db) == (loss.kind, &loss.key, loss.db)
+                && (loss.key.is_some() || first.what == loss.what)
+        })
     }
 
     /// If upgraded nodes have exchanged content that the upgrade's source release can't hold, returns that release and a
@@ -234,12 +251,21 @@ impl Translation {
         self.save_temporary(&inner);
     }
 
-    /// Reverts the temporary settings that have expired. If reverting the mode would disconnect one of the older peers in
+    /// Reverts the temporary settings that are over. If reverting the mode would disconnect one of the older peers in
     /// `dependants`, the mode stays in effect.
-    pub fn end_temporary(&self, is_over: impl Fn(&Term) -> bool, dependants: &[PeerName], at_unix_s: u64) {
+    pub fn end_temporary(
+        &self,
+        is_over: impl Fn(&Term) -> bool,
+        ending: TermEnding,
+        dependants: &[PeerName],
+        at_unix_s: u64,
+    ) {
         let mut inner = self.inner.lock();
         for Ended { peer, who, dependants } in Arc::make_mut(&mut inner.settings).end(is_over, dependants) {
-            let mut reason = format!("the change by {who} has expired");
+            let mut reason = match ending {
+                TermEnding::Expired => format!("the change by {who} has expired"),
+                TermEnding::Replaced => format!("the change by {who} was replaced by a later one"),
+            };
             if !dependants.is_empty() {
                 reason += &format!(
                     ", but the mode stays: {} of an older release would lose its link; upgrade it first, or force the \
@@ -294,7 +320,7 @@ impl Translation {
             Record { peer: None, who: who.to_owned(), reason: Some(reason), forced: false, for_s: None };
         self.record(&mut inner, record, at_unix_s);
         inner.pin = pin;
-        inner.exceeded_by = None;
+        (inner.exceeded_by, inner.first_loss) = (None, None);
         true
     }
 
@@ -442,9 +468,9 @@ mod tests {
         );
         assert_eq!((&*translation.status().mode, reasons(&translation)), ("redis-6.0", Vec::new()));
 
-        translation.end_temporary(|term| term.end <= boot_time::now(), &[], 9);
+        translation.end_temporary(|term| term.end <= boot_time::now(), TermEnding::Expired, &[], 9);
         assert_eq!(translation.status().mode, "redis-6.0");
-        translation.end_temporary(|_| true, &[], 9);
+        translation.end_temporary(|_| true, TermEnding::Expired, &[], 9);
         assert_eq!((&*translation.status().mode, translation.status().mode_ends), ("auto", None));
         assert_eq!(reasons(&translation), ["the change by operator has expired"]);
         assert_eq!(open().status().mode, "auto");
@@ -473,8 +499,37 @@ mod tests {
         let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
         change(&translation, "off", None);
         change(&translation, "auto", Some(60));
-        translation.end_temporary(|_| true, &["n2".into()], 9);
+        translation.end_temporary(|_| true, TermEnding::Expired, &["n2".into()], 9);
         assert_eq!((&*translation.status().mode, translation.status().mode_ends), ("auto", None));
         assert!(reasons(&translation)[0].contains("but the mode stays: n2 of an older release"));
+    }
+
+    #[test]
+    fn a_replaced_change_is_not_recorded_as_expired() {
+        let dir = tempfile::tempdir().unwrap();
+        let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
+        change(&translation, "off", Some(120));
+        translation.end_temporary(|_| true, TermEnding::Replaced, &[], 9);
+        assert_eq!(reasons(&translation)[0], "the change by operator was replaced by a later one");
+    }
+
+    #[test]
+    fn the_first_loss_is_recognized_by_kind_and_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let translation = Translation::new(&configured(LossPolicy::Refuse), dir.path()).unwrap();
+        let loss = |kind, what: &str, key: Option<&str>| Loss {
+            kind,
+            grade: segue_core::Grade::Data,
+            what: what.to_owned(),
+            key: key.map(|key| key.as_bytes().to_vec()),
+            db: 0,
+        };
+        translation.note_first_loss(&loss("hash-field-ttl", "the expiry of 1 fields of a hash", Some("h")));
+        assert!(translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("h"))));
+        assert!(!translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("other"))));
+        assert!(!translation.is_first_loss(&loss("array", "an array", Some("h"))));
+        translation.note_first_loss(&loss("function-library", "a", None));
+        assert!(translation.is_first_loss(&loss("function-library", "a", None)));
+        assert!(!translation.is_first_loss(&loss("function-library", "b", None)));
     }
 }

@@ -88,6 +88,8 @@ pub enum Feature {
     Repairs,
     /// A transaction has [`Health`], whose findings hold it.
     Health,
+    /// The delayed registration of a dropped node is ignored.
+    ForgottenNodes,
 }
 
 impl Feature {
@@ -120,7 +122,7 @@ impl Feature {
             | Self::RoleCorrections
             | Self::LightProbes
             | Self::Messages => 12,
-            Self::Repairs | Self::Health => 13,
+            Self::Repairs | Self::Health | Self::ForgottenNodes => 13,
         }
     }
 }

@@ -128,6 +128,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
         Proposal::Server { .. } => Feature::Repairs,
         Proposal::Health { .. } => Feature::Health,
+        Proposal::Rejoin { .. } => Feature::ForgottenNodes,
     };
     Some((feature, None))
 }

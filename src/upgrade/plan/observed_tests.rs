@@ -511,3 +511,55 @@ fn a_node_that_has_just_joined_a_shard_is_rolled_back_alone() {
     let stopped: Vec<_> = cluster.transaction().unfinished().map(|action| &*action.node).collect();
     assert_eq!(stopped, ["n5"]);
 }
+
+#[test]
+fn a_paused_rollback_can_be_withdrawn_until_its_pending_stop_has_passed_its_checks() {
+    for has_passed in [false, true] {
+        let mut cluster = Cluster::upgraded();
+        let roll_back =
+            Proposal::RollBack { who: "operator".to_owned(), terms: Default::default(), verdict: None };
+        assert_eq!(
+            cluster.state.apply(wire::encode(roll_back, FormatRules::NEWEST, cluster.now).unwrap()),
+            EntryResponse::Done
+        );
+        let stop = cluster.run_until_stop();
+        assert_ne!(cluster.command(Command::Abort), EntryResponse::Done, "it isn't paused");
+        cluster.command(Command::Pause);
+        if has_passed {
+            assert_eq!(cluster.touch(stop), EntryResponse::Done);
+        }
+        assert_eq!(cluster.command(Command::Abort) == EntryResponse::Done, !has_passed);
+        assert_eq!(
+            cluster.touch(stop) == EntryResponse::Done,
+            has_passed,
+            "a cancelled stop must not go ahead"
+        );
+    }
+}
+
+#[test]
+fn a_delayed_registration_does_not_bring_a_forgotten_node_back() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    assert_eq!(cluster.forget("n3"), EntryResponse::Done);
+    cluster.register("n3", OLD);
+    assert!(!cluster.state.nodes.contains_key("n3"));
+
+    cluster.state.apply(
+        wire::encode(Proposal::Rejoin { node: "n3".into() }, FormatRules::NEWEST, cluster.now).unwrap(),
+    );
+    cluster.register("n3", OLD);
+    assert!(cluster.state.nodes.contains_key("n3"));
+}
+
+#[test]
+fn only_the_newest_forgotten_nodes_are_remembered() {
+    let mut cluster = Cluster::running(&[OLD; 3]);
+    for number in 0..=64 {
+        cluster.forget(&format!("gone{number}"));
+    }
+    let returns = |node: &str| {
+        cluster.register(node, OLD);
+        cluster.state.nodes.contains_key(node)
+    };
+    assert_eq!(["gone0", "gone1"].map(returns), [true, false]);
+}

@@ -7,6 +7,7 @@ use segue_api::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::queries::RepairQueries;
 use crate::{
     plan::Command,
     steps::{Step, Timestamp},
@@ -131,7 +132,18 @@ impl Transaction {
     pub fn may_withdraw(&self) -> bool {
         let has_checkpoint = self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some());
         let mut begun = self.nodes.iter().filter(|(_, node)| node.progress.is_some());
-        has_checkpoint && self.pending.is_empty() && begun.all(|(name, _)| self.topology.answers(name))
+        let is_idle = self.pending.is_empty() || self.only_waits_to_stop();
+        has_checkpoint && is_idle && begun.all(|(name, _)| self.topology.answers(name))
+    }
+
+    /// Returns whether the rollback is paused, and each pending step is a stop that has yet to announce its first change.
+    fn only_waits_to_stop(&self) -> bool {
+        let Some(repairs) = self.repairs() else { return false };
+        self.paused.is_some()
+            && repairs.revivals.is_empty()
+            && self
+                .unfinished()
+                .all(|action| action.step == Step::Stop && !repairs.stopping.contains(&action.node))
     }
 
     /// Ends the chance to withdraw once a node's files have been changed.
@@ -149,6 +161,7 @@ impl Transaction {
         else {
             return;
         };
+        self.pending.clear();
         for node in self.nodes.values_mut() {
             node.progress = None;
             node.blocked = None;
@@ -164,6 +177,7 @@ impl Transaction {
             repairs.accepts_older_copy = false;
             repairs.revivals.clear();
             repairs.restarting.clear();
+            repairs.stopping.clear();
         }
         self.paused = paused;
         // An automatic finalize may have become due meanwhile.

@@ -73,6 +73,8 @@ pub enum Proposal {
     Server { transaction: u64, node: PeerName, report: ServerReport },
     /// Records how a node's upgraded server fares.
     Health { transaction: u64, node: PeerName, report: HealthReport },
+    /// Lets a dropped node register again. Only a running sidecar proposes it, in response to a rejected registration.
+    Rejoin { node: PeerName },
 }
 
 impl From<Entry> for Proposal {
@@ -86,6 +88,10 @@ impl Proposal {
         match self {
             Self::Released(entry) => state.apply(*entry),
             Self::Forget { who, node } => state.forget(&who, &node, at),
+            Self::Rejoin { node } => {
+                state.forgotten.retain(|forgotten| *forgotten != node);
+                EntryResponse::Done
+            }
             Self::Waive { who, checks, start } => state.waive(&who, checks, start, at),
             Self::Measured { .. } if state.running().is_none() => EntryResponse::Stale,
             Self::Measured { node, measurement } => {
