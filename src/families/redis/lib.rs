@@ -10,6 +10,7 @@ pub mod connection;
 pub mod convert;
 mod driver;
 pub mod files;
+pub mod fit;
 mod fuzz;
 pub mod hand_over;
 pub mod info;

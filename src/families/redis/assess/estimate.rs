@@ -19,8 +19,9 @@ use segue_store::upkeep::Settings;
 use super::{sample::Sample, slots};
 use crate::{
     files::{Word, join},
+    fit::cluster_port,
     info::Info,
-    node::{Build, cluster_port},
+    node::Build,
     scratch::{self, ScratchServer},
 };
 

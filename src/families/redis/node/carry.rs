@@ -16,10 +16,10 @@ use super::{
     builds::Build,
     save_points,
     server::{Running, ServerFiles},
-    trial::{Refusal, trial, trial_in_sandbox},
 };
 use crate::{
     files::{LineEdit, Word, path_of},
+    fit::{Refusal, trial, trial_in_sandbox},
     server::{
         acl,
         effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},

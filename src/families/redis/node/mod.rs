@@ -6,7 +6,6 @@
 //! | `record` | the state that an upgrade's tasks persist about the node |
 //! | `server` | a running server or Sentinel: its process, files and log |
 //! | `builds` | the binaries and packages of both releases |
-//! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
 //! | `carry` | computes the edits that preserve settings, users and modules across releases |
 //! | `assessment` | tries the next build, and reads the server's data for it |
 //! | `room` | checks the disk space and memory that saving needs |
@@ -42,7 +41,6 @@ mod sentinels;
 mod server;
 mod stop;
 mod supervised;
-mod trial;
 
 use std::{
     fs::{self, File},
@@ -80,10 +78,8 @@ pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
 pub use server::{ServerFiles, log_tail};
-pub use trial::{LoadingBar, Refusal, Trial, trial};
 
 pub use crate::server::effective::Effective;
-pub(crate) use trial::cluster_port;
 
 /// The context for running one task on this node.
 struct Node<'a> {

@@ -31,7 +31,6 @@ use super::{
     sentinel_host::{self, Goal},
     server::ServerFiles,
     supervised,
-    trial::trial,
 };
 use crate::{
     connection::Connection,
@@ -40,6 +39,7 @@ use crate::{
         judge::{Judge, Modules},
         verify_snapshot,
     },
+    fit::trial,
     server::effective::{config_command, read_settings},
 };
 

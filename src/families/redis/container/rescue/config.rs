@@ -8,7 +8,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use segue_family_redis::{
     files::{Directive, Edit, path_of},
-    node::{Refusal, ServerFiles},
+    fit::Refusal,
+    node::ServerFiles,
 };
 use segue_redis::releases::settings::lacks_option;
 

@@ -20,7 +20,7 @@ use segue_family_redis::{
         judge::Judge,
         path_of,
     },
-    node::Refusal,
+    fit::Refusal,
 };
 use segue_ops::{Event, Progress};
 use segue_redis::{

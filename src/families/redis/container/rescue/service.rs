@@ -11,8 +11,9 @@ use segue_config::Credentials;
 use segue_family_redis::{
     connection::{Connection, StoreError},
     files::{judge::written_at, path_of},
+    fit::LoadingBar,
     info::Info,
-    node::{LoadingBar, log_tail},
+    node::log_tail,
 };
 use segue_hosts::{process::Process, systemd::Unit};
 use segue_ops::{Progress, init::tls};

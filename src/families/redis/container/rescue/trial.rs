@@ -5,8 +5,9 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, Result};
 use segue_family_redis::{
     files::Word,
+    fit::{Trial, trial},
     info::Info,
-    node::{Effective, ServerFiles, Trial, trial},
+    node::{Effective, ServerFiles},
 };
 use segue_hosts::helper::Reporter;
 use segue_ops::Progress;

@@ -24,14 +24,11 @@ use segue_redis::releases::settings::{lacks_option, portable_name};
 use segue_store::driver::ConnectOptions;
 use tempfile::TempDir;
 
-use super::{
-    builds::Build,
-    server::{ServerFiles, log_tail},
-};
 use crate::{
     connection::Connection,
     files::{Word, access, join, path_of},
     info::Info,
+    node::{Build, ServerFiles, log_tail},
     scratch::{self, ScratchServer},
     server::effective::{Effective, OF_RUN, PLACES, is_tls_path},
 };
