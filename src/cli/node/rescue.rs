@@ -3,8 +3,8 @@
 use std::{ffi::OsString, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use segue_container::rescue::{self, Context, Interruption, Kind, Options, Outcome, Report, counted};
 use segue_ops::{deploy::quote, escape_control};
+use segue_rescue::{self as rescue, Context, Interruption, Kind, Options, Outcome, Report, counted};
 
 use crate::cli::{
     Failure, LossChoice, container, init::questions::Prompts, output::progress, print, print_prose,

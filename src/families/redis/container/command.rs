@@ -22,7 +22,7 @@ use segue_family_redis::files::{
 use crate::Environment;
 
 /// Possible names of the server binary. The forks come first because their images also include a `redis-server` symlink.
-pub(crate) const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
+pub const PROGRAMS: [&str; 3] = ["valkey-server", "redict-server", "redis-server"];
 const PORT_DEFAULT: u16 = 6379;
 /// Environment variables that may hold the password, in the order in which they are tried. Each also has a `_FILE` variant that
 /// points to a file.
@@ -42,18 +42,18 @@ pub type Remote<'a> = &'a dyn Fn(&Path) -> Option<String>;
 /// start script.
 #[derive(Clone, Debug, Default)]
 pub struct ServerCommand {
-    pub(super) program: Option<PathBuf>,
-    pub(super) config: Option<ConfigFiles>,
+    pub program: Option<PathBuf>,
+    pub config: Option<ConfigFiles>,
     /// The effective (last) value of each option, from the config files and the command line.
-    pub(super) settings: Settings,
+    pub settings: Settings,
     /// Every option with its arguments, in the order in which the server reads them.
     options: Vec<(String, Vec<Word>)>,
     /// The server's working directory after all `dir` options have been applied.
-    pub(super) dir: PathBuf,
+    pub dir: PathBuf,
     /// Whether some of the config couldn't be read, in which case any setting may differ from the parsed value.
-    pub(super) is_incomplete: bool,
+    pub is_incomplete: bool,
     /// The reason why a config file couldn't be read.
-    pub(super) config_error: Option<String>,
+    pub config_error: Option<String>,
 }
 
 /// The address, credentials and TLS files that the sidecar can use to connect to its server.
@@ -161,18 +161,18 @@ impl ServerCommand {
     }
 
     /// Returns the arguments of each occurrence of an option.
-    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [Word]> {
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [Word]> {
         self.options.iter().filter(move |(option, _)| option == name).map(|(_, arguments)| &**arguments)
     }
 
     /// Returns the options that follow those of the config file.
-    pub(super) fn beyond_config(&self) -> &[(String, Vec<Word>)] {
+    pub fn beyond_config(&self) -> &[(String, Vec<Word>)] {
         let of_config = self.config.as_ref().map_or(0, |config| config.directives().count());
         self.options.get(of_config..).unwrap_or_default()
     }
 
     /// Returns the `rename-command` pairs: each command and its new name.
-    pub(super) fn renamed_commands(&self) -> Vec<(String, String)> {
+    pub fn renamed_commands(&self) -> Vec<(String, String)> {
         let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
         let pairs = self.all("rename-command").filter_map(|arguments| match arguments {
             [original, new] if !new.is_empty() => Some((text(original), text(new))),
@@ -182,11 +182,11 @@ impl ServerCommand {
     }
 
     /// Returns the value of a `yes`/`no` option, or `None` if it isn't set.
-    pub(super) fn flag(&self, name: &str) -> Option<bool> {
+    pub fn flag(&self, name: &str) -> Option<bool> {
         self.text(name).map(|value| value.eq_ignore_ascii_case("yes"))
     }
 
-    pub(super) fn text(&self, name: &str) -> Option<String> {
+    pub fn text(&self, name: &str) -> Option<String> {
         self.settings
             .get(name)
             .filter(|value| !value.is_empty())

@@ -1,14 +1,12 @@
 //! Support for servers in containers, where an orchestrator replaces the image. There is no mesh in this mode: each component
-//! sees only its own server and that server's peers. The rescue is here too, although it also serves hosts, because it is built from
-//! [`prepare`].
+//! sees only its own server and that server's peers.
 //!
-//! Internal crate. It may depend on the Redis family, and only the root crate may depend on it.
+//! Internal crate. It may depend on the Redis family, and only the rescue and the root crate may depend on it.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `command` | extracts the server's settings from the container's command and environment |
 //! | [`prepare`] | converts the data directory for the server that is about to start |
-//! | [`rescue`] | repairs the files of a server that no longer starts |
 //! | [`converted`] | records a conversion, after which the other components may not step aside |
 //! | [`originals`] | limits the room that the original files take |
 //! | [`login`] | finds credentials that the server accepts |
@@ -34,10 +32,9 @@ mod overrides;
 pub mod pods;
 pub mod prepare;
 pub mod ready;
-pub mod rescue;
 pub mod shield;
 
-pub use command::{Access, Given, ServerCommand};
+pub use command::{Access, Given, PROGRAMS, ServerCommand};
 pub use fuzz::fuzz_answer;
 pub use segue_family_redis::container::Environment;
 

@@ -15,7 +15,7 @@ use segue_store::upkeep::Settings;
 use serde::{Deserialize, Serialize};
 
 /// The start of the names of the directories that hold original files.
-pub(crate) const ORIGINALS: &str = "segue-originals-";
+pub const ORIGINALS: &str = "segue-originals-";
 const RECORD: &str = "segue-expendable.json";
 /// The room for writing a data file again, as a percentage of its size. It exceeds 100 because data grows, and because older
 /// encodings are less compact.
@@ -107,19 +107,19 @@ impl Room {
 pub const HOW_TO_MAKE_ROOM: &str = "move the data files in those directories off the volume, or enlarge it";
 
 /// Returns the directories with original files in a data directory.
-pub(crate) fn originals_in(dir: &Path) -> Vec<PathBuf> {
+pub fn originals_in(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let originals = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ORIGINALS));
     originals.map(|entry| entry.path()).collect()
 }
 
 /// Returns the name for the next conversion's originals, whose number is above all others.
-pub(crate) fn next_name(dir: &Path) -> PathBuf {
+pub fn next_name(dir: &Path) -> PathBuf {
     let highest = originals_in(dir).iter().filter_map(|originals| number_of(originals)).max().unwrap_or(0);
     format!("{ORIGINALS}{}", u64::from(highest) + 1).into()
 }
 
-pub(crate) fn number_of(originals: &Path) -> Option<u32> {
+pub fn number_of(originals: &Path) -> Option<u32> {
     originals.file_stem()?.to_str()?.strip_prefix(ORIGINALS)?.parse().ok()
 }
 

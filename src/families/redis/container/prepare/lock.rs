@@ -61,7 +61,7 @@ impl Lock {
 
     /// Tries to take the exclusive lock. A failed attempt also releases the shared lock, so two waiting conversions can't
     /// deadlock.
-    pub(crate) fn try_exclusive(&self) -> bool {
+    pub fn try_exclusive(&self) -> bool {
         self.attempt(FlockOperation::NonBlockingLockExclusive)
     }
 
@@ -75,7 +75,7 @@ impl Lock {
 }
 
 /// Returns whether a process is known to have a file open for writing, as a server does with its append-only file.
-pub(crate) fn is_written(path: &Path) -> bool {
+pub fn is_written(path: &Path) -> bool {
     let Some(file) = fs::metadata(path).ok().filter(fs::Metadata::is_file) else { return false };
     segue_file_lease::is_open_for_writing(path).unwrap_or_else(|_| {
         // In a container, root lacks CAP_LEASE, which the owner doesn't need.

@@ -53,13 +53,13 @@ use crate::{
 use judgement::HOW_TO_SKIP;
 pub use lock::Lock;
 use lock::Waiting;
-pub(crate) use lock::is_written;
+pub use lock::is_written;
 pub(crate) use master::{Master, examine_at};
 use observe::Target;
-pub(crate) use observe::identify;
+pub use observe::identify;
 pub use predecessor::Predecessor;
 pub use siblings::Siblings;
-pub(crate) use swap::Swap;
+pub use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
 /// copy would mislead 0.3.0.
@@ -163,7 +163,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
 }
 
 /// What [`convert_copy`] has done.
-pub(crate) struct Prepared {
+pub struct Prepared {
     /// The name of each converted file, and the name that it has now.
     pub changed: Vec<(PathBuf, PathBuf)>,
     pub warnings: Vec<String>,
@@ -172,7 +172,7 @@ pub(crate) struct Prepared {
 }
 
 /// Converts the files in a directory that nothing else uses, without waiting for anything.
-pub(crate) async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prepared, Error> {
+pub async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prepared, Error> {
     let target = Target::observe(options, progress)?;
     let target = Arc::new(target.ok_or_else(|| Error::invalid("that command doesn't start a data server"))?);
     let lock = Lock::open(&options.dir);

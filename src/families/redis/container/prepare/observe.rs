@@ -213,7 +213,7 @@ fn data_dir(
 }
 
 /// Runs the server binary to get its version. Without a `specified` binary, the first one found in `PATH` is used.
-pub(crate) fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
+pub fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
     let identify = |program: &Path| Build::identify(program, None, &Account::own());
     match specified {
         Some(program) => identify(program).map_err(|error| Error::invalid(format_args!("{error:#}"))),

@@ -25,7 +25,7 @@ const STAGED: &str = "new";
 const PLAN: &str = "plan.json";
 
 /// A set of file replacements that is being staged. All names are relative to the data directory.
-pub(crate) struct Swap<'a> {
+pub struct Swap<'a> {
     dir: &'a Path,
     renames: Vec<Rename>,
     expendable: Vec<PathBuf>,

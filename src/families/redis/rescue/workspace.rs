@@ -14,14 +14,14 @@ use segue_family_redis::{convert::copy_permissions, files::header};
 use segue_hosts::process::Process;
 use segue_ops::Progress;
 
-use super::subject::{Subject, is_data_server};
-use crate::prepare::{Lock, Swap};
+use crate::subject::{Subject, is_data_server};
+use segue_container::prepare::{Lock, Swap};
 
 /// How long to wait for the lock, which a container holds for a moment each time it crashes.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 const LOCK_PERIOD: Duration = Duration::from_millis(50);
 
-pub(super) struct Workspace<'a> {
+pub(crate) struct Workspace<'a> {
     pub swap: Swap<'a>,
     dir: &'a Path,
     _lock: Lock,
@@ -29,7 +29,7 @@ pub(super) struct Workspace<'a> {
 
 /// A subdirectory of the workspace.
 #[derive(Clone, Copy)]
-pub(super) enum Room {
+pub(crate) enum Room {
     /// Copies of another product's files.
     LeftBehind,
     /// The files that will be put in place.
@@ -91,7 +91,7 @@ impl Interruption {
     }
 
     /// Runs the last step of a rescue, which a signal must not interrupt.
-    pub(super) fn defer<T>(&self, step: impl FnOnce() -> T) -> T {
+    pub(crate) fn defer<T>(&self, step: impl FnOnce() -> T) -> T {
         let mut claimed = self.lock();
         *claimed = None;
         step()
@@ -111,7 +111,7 @@ fn stop_trials(dir: &Path) {
 }
 
 /// Copies data files with their owners and times. Snapshots are linked instead, because a server only ever replaces them.
-pub(super) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Progress) -> Result<()> {
+pub(crate) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Progress) -> Result<()> {
     for name in names {
         let [original, copy] = [from, to].map(|dir| dir.join(name));
         let unreadable = || format!("cannot read {}", original.display());
@@ -131,7 +131,7 @@ pub(super) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Pro
 }
 
 /// Copies a file with its mode and time. It gets the owner of `model`, if that is given.
-pub(super) fn copy_file(
+pub(crate) fn copy_file(
     mut original: File,
     to: &Path,
     model: Option<&Metadata>,

@@ -15,7 +15,7 @@ use segue_family_redis::{
 use segue_hosts::account::Account;
 use segue_ops::Progress;
 
-use super::{
+use crate::{
     config::Wanted,
     data_set::DataSet,
     owner_of,
@@ -27,7 +27,7 @@ use super::{
 /// What package managers append to the name of an edited config when they remove its package.
 const SAVED_SUFFIXES: [&str; 3] = ["", ".rpmsave", ".pacsave"];
 
-pub(super) struct LeftBehind {
+pub(crate) struct LeftBehind {
     product: &'static str,
     dir: PathBuf,
     owner: Account,

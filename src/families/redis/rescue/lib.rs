@@ -10,7 +10,7 @@
 //! | `left_behind` | the data and config of a product that the distribution has replaced |
 //! | `config` | adapts the config, by trial starts |
 //! | `data_set` | the files that belong to the server |
-//! | `data` | cuts damaged files, and has [`prepare`](crate::prepare) convert them |
+//! | `data` | cuts damaged files, and has [`prepare`](segue_container::prepare) convert them |
 //! | `workspace` | the directory in which that happens |
 //! | `trial` | has the server load the result |
 //! | `install` | puts the repaired files in place, and undoes that |
@@ -41,10 +41,10 @@ use segue_core::LossPolicy;
 use segue_hosts::account::Account;
 use segue_ops::Progress;
 
-use crate::Environment;
 use install::Installed;
 use left_behind::LeftBehind;
 pub use report::{Kind, Outcome, Repair, Report, counted};
+use segue_container::Environment;
 use service::Service;
 use subject::Subject;
 pub use workspace::Interruption;

@@ -24,21 +24,21 @@ use segue_hosts::{
 };
 use segue_store::upkeep::Settings;
 
-use super::{
+use crate::{
     Options,
     data_set::{DataSet, is_manifest},
     left_behind::LeftBehind,
     owner_of,
     service::{has_failed, has_property},
 };
-use crate::{
+use segue_container::{
     ServerCommand,
     prepare::{self, stand_in::is_server},
 };
 
 const HOW_TO_SPECIFY: &str = "Specify the data directory and the server's command instead, as in segue rescue DIR -- redis-server OPTIONS";
 
-pub(super) struct Subject {
+pub(crate) struct Subject {
     pub unit: Option<Unit>,
     /// The units that use the same files, if the operator has specified another command for them.
     bypassed_units: Vec<Unit>,
@@ -65,7 +65,7 @@ enum Need {
 }
 
 /// The inode, size and modification time of each data file.
-pub(super) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
+pub(crate) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
 
 impl Subject {
     pub fn find(options: &Options) -> Result<Self> {
@@ -363,7 +363,7 @@ impl Subject {
 }
 
 /// Returns the data servers whose working directory is `dir`, also in other mount namespaces.
-pub(super) fn servers_in(dir: &Path) -> impl Iterator<Item = Process> {
+pub(crate) fn servers_in(dir: &Path) -> impl Iterator<Item = Process> {
     let identity = |path: &Path| fs::metadata(path).ok().map(|dir| (dir.dev(), dir.ino()));
     let wanted = identity(dir);
     Process::all().filter(move |process| {
@@ -371,7 +371,7 @@ pub(super) fn servers_in(dir: &Path) -> impl Iterator<Item = Process> {
     })
 }
 
-pub(super) fn is_data_server(process: Process) -> bool {
+pub(crate) fn is_data_server(process: Process) -> bool {
     let title = process.title();
     let program = process.link("exe").unwrap_or_default();
     let program = program.file_name().unwrap_or_default().to_string_lossy();

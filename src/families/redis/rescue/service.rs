@@ -19,13 +19,13 @@ use segue_hosts::{process::Process, systemd::Unit};
 use segue_ops::{Progress, init::tls};
 use segue_store::driver::ConnectOptions;
 
-use super::{
+use crate::{
     block_on,
     report::{Outcome, Report, counted},
     subject::Subject,
     trial::Loaded,
 };
-use crate::{Access, Environment, Given};
+use segue_container::{Access, Environment, Given};
 
 const POLL_PERIOD: Duration = Duration::from_millis(20);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -33,24 +33,24 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// it is loading.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-pub(super) struct Service<'a> {
+pub(crate) struct Service<'a> {
     subject: &'a Subject,
     access: Option<Access>,
 }
 
 /// A server that has loaded its data.
-pub(super) struct Running<'a> {
+pub(crate) struct Running<'a> {
     service: &'a Service<'a>,
     process: Process,
     /// Its first answer, or why it can't be queried.
     info: Result<Info, StoreError>,
 }
 
-pub(super) fn has_property(unit: &Unit, name: &str, value: &str) -> bool {
+pub(crate) fn has_property(unit: &Unit, name: &str, value: &str) -> bool {
     unit.property(name).is_ok_and(|own| own == value)
 }
 
-pub(super) fn has_failed(unit: &Unit) -> bool {
+pub(crate) fn has_failed(unit: &Unit) -> bool {
     let is_restarting =
         !has_property(unit, "NRestarts", "0") && has_property(unit, "ActiveState", "activating");
     is_restarting || !has_property(unit, "Result", "success")

@@ -29,7 +29,7 @@ use segue_redis::{
 };
 use segue_store::upkeep::Settings;
 
-use super::{
+use crate::{
     Options, block_on,
     config::Adapted,
     data_set::{DataSet, HOW_TO_COMPLETE},
@@ -38,19 +38,19 @@ use super::{
     trial::{self, Loaded},
     workspace::{self, Room, Workspace},
 };
-use crate::prepare::{self, MasterCheck, Predecessor, Prepared, Start};
+use segue_container::prepare::{self, MasterCheck, Predecessor, Prepared, Start};
 
 const HOW_TO_ACCEPT: &str = "To accept the loss, add --loss degrade.";
 /// The number of databases of a trial if the server's own is unknown.
 const DATABASES_ASSUMED: &str = "1024";
 
 /// Repaired files in the workspace, which the server has loaded.
-pub(super) struct Staged {
+pub(crate) struct Staged {
     pub set: DataSet,
     pub loaded: Loaded,
 }
 
-pub(super) struct Stager<'a> {
+pub(crate) struct Stager<'a> {
     subject: &'a Subject,
     config: &'a Adapted,
     /// The directory with the files to repair.

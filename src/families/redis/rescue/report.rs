@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::subject::Subject;
+use crate::subject::Subject;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
@@ -86,7 +86,7 @@ pub enum Kind {
 }
 
 impl Report {
-    pub(super) fn about(subject: &Subject) -> Self {
+    pub(crate) fn about(subject: &Subject) -> Self {
         Self {
             outcome: Outcome::Planned,
             unit: subject.unit.as_ref().map(|unit| unit.0.clone()),

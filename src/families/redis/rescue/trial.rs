@@ -12,14 +12,14 @@ use segue_family_redis::{
 use segue_hosts::helper::Reporter;
 use segue_ops::Progress;
 
-use super::{block_on, subject::Subject};
+use crate::{block_on, subject::Subject};
 
 /// A save has no timeout of its own, because its duration grows with the data.
 const SAVE_TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// What a server holds after its start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Loaded {
+pub(crate) struct Loaded {
     pub keys: u64,
     /// The keys without a TTL, whose number doesn't change by itself.
     pub lasting_keys: u64,
@@ -37,12 +37,12 @@ impl Loaded {
     }
 }
 
-pub(super) fn without_data(subject: &Subject, files: &ServerFiles) -> Result<Effective> {
+pub(crate) fn without_data(subject: &Subject, files: &ServerFiles) -> Result<Effective> {
     block_on(trial(&subject.build, files, &given(subject), &subject.account, &Reporter::plain()))
 }
 
 /// Has the server load the files in `dir`, with the `extra` options. Without a unit, no other start follows, so it saves them too.
-pub(super) fn with_data(
+pub(crate) fn with_data(
     subject: &Subject,
     files: &ServerFiles,
     extra: Vec<Vec<Word>>,

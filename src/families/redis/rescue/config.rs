@@ -13,7 +13,7 @@ use segue_family_redis::{
 };
 use segue_redis::releases::settings::lacks_option;
 
-use super::{
+use crate::{
     report::{Kind, Repair, Report},
     subject::Subject,
     trial,
@@ -29,7 +29,7 @@ const TYPOS_MAX: usize = 2;
 const GUARD_WORDS: [&str; 7] = ["acl", "auth", "ldap", "pass", "protect", "tls", "user"];
 
 /// The config that the server should have, before it is adapted.
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     pub files: ServerFiles,
     /// The path to which each file is written, where that isn't the path from which it was read.
     pub destinations: BTreeMap<PathBuf, PathBuf>,
@@ -38,7 +38,7 @@ pub(super) struct Wanted {
 }
 
 /// A config that the server accepts.
-pub(super) struct Adapted {
+pub(crate) struct Adapted {
     pub files: ServerFiles,
     /// The new content of each file that changes.
     pub contents: BTreeMap<PathBuf, Vec<u8>>,
@@ -54,7 +54,7 @@ impl Wanted {
 }
 
 /// Disables the options and modules with which the server doesn't start.
-pub(super) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> Result<Adapted> {
+pub(crate) fn adapt(subject: &Subject, wanted: Wanted, report: &mut Report) -> Result<Adapted> {
     let Wanted { mut files, destinations, companions } = wanted;
     files.each().for_each(|file| drop(file.take_edits()));
     let wanted_texts = texts(&files);

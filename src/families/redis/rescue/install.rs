@@ -15,14 +15,14 @@ use segue_base::atomic_file;
 use segue_family_redis::node::migrate;
 use serde::{Deserialize, Serialize};
 
-use super::{
+use crate::{
     config::Adapted,
     data_set::DataSet,
     report::{Kind, Repair},
     subject::Subject,
     workspace::{Room, Workspace},
 };
-use crate::originals::{next_name, number_of, originals_in};
+use segue_container::originals::{next_name, number_of, originals_in};
 
 /// The record of a completed rescue, beside its originals.
 const RECORD: &str = "segue-rescue.json";
@@ -30,7 +30,7 @@ const RECORD: &str = "segue-rescue.json";
 const UNDONE: &str = "undone";
 
 /// A rescue whose files are in place.
-pub(super) struct Installed {
+pub(crate) struct Installed {
     pub originals: PathBuf,
     record: Record,
 }
@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn the_record_of_format_12_keeps_its_form() {
         let stored =
-            include_str!("../../../../../tests/compat/format-12/written/segue-originals-1/segue-rescue.json");
+            include_str!("../../../../tests/compat/format-12/written/segue-originals-1/segue-rescue.json");
         let record: Record = serde_json::from_str(stored).unwrap();
         assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
     }

@@ -12,7 +12,7 @@ use segue_family_redis::files::DataFiles;
 use segue_store::upkeep::Settings;
 
 #[derive(Clone)]
-pub(super) struct DataSet {
+pub(crate) struct DataSet {
     pub files: DataFiles,
     has_log: bool,
     has_nodes: bool,
@@ -100,9 +100,9 @@ impl DataSet {
     }
 }
 
-pub(super) const HOW_TO_COMPLETE: &str = "Restore the missing file as docs/rescue.md shows, or move that directory away to start from the snapshot";
+pub(crate) const HOW_TO_COMPLETE: &str = "Restore the missing file as docs/rescue.md shows, or move that directory away to start from the snapshot";
 
-pub(super) fn is_manifest(path: &Path) -> bool {
+pub(crate) fn is_manifest(path: &Path) -> bool {
     let is_temporary = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"temp-"));
     path.extension().is_some_and(|extension| extension == "manifest") && !is_temporary
 }
