@@ -74,6 +74,9 @@ pub struct Request {
     /// Whether the operator accepts that the disk may have no room for the snapshots.
     #[serde(default)]
     pub waives_disk: bool,
+    /// Whether the operator accepts that the next release lacks a restriction of access.
+    #[serde(default)]
+    pub waives_access: bool,
     /// Whether the server may not have loaded all of its data, so that the files from before its restart must never be deleted.
     #[serde(default)]
     pub doubts_load: bool,
@@ -165,6 +168,7 @@ impl Request {
             needs_room: false,
             waives_proof: false,
             waives_disk: false,
+            waives_access: false,
             doubts_load: false,
         }
     }

@@ -22,11 +22,12 @@ const OVERRIDES: &[Variable] = &[
     (&["SEGUE_LOSS"], "`prepare`, `rescue`, `hand-over`, a sidecar without a config file", "`degrade` accepts the loss of content that the release can't hold, and waives all checks of `hand-over`. The default is `refuse`."),
     (&["SEGUE_MODULES"], "`prepare`", "The modules that the server loads, separated by commas."),
     (&["SEGUE_SNAPSHOT_AGE_MAX"], "`prepare`, `rescue`", "The age up to which a snapshot [replaces a missing append-only file](compose.md#old-snapshots), such as `30d`."),
-    (&["SEGUE_MASTER_CHECK"], "`prepare`, `rescue`", "`off` starts a converted replica although its master might empty it, and lets a replica start empty although its master can't supply the data."),
-    (&["SEGUE_ROOM_CHECK"], "`prepare`, `pods`, a pod's sidecar", "`off` converts whatever the free space, and keeps all originals."),
-    (&["SEGUE_FILES_CHECK"], "`prepare`", "`off` starts the server on its files as they are."),
-    (&["SEGUE_IMAGE_CHECK"], "`prepare` in a pod", "`off` converts although the init container's image may be outdated."),
-    (&["SEGUE_READY_CHECK"], "`ready`", "`off` passes with a warning instead of failing."),
+    (&["SEGUE_WAIVE"], "`prepare`, `rescue`, `ready`, a pod's sidecar", "The [waivers](overrides.md#in-a-pod-or-a-container), separated by commas."),
+    (&["SEGUE_MASTER_CHECK"], "`prepare`, `rescue`", "`off` waives `master`: a converted replica starts although its master might empty it, and a replica starts empty although its master can't supply the data."),
+    (&["SEGUE_ROOM_CHECK"], "`prepare`, `pods`, a pod's sidecar", "`off` waives `disk-full`: files are converted whatever the free space, and all originals are kept."),
+    (&["SEGUE_FILES_CHECK"], "`prepare`", "`off` waives `files`: the server starts on its files as they are."),
+    (&["SEGUE_IMAGE_CHECK"], "`prepare` in a pod", "`off` waives `image`: files are converted although the init container's image may be outdated."),
+    (&["SEGUE_READY_CHECK"], "`ready`", "`off` waives `ready`: the probe passes with a warning instead of failing."),
     (&["SEGUE_SAVE_ROLES"], "`hand-over`", "Overrides the config key `save_roles`. `rewrite` runs a `CONFIG REWRITE` that [isn't known to be safe](switchover.md#saving-the-roles), and `off` saves no roles."),
 ];
 

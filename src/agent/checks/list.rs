@@ -93,8 +93,12 @@ checks! { Method;
         => on_server!(memory);
 }
 
-/// The conditions that are checked only after the preflight, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 6] = [
+/// The conditions that can be waived, but have no check of their own in the preflight.
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 7] = [
+    (
+        CauseCode::WIDER_ACCESS,
+        "Options and ACL rules that the new release lacks are disabled although they restrict access.",
+    ),
     (
         CauseCode::DATA_MISSING,
         "A master that has restarted in place goes on without the keys that it hasn't loaded.",

@@ -41,6 +41,7 @@ impl Node {
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
             waives_disk: transaction.waives(Code::DiskFull),
+            waives_access: transaction.waives(CauseCode::WIDER_ACCESS),
         }
     }
 }

@@ -30,7 +30,7 @@ use clap::Args;
 use segue_api::Status;
 use segue_config::{Config, KnownProtocol, admin::TOKEN_FILE};
 use segue_container::{
-    Environment, is_off,
+    Environment, Waiver,
     prepare::{pod::Record, stand_in},
     ready,
 };
@@ -101,7 +101,7 @@ pub async fn ready(
     known: &[KnownProtocol<'_>],
     environment: Environment<'_>,
 ) -> Result<(), Failure> {
-    if environment("SEGUE_POD").is_some() && !is_off("SEGUE_READY_CHECK", environment) {
+    if environment("SEGUE_POD").is_some() && !Waiver::Ready.is_given(environment) {
         await_start(&args.target, known, environment).await?;
     }
     // The sidecar may have updated the config during that wait.
@@ -127,7 +127,7 @@ pub async fn ready(
             Err(_) => *reason += &format!("; the sidecar of {} does not answer", config.node.id),
         }
     }
-    if is_off("SEGUE_READY_CHECK", environment) {
+    if Waiver::Ready.is_given(environment) {
         std::mem::replace(&mut checked, Ok(()))
             .unwrap_or_else(|reason| progress::on_stderr()(Event::Warning(reason)));
     } else if let (Err(reason), Some(_)) = (&mut checked, environment("SEGUE_POD")) {

@@ -7,9 +7,10 @@ use segue_api::{
 };
 use segue_config::KnownProtocol;
 use segue_container::{
+    Waiver,
     originals::Room,
     pods::{
-        self, Kubectl, Problem, Server, Survey, Target,
+        self, Allowances, Kubectl, Problem, Server, Survey, Target,
         in_pod::{self, Question, Role},
     },
 };
@@ -21,7 +22,7 @@ use segue_ops::{
 use segue_redis::{Redis, releases};
 use serde_json::json;
 
-use super::{TargetArgs, is_off, load, server::prepared_dir};
+use super::{TargetArgs, load, server::prepared_dir};
 use crate::cli::{
     Failure,
     output::{
@@ -52,7 +53,7 @@ pub struct PodsArgs {
     #[arg(long)]
     assume_pullable: bool,
     /// Report checks that could not be made as notes, not as problems.
-    #[arg(long, requires = "to")]
+    #[arg(long)]
     allow_unchecked: bool,
     /// Print JSON.
     #[arg(long)]
@@ -86,9 +87,11 @@ pub fn run(args: PodsArgs) -> Result<(), Failure> {
         let message = format!("--to {unknown}: unknown release; `segue verdicts redis` lists the known ones");
         return Err(Error::invalid(message).into());
     }
-    let target = to.map(|release| Target { release, modules, allows_unchecked: args.allow_unchecked });
+    let target = to.map(|release| Target { release, modules });
+    let allowances =
+        Allowances { assumes_pullable: args.assume_pullable, allows_unchecked: args.allow_unchecked };
     let kubectl = Kubectl { namespace: args.namespace, context: args.context };
-    let survey = pods::run(&kubectl, target.as_ref(), args.assume_pullable, &progress::on_stderr())?;
+    let survey = pods::run(&kubectl, target.as_ref(), allowances, &progress::on_stderr())?;
     let Survey { servers, problems, notes, assessment } = &survey;
     if args.json {
         let answer = json!({
@@ -155,7 +158,8 @@ pub async fn describe(args: &DescribePodArgs) -> Result<(), Failure> {
         to,
         modules: &modules,
         includes_memory: args.memory,
-        checks_room: !is_off("SEGUE_ROOM_CHECK", &environment),
+        checks_room: !Waiver::DiskFull.is_given(&environment),
+        widens_access: Waiver::WiderAccess.is_given(&environment),
         state_dir: &config.state.dir,
         prepared_dir: prepared_dir.as_deref(),
     });

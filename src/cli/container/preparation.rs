@@ -15,14 +15,14 @@ use std::{
 use clap::{Args, FromArgMatches, ValueEnum};
 use parking_lot::Mutex;
 use segue_container::{
-    Environment,
+    Environment, Waiver,
     originals::Reserve,
     prepare::{self, Lock, MasterCheck, Predecessor, Siblings, Start, pod::Record, stand_in},
 };
 use segue_ops::{Error, Event, Progress};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{cannot_run, execute, is_off, server};
+use super::{cannot_run, execute, server};
 use crate::cli::{Failure, LossChoice, output::progress};
 
 /// Interval between progress lines when stderr is not a terminal.
@@ -208,6 +208,7 @@ fn options(
     environment: Environment<'_>,
     progress: &Progress,
 ) -> prepare::Options {
+    Waiver::mistakes(environment).for_each(|mistake| progress(Event::Warning(mistake)));
     let working_dir = env::current_dir().unwrap_or_default();
     let siblings = Siblings::of(&args.command, &working_dir, environment);
     prepare::Options {
@@ -221,7 +222,8 @@ fn options(
         how_to_accept: how_to_accept(environment),
         snapshot_age_max: snapshot_age_max(environment, progress),
         reserve: reserve(environment),
-        checks_files: !is_off("SEGUE_FILES_CHECK", environment),
+        checks_files: !Waiver::Files.is_given(environment),
+        widens_access: Waiver::WiderAccess.is_given(environment),
         master_check: master_check(environment),
         siblings,
         predecessor: Predecessor::of(environment),
@@ -253,11 +255,11 @@ pub(crate) fn snapshot_age_max(environment: Environment<'_>, progress: &Progress
 fn reserve(environment: Environment<'_>) -> Option<Reserve> {
     // A pod's sidecar deletes the originals once the server has loaded their replacements.
     let reserve = if environment("SEGUE_POD").is_some() { Reserve::NextSave } else { Reserve::Growth };
-    (!is_off("SEGUE_ROOM_CHECK", environment)).then_some(reserve)
+    (!Waiver::DiskFull.is_given(environment)).then_some(reserve)
 }
 
 fn master_check(environment: Environment<'_>) -> MasterCheck {
-    if is_off("SEGUE_MASTER_CHECK", environment) {
+    if Waiver::Master.is_given(environment) {
         MasterCheck::Off
     } else if environment("SEGUE_FRONT_PORT").is_some() {
         MasterCheck::Front

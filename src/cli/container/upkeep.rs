@@ -11,7 +11,7 @@ use std::{
 use hyper::Method;
 use segue_config::{Config, KnownProtocol, Secret};
 use segue_container::{
-    front,
+    Waiver, front,
     login::{self, Found},
     originals::{self, HOW_TO_MAKE_ROOM, Reserve, Room},
     prepare::{
@@ -142,7 +142,7 @@ async fn keep_room(
     data_dir: Option<&Path>,
     environment: fn(&str) -> Option<String>,
 ) {
-    let Some(dir) = data_dir.filter(|_| !super::is_off("SEGUE_ROOM_CHECK", &environment)) else { return };
+    let Some(dir) = data_dir.filter(|_| !Waiver::DiskFull.is_given(&environment)) else { return };
     let mut reported = Vec::new();
     let mut was_short = false;
     while let Ok(own) = directory.own_options().await {

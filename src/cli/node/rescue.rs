@@ -3,6 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, sync::Arc};
 
 use clap::Args;
+use segue_container::Waiver;
 use segue_ops::{deploy::quote, escape_control};
 use segue_rescue::{self as rescue, Context, Interruption, Kind, Options, Outcome, Report, counted};
 
@@ -31,6 +32,9 @@ pub struct Arguments {
     /// Handling of content that the server can't hold or rejects [default: $SEGUE_LOSS, or refuse].
     #[arg(long)]
     loss: Option<LossChoice>,
+    /// Proceed in spite of a refusal: `wider-access` or `master` [default: $SEGUE_WAIVE].
+    #[arg(long, value_name = "CHECKS", value_delimiter = ',', value_parser = waiver)]
+    waive: Vec<Waiver>,
     /// Stop the server, and restore the files from before the last rescue.
     #[arg(long)]
     undo: bool,
@@ -46,6 +50,13 @@ pub struct Arguments {
     /// Command that starts the server, if TARGET is a directory. It is read, but not run.
     #[arg(last = true, value_name = "COMMAND", requires = "target")]
     command: Vec<OsString>,
+}
+
+const WAIVERS: [Waiver; 2] = [Waiver::WiderAccess, Waiver::Master];
+
+fn waiver(name: &str) -> Result<Waiver, String> {
+    let found = WAIVERS.into_iter().find(|waiver| waiver.to_string() == name);
+    found.ok_or_else(|| format!("expected {}", WAIVERS.map(|waiver| waiver.to_string()).join(" or ")))
 }
 
 /// Runs the rescue. `asks` is whether there is a terminal to ask on.
@@ -75,7 +86,12 @@ fn rescue(
         command: args.command.clone(),
         loss: args.loss.unwrap_or_else(|| container::server::loss_or_default(&environment, &progress)).into(),
         snapshot_age_max: container::snapshot_age_max(&environment, &progress),
-        checks_master: !segue_container::is_off("SEGUE_MASTER_CHECK", &environment),
+        waivers: args
+            .waive
+            .iter()
+            .copied()
+            .chain(WAIVERS.into_iter().filter(|waiver| waiver.is_given(&environment)))
+            .collect(),
     };
     let consent = |plan: &Report| {
         if !args.json {

@@ -4,6 +4,7 @@ use super::{
     clients::census,
     cluster::{View, unserved},
     files::{header, join, split},
+    fit::{StartFailure, isolate_nodes},
     sentinels::Hello,
 };
 use crate::info::Info;
@@ -18,6 +19,7 @@ pub fn fuzz_answer(text: &str) {
         assert_eq!(split(&join(&words)), Some(words));
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
+    drop((StartFailure::in_log(text, true), isolate_nodes(text.as_bytes())));
     drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));

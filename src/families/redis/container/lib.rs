@@ -17,6 +17,7 @@
 //! | [`buffers`] | fits the sidecar's buffers into its memory limit |
 //! | [`inject`] | adds these components to a pod |
 //! | [`survey`] | checks a namespace before a rollout |
+//! | [`waiver`] | the refusals that an operator can waive |
 //! | `kubectl` | runs `kubectl` |
 
 pub mod buffers;
@@ -33,10 +34,12 @@ pub mod pods;
 pub mod prepare;
 pub mod ready;
 pub mod shield;
+pub mod waiver;
 
 pub use command::{Access, Given, PROGRAMS, ServerCommand};
 pub use fuzz::fuzz_answer;
 pub use segue_family_redis::container::Environment;
+pub use waiver::Waiver;
 
 /// Returns whether an environment variable turns a feature off. YAML reads an unquoted `off` as false.
 #[must_use]

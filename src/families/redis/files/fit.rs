@@ -1,11 +1,10 @@
 //! Edits a server's config files to suit another release, or to change its role or settings.
 
-use std::path::PathBuf;
-
 use segue_config::StoreAddress;
 use segue_redis::releases::{StoreVersion, settings};
 
 use super::{ConfigFiles, Directive, Edit, Word, path_of};
+use crate::fit::Dropped;
 
 /// Options whose value is a space-separated list.
 const LISTS: [&str; 6] = [
@@ -19,25 +18,25 @@ const LISTS: [&str; 6] = [
 
 impl ConfigFiles {
     /// Adapts the config to a release: options that it doesn't support are renamed or commented out, and the `dropped` options
-    /// are commented out. Returns the names of the omitted options. Access-control options are always kept, so that the server
-    /// fails to start rather than running unprotected.
-    pub fn fit(&mut self, level: StoreVersion, dropped: &[String]) -> Vec<String> {
+    /// are commented out. Returns what was omitted, for [`fit::config`](crate::fit::config) to judge. Users, logins and TLS
+    /// ports are always kept, so that the server fails to start rather than running unprotected.
+    pub(crate) fn fit(&mut self, level: StoreVersion, dropped: &[String]) -> Vec<Dropped> {
         let mut left_out = Vec::new();
         self.edit(|line| {
             let is_stock_user =
                 line.name == "user" && line.keyword(1) == "default" && line.words.contains(&b"nopass".into());
             let mut words = line.words.clone();
-            let name = match &*line.name {
+            let omitted = match &*line.name {
                 "sentinel" if settings::lacks_sentinel_option(level, &line.keyword(1)) => {
                     let portable = settings::portable_name(&line.keyword(1));
                     if !settings::lacks_sentinel_option(level, &portable) {
                         words[1] = portable.into();
                         return Edit::Replace(words);
                     }
-                    line.keyword(1)
+                    Dropped::known_option(line, line.keyword(1))
                 }
                 "user" if !settings::lacks_option(level, "user") => {
-                    return fit_user(words, level, &mut left_out);
+                    return fit_user(line, level, &mut left_out);
                 }
                 name if guards_access(name) && !is_stock_user && !line.arguments().concat().is_empty() => {
                     if !settings::lacks_option(level, &line.keyword(0)) {
@@ -46,26 +45,23 @@ impl ConfigFiles {
                     words[0] = name.into();
                     return Edit::Replace(words);
                 }
-                name if dropped.iter().any(|option| option == name)
-                    || settings::lacks_option(level, name) =>
-                {
-                    name.to_owned()
-                }
+                name if settings::lacks_option(level, name) => Dropped::known_option(line, name.to_owned()),
+                name if dropped.iter().any(|option| option == name) => Dropped::unknown_option(line),
                 name if settings::lacks_option(level, &line.keyword(0)) => {
                     words[0] = name.into();
                     return Edit::Replace(words);
                 }
                 _ => return Edit::Keep,
             };
-            left_out.push(name);
+            left_out.push(omitted);
             Edit::CommentOut
         });
         left_out
     }
 
-    /// Disables the modules that `CONFIG REWRITE` has added and whose files are gone, with their options, and returns those files.
+    /// Disables the modules that `CONFIG REWRITE` has added and whose files are gone, with their options, and returns them.
     /// An image that loads modules by itself leaves such lines. Those that a person has written stay.
-    pub fn drop_vanished_modules(&mut self) -> Vec<PathBuf> {
+    pub fn drop_vanished_modules(&mut self) -> Vec<Dropped> {
         const OPTION_PREFIXES: [(&str, &str); 4] = [
             ("redisearch.so", "search-"),
             ("redistimeseries.so", "ts-"),
@@ -91,13 +87,13 @@ impl ConfigFiles {
                     && file.is_absolute()
                     && file.try_exists().is_ok_and(|is| !is) =>
             {
-                vanished.push(file.to_owned());
+                vanished.push(Dropped::module(line, file));
                 Edit::CommentOut
             }
             _ => Edit::Keep,
         });
         for (module, prefix) in OPTION_PREFIXES {
-            if vanished.iter().any(|file| file.ends_with(module)) {
+            if vanished.iter().filter_map(Dropped::module_file).any(|file| file.ends_with(module)) {
                 self.edit(|line| if line.name.starts_with(prefix) { Edit::CommentOut } else { Edit::Keep });
             }
         }
@@ -197,13 +193,13 @@ fn is_about_removed_command(rule: &str, level: StoreVersion) -> bool {
 }
 
 /// Removes the ACL rules that the target release doesn't support from a `user` line.
-fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -> Edit {
+fn fit_user(line: &Directive<'_>, level: StoreVersion, left_out: &mut Vec<Dropped>) -> Edit {
     /// ACL rules that newer releases write by default. They don't restrict the user, so they can be dropped without being
     /// reported.
     const IMPLIED: [&str; 5] = ["&*", "allchannels", "alldbs", "sanitize-payload", "skip-sanitize-payload"];
     let mut kept = Vec::new();
     let mut is_in_selector = false;
-    for (index, word) in words.iter().enumerate() {
+    for (index, word) in line.words.iter().enumerate() {
         let rule = String::from_utf8_lossy(word);
         if index >= 2 && is_about_removed_command(&rule, level) {
             continue;
@@ -211,12 +207,12 @@ fn fit_user(words: Vec<Word>, level: StoreVersion, left_out: &mut Vec<String>) -
         if index < 2 || !is_in_selector && !settings::lacks_user_rule(level, &rule) {
             kept.push(word.clone());
         } else if !is_in_selector && !IMPLIED.contains(&&*rule) {
-            left_out.push(format!("{rule} of user {}", String::from_utf8_lossy(&words[1])));
+            left_out.push(Dropped::acl_rule(line, index));
         }
         is_in_selector =
             (is_in_selector || rule.starts_with('(') && kept.last() != Some(word)) && !rule.ends_with(')');
     }
-    if kept == words { Edit::Keep } else { Edit::Replace(kept) }
+    if kept == line.words { Edit::Keep } else { Edit::Replace(kept) }
 }
 
 /// Returns the content of `nodes.conf` without the fields that the target release would reject.

@@ -24,8 +24,9 @@ use segue_redis::releases::settings::{lacks_option, portable_name};
 use segue_store::driver::ConnectOptions;
 use tempfile::TempDir;
 
+use super::{StartFailure, StartRefusal};
 use crate::{
-    connection::Connection,
+    connection::{Connection, StoreError},
     files::{Word, access, join, path_of},
     info::Info,
     node::{Build, ServerFiles, log_tail},
@@ -42,17 +43,22 @@ const COMMANDS: [&str; 7] = ["acl", "auth", "client", "config", "info", "module"
 /// The offset from a node's client port to its cluster bus port.
 const BUS_OFFSET: u16 = 10_000;
 
-/// The error returned when a build refuses to start with the given config.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct Refusal {
-    message: String,
-    /// The unrecognized option that caused the failure, if any.
-    pub unknown: Option<String>,
-    /// The last lines of the server's log.
-    pub log: String,
-    /// Whether something else ended the server, such as the kernel for a lack of memory.
-    pub was_killed: bool,
+/// The options that shape the log, each with the value under which Segue can read why a start has failed.
+const LOG_OPTIONS: [(&str, &str); 4] = [
+    ("crash-log-enabled", "yes"),
+    ("log-format", "legacy"),
+    ("log-timestamp-format", "legacy"),
+    ("loglevel", "notice"),
+];
+
+/// How a server is started, apart from its files.
+#[derive(Clone, Copy)]
+pub struct TrialSetup<'a> {
+    pub build: &'a Build,
+    /// Config lines that follow those of the files, such as the options on the server's command line.
+    pub given: &'a [Vec<Word>],
+    pub account: &'a Account,
+    pub reporter: &'a Reporter,
 }
 
 /// A trial server that is ready. It is killed when this is dropped.
@@ -62,46 +68,41 @@ pub struct Trial {
     _dir: TempDir,
 }
 
-/// Starts `build` with `files` plus the `extra` config lines, and returns its effective settings, users and modules.
-///
-/// # Errors
-/// Fails with a [`Refusal`] if it doesn't start.
-pub async fn trial(
-    build: &Build,
-    files: &ServerFiles,
-    extra: &[Vec<Word>],
-    account: &Account,
-    reporter: &Reporter,
-) -> Result<Effective> {
-    let mut trial = Trial::start(build, files, extra, None, account, reporter).await?;
-    let mut effective = Effective::read(&mut trial.connection, b"CONFIG").await?;
-    effective.users.iter_mut().for_each(|users| drop(users.remove(USER)));
-    Ok(effective)
-}
-
-impl Trial {
-    /// Starts a server as [`trial`] does. If `data` is given, it loads the files in that directory, and may change them.
+impl TrialSetup<'_> {
+    /// Starts the build without data, and returns its effective settings, users and modules.
     ///
     /// # Errors
-    /// Fails with a [`Refusal`] if it doesn't start.
-    pub async fn start(
-        build: &Build,
-        files: &ServerFiles,
-        extra: &[Vec<Word>],
-        data: Option<(&Path, &Progress)>,
-        account: &Account,
-        reporter: &Reporter,
-    ) -> Result<Self> {
+    /// Fails with a [`StartRefusal`] if it doesn't start.
+    pub async fn settings_with(&self, files: &ServerFiles) -> Result<Effective> {
+        let mut trial = self.start(files, None).await?;
+        let mut effective = Effective::read(&mut trial.connection, b"CONFIG").await?;
+        effective.users.iter_mut().for_each(|users| drop(users.remove(USER)));
+        // The trial has overridden these.
+        for (name, _) in LOG_OPTIONS {
+            if let Some(own) = value_of(name, files, self.given) {
+                effective.settings.insert(name.to_owned(), own.to_ascii_lowercase());
+            }
+        }
+        Ok(effective)
+    }
+
+    /// Starts the build. If `data` is given, it loads the files in that directory, and may change them. A `nodes.conf` there must have
+    /// gone through [`isolate_nodes`].
+    ///
+    /// # Errors
+    /// Fails with a [`StartRefusal`] if it doesn't start.
+    pub async fn start(&self, files: &ServerFiles, data: Option<(&Path, &Progress)>) -> Result<Trial> {
+        let Self { build, given, account, reporter } = *self;
         let has_users = !lacks_option(build.level()?, "user");
         let password = has_users.then(secret::random).transpose()?.map(|secret| secret.reveal().to_owned());
         let (dir, origins, mut server) = account.run(|| {
             let dir = scratch::private_dir()?;
             let data_dir = data.map_or(dir.path(), |(data, _)| data);
-            let origins = write_config((dir.path(), data_dir), files, extra, password.as_ref())?;
+            let origins = write_config((dir.path(), data_dir), files, given, password.as_ref())?;
             let server = ScratchServer::start(build, dir.path())?;
             Ok((dir, origins, server))
         })?;
-        let options = connect_options(files, extra, password);
+        let options = connect_options(files, given, password);
         let mut bar = data.map(|(_, progress)| LoadingBar::new(progress));
         let until = Instant::now() + START_TIME_MAX;
         let status = loop {
@@ -109,33 +110,88 @@ impl Trial {
                 break status;
             }
             // A server listens before it has loaded its users and modules, and may still exit.
-            if let Ok(mut connection) = Connection::open_socket(&server.socket(), &options).await
-                && let Ok(info) = connection.info().await
-            {
-                if !info.is_set("loading") {
-                    return Ok(Self { connection, server, _dir: dir });
+            match query(&server.socket(), &options).await {
+                Ok((connection, info)) if !info.is_set("loading") => {
+                    return Ok(Trial { connection, server, _dir: dir });
                 }
-                bar.iter_mut().for_each(|bar| bar.show(&info));
-            } else {
-                let may_be_loading = bar.as_ref().is_some_and(LoadingBar::has_begun);
-                ensure!(
-                    may_be_loading || Instant::now() < until,
-                    "{} did not start within {START_TIME_MAX:?}",
-                    build.name()
-                );
+                Ok((_, info)) => bar.iter_mut().for_each(|bar| bar.show(&info)),
+                Err(error) => {
+                    let may_be_loading = bar.as_ref().is_some_and(LoadingBar::has_begun);
+                    ensure!(
+                        may_be_loading || Instant::now() < until,
+                        "{} is running in a trial, but Segue could not query it within {START_TIME_MAX:?}: {error}",
+                        build.name()
+                    );
+                }
             }
             reporter.pause().await?;
         };
         let log = account.run(|| Ok(server.log()))?;
-        let mut refusal = refusal(build, files, &log, &origins, dir.path());
-        refusal.was_killed = status.signal() == Some(Signal::KILL.as_raw()) || status.success();
-        if data.is_some() {
-            refusal.message =
-                format!("{} does not load the data: {}", build.name(), log.replace(" | ", "\n  "));
-        }
-        Err(refusal.into())
+        let was_killed = status.signal() == Some(Signal::KILL.as_raw()) || status.success();
+        let failure =
+            if was_killed { StartFailure::Killed } else { StartFailure::in_log(&log, data.is_some()) };
+        let message = match data {
+            Some(_) => format!("{} does not load the data: {}", build.name(), log.replace(" | ", "\n  ")),
+            None => describe_refusal(build, files, &log, &origins, dir.path()),
+        };
+        Err(StartRefusal { message, failure }.into())
     }
 
+    /// Starts the build without data, under the restrictions of the server's unit.
+    pub(crate) async fn start_in_sandbox(&self, files: &ServerFiles, unit: &Unit) -> Result<()> {
+        let Self { build, given, account, reporter } = *self;
+        let sandbox = Sandboxed::like(unit, account)?;
+        let dir = sandbox.directory();
+        account.run(|| write_config((&dir, &dir), files, given, None))?;
+        let executable = build.packages.as_ref().map(Packages::root).filter(|root| root.exists());
+        sandbox.start(
+            build.command().arg(dir.join(scratch::CONFIG)),
+            executable.as_ref().unwrap_or(&build.program),
+        )?;
+        let until = Instant::now() + START_TIME_MAX;
+        while sandbox.runs() && Instant::now() < until {
+            if account.run(|| answers(&dir.join(scratch::SOCKET))).is_ok() {
+                return Ok(());
+            }
+            reporter.pause().await?;
+        }
+        let log = log_tail(&sandbox.output()).filter(|log| !log.is_empty());
+        bail!(
+            log.unwrap_or_else(|| format!(
+                "systemd can't execute {}",
+                build.command().get_program().display()
+            ))
+        )
+    }
+}
+
+async fn query(socket: &Path, options: &ConnectOptions) -> Result<(Connection, Info), StoreError> {
+    let mut connection = Connection::open_socket(socket, options).await?;
+    let info = connection.info().await?;
+    Ok((connection, info))
+}
+
+/// Returns a `nodes.conf` without addresses, so that a trial never appears in the real cluster under the node's identity.
+#[must_use]
+pub fn isolate_nodes(text: &[u8]) -> Vec<u8> {
+    let isolate = |line: &[u8]| {
+        let mut words: Vec<Word> = line.split(|byte| *byte == b' ').map(Word::from).collect();
+        if let Some(address) = words.get_mut(1).filter(|address| address.contains(&b':')) {
+            let end = address.iter().position(|byte| *byte == b',').unwrap_or(address.len());
+            address.splice(..end, *b":0@0");
+        }
+        words.join(&b' ')
+    };
+    text.split(|byte| *byte == b'\n').map(isolate).collect::<Vec<_>>().join(&b'\n')
+}
+
+/// Returns the last value of an option in the files or in the `given` lines.
+fn value_of(name: &str, files: &ServerFiles, given: &[Vec<Word>]) -> Option<Word> {
+    let line = given.iter().rfind(|line| line[0] == name.as_bytes());
+    line.map(|line| line[1..].concat()).or_else(|| files.config.value(name))
+}
+
+impl Trial {
     /// Returns the last lines of the server's log.
     #[must_use]
     pub fn log(&self) -> String {
@@ -145,8 +201,7 @@ impl Trial {
 
 /// Returns the login for a trial server: that of its own user, or else the `requirepass` of a release without users.
 fn connect_options(files: &ServerFiles, extra: &[Vec<Word>], password: Option<String>) -> ConnectOptions {
-    let given = extra.iter().rfind(|line| line[0] == b"requirepass").map(|line| line[1..].concat());
-    let own = given.or_else(|| files.config.value("requirepass")).filter(|own| !own.is_empty());
+    let own = value_of("requirepass", files, extra).filter(|own| !own.is_empty());
     let credentials = match password {
         Some(password) => Some(access::login(Some(USER.to_owned()), Secret::new(password))),
         None => own.map(|own| access::login(None, Secret::new(String::from_utf8_lossy(&own).into_owned()))),
@@ -187,33 +242,6 @@ impl Drop for LoadingBar<'_> {
             (self.progress)(Event::ReadFinished);
         }
     }
-}
-
-/// Starts `build` as [`trial`] does, but under the restrictions of the server's unit.
-pub async fn trial_in_sandbox(
-    build: &Build,
-    files: &ServerFiles,
-    extra: &[Vec<Word>],
-    (unit, account): (&Unit, &Account),
-    reporter: &Reporter,
-) -> Result<()> {
-    let sandbox = Sandboxed::like(unit, account)?;
-    let dir = sandbox.directory();
-    account.run(|| write_config((&dir, &dir), files, extra, None))?;
-    let executable = build.packages.as_ref().map(Packages::root).filter(|root| root.exists());
-    sandbox.start(
-        build.command().arg(dir.join(scratch::CONFIG)),
-        executable.as_ref().unwrap_or(&build.program),
-    )?;
-    let until = Instant::now() + START_TIME_MAX;
-    while sandbox.runs() && Instant::now() < until {
-        if account.run(|| answers(&dir.join(scratch::SOCKET))).is_ok() {
-            return Ok(());
-        }
-        reporter.pause().await?;
-    }
-    let log = log_tail(&sandbox.output()).filter(|log| !log.is_empty());
-    bail!(log.unwrap_or_else(|| format!("systemd can't execute {}", build.command().get_program().display())))
 }
 
 /// Waits for any reply, which a server sends only once it has loaded its users and modules.
@@ -261,6 +289,10 @@ fn write_config(
     add(&[b"unixsocketperm", b"700"]);
     add(&[b"bind", b"127.0.0.1"]);
     add(&[b"port", b"0"]);
+    // Only an option that the server's own config sets is sure to exist in its release.
+    for (name, value) in LOG_OPTIONS.iter().filter(|(name, _)| value_of(name, files, extra).is_some()) {
+        add(&[name.as_bytes(), value.as_bytes()]);
+    }
     if has_cluster {
         add(&[if has_tls_bus { b"tls-port" } else { b"port" }, cluster_port()?.to_string().as_bytes()]);
     }
@@ -286,15 +318,15 @@ pub fn cluster_port() -> Result<u16> {
     (0..TRIES_MAX).find_map(pair).context("there is no free port for a trial start")
 }
 
-/// Builds the error for a failed start from the server's log, mapping the trial config's paths and line numbers back to the real
+/// Describes a failed start from the server's log, mapping the trial config's paths and line numbers back to the real
 /// files.
-fn refusal(
+fn describe_refusal(
     build: &Build,
     files: &ServerFiles,
     log: &str,
     origins: &[(PathBuf, usize)],
     dir: &Path,
-) -> Refusal {
+) -> String {
     let after = |mark: &str, ends: &[char]| log.split_once(mark)?.1.split(ends).next();
     let mut file = files.config.main();
     let mut said = log.replace(" | ", " ");
@@ -307,8 +339,20 @@ fn refusal(
     if let Some(acl) = &files.acl {
         said = said.replace(&*dir.join("acl").to_string_lossy(), &acl.main().to_string_lossy());
     }
-    let is_unknown = log.contains("Bad directive") || log.contains("Module Configuration detected");
-    let unknown = after(">>> '", &[' ', '\'']).filter(|_| is_unknown).map(portable_name);
-    let message = format!("{} does not start with {}: {said}", build.name(), file.display());
-    Refusal { message, unknown, log: log.to_owned(), was_killed: false }
+    format!("{} does not start with {}: {said}", build.name(), file.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_node_loses_its_address_and_nothing_else(host in "[0-9a-f.:]{0,20}", port: u16, fields in "(,[a-z=0-9-]{0,9}){0,3}") {
+            let nodes = |address: &str| format!("a {address}{fields} master - 0 0 1 connected 0-9\nvars currentEpoch 1\n");
+            prop_assert_eq!(isolate_nodes(nodes(&format!("{host}:{port}@1")).as_bytes()), nodes(":0@0").into_bytes());
+        }
+    }
 }

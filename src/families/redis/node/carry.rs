@@ -5,10 +5,13 @@
 
 use std::{collections::BTreeMap, os::unix::ffi::OsStrExt, path::PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
-use segue_hosts::{helper::Reporter, service::Service};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use segue_hosts::helper::Reporter;
 use segue_redis::releases::{StoreVersion, settings::lacks_option};
-use segue_store::upkeep::Settings;
+use segue_store::{
+    finding::{Occasion, decide},
+    upkeep::Settings,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -19,15 +22,15 @@ use super::{
 };
 use crate::{
     files::{LineEdit, Word, path_of},
-    fit::{Refusal, trial, trial_in_sandbox},
+    fit::{self, ConfigVerdict, Rejections, SettledConfig, TrialSetup},
     server::{
         acl,
         effective::{Effective, PLACES, differences, is_ignored, is_tls_path, names, normalized},
     },
 };
 
-/// Maximum number of trial starts of the target build. Each one may reveal another unsupported option.
-const TRIALS_MAX: usize = 64;
+/// Maximum number of rounds in which settings are added to the config. Each one may reveal a setting that depends on another.
+const ROUNDS_MAX: usize = 64;
 
 /// The edits that a server's config and ACL files need for a particular build.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -48,13 +51,16 @@ pub struct Changes {
 
 impl Changes {
     /// Undoes the `earlier` edits in `files`, then applies these changes. Returns the edits that are specific to the target
-    /// build, which a rollback must undo, and the names of the options that this build doesn't support.
-    pub fn apply(
-        &self,
-        files: &mut ServerFiles,
-        level: StoreVersion,
-        earlier: &[LineEdit],
-    ) -> (Vec<LineEdit>, Vec<String>) {
+    /// build, which a rollback must undo.
+    pub fn apply(&self, files: &mut ServerFiles, level: StoreVersion, earlier: &[LineEdit]) -> Vec<LineEdit> {
+        self.carry_over(files, level, earlier);
+        // The verdict was judged when these changes were worked out.
+        fit::config(files, level, &Rejections { options: self.dropped.clone(), modules: None });
+        files.each().flat_map(|file| file.take_edits()).collect()
+    }
+
+    /// Writes the users, modules and settings to `files`, whether or not the release supports them.
+    fn carry_over(&self, files: &mut ServerFiles, level: StoreVersion, earlier: &[LineEdit]) {
         files.each().for_each(|file| file.revert(earlier));
         for (name, description) in &self.users {
             files.acl.as_mut().unwrap_or(&mut files.config).set_user(name, description.as_deref());
@@ -68,8 +74,6 @@ impl Changes {
         files.each().for_each(|file| drop(file.take_edits()));
         self.settings.iter().for_each(|(name, value)| files.config.set_value(name, value));
         save_points::keep(&mut files.config, level);
-        let left_out = files.each().flat_map(|file| file.fit(level, &self.dropped)).collect();
-        (files.each().flat_map(|file| file.take_edits()).collect(), left_out)
     }
 
     pub fn module_files(&self) -> Option<Vec<PathBuf>> {
@@ -112,9 +116,9 @@ impl Node<'_> {
             .into_iter()
             .filter_map(|name| Some(vec![name.into(), live.settings.get(name)?.clone()]));
         let logins = logins.filter(|line| !line[1].is_empty());
-        let saved =
-            trial(current, files, &[given.clone(), logins.collect()].concat(), account, self.reporter)
-                .await?;
+        let setup = TrialSetup { build: target, given: &given, account, reporter: self.reporter };
+        let with_logins = [given.clone(), logins.collect()].concat();
+        let saved = TrialSetup { build: current, given: &with_logins, ..setup }.settings_with(files).await?;
         let mut changes = unsaved(running, &saved, ignored)?;
 
         let mut wanted = earlier.map(|(settings, _)| settings.clone()).unwrap_or_default();
@@ -123,22 +127,13 @@ impl Node<'_> {
         if files.acl.is_some() || files.config.value("user").is_some() || !changes.users.is_empty() {
             wanted.entry("acl-pubsub-default".to_owned()).or_insert_with(|| "allchannels".into());
         }
-        for _ in 0..TRIALS_MAX {
-            let mut edited = files.clone();
-            let (_, left_out) = changes.apply(&mut edited, level, earlier.map_or(&[], |(_, edits)| edits));
+        let mut rejected = Rejections::default();
+        for _ in 0..ROUNDS_MAX {
+            let mut carried = files.clone();
+            changes.carry_over(&mut carried, level, earlier.map_or(&[], |(_, edits)| edits));
+            let SettledConfig { files: edited, verdict, effective: got } =
+                fit::settle(&setup, &carried, &mut rejected).await?;
             let places = misplaced(running, &edited, level);
-            let got = match trial(target, &edited, &given, account, self.reporter).await {
-                Ok(got) => got,
-                Err(error) => {
-                    match error.downcast_ref::<Refusal>().and_then(|refusal| refusal.unknown.clone()) {
-                        Some(option) if !changes.dropped.contains(&option) => {
-                            changes.dropped.push(option);
-                            continue;
-                        }
-                        _ => return Err(error),
-                    }
-                }
-            };
             let lost: Settings =
                 differences(&wanted, &got.settings, ignored).into_iter().chain(places).collect();
             if lost.keys().any(|name| !changes.settings.contains_key(name)) {
@@ -154,7 +149,9 @@ impl Node<'_> {
                     problems.join(", ")
                 );
             }
-            self.check_sandbox(running, current, (target, &edited), &given).await?;
+            changes.notes.extend(self.check_access(&verdict, target, earlier.is_some())?);
+            changes.dropped = rejected.options;
+            self.check_sandbox(running, current, &setup, &edited).await?;
             let hooks = &self.upgrade.hooks;
             // A hook may load further modules.
             changes.loaded = hooks.start.is_built_in().then(|| loaded_modules(&edited, &given));
@@ -171,36 +168,55 @@ impl Node<'_> {
                 &format!("{name} has other defaults, so the present values are written to {config}"),
             );
             changes.note(
-                left_out.join(", "),
+                verdict.names().join(", "),
                 &format!("{name} doesn't know these, so they are disabled in its files"),
             );
             changes.note(problems.join(", "), &format!("{name} can't keep"));
             return Ok(changes);
         }
-        bail!("{} refuses more than {TRIALS_MAX} options of {}", target.name(), server.config.display())
+        bail!(
+            "the settings of {} still differ after {ROUNDS_MAX} edits of {}",
+            target.name(),
+            server.config.display()
+        )
     }
 
-    /// Fails if the restrictions of the server's unit keep `target` from starting with its `files`. The `current` build is the
+    /// Fails if `target` would admit more than the running server, unless that is accepted. Returns the warnings.
+    fn check_access(
+        &self,
+        verdict: &ConfigVerdict,
+        target: &Build,
+        is_rollback: bool,
+    ) -> Result<Vec<String>> {
+        let mut findings = verdict.findings(&target.release()?);
+        let ignored = &self.upgrade.ignore_settings;
+        findings.retain(|finding| finding.setting.as_ref().is_none_or(|name| !is_ignored(name, ignored)));
+        let occasion = if is_rollback { Occasion::Rollback } else { Occasion::Preflight };
+        decide(findings, occasion, |_| self.request.waives_access).map_err(|error| anyhow!("{error}"))
+    }
+
+    /// Fails if the restrictions of the server's unit keep the target of `setup` from starting with its `files`. The `current` build is the
     /// control, because a trial can't imitate every unit.
     async fn check_sandbox(
         &self,
         running: &Running,
         current: &Build,
-        (target, files): (&Build, &ServerFiles),
-        given: &[Vec<Word>],
+        setup: &TrialSetup<'_>,
+        files: &ServerFiles,
     ) -> Result<()> {
-        let Service { unit: Some(unit), account, .. } = &running.server.service else { return Ok(()) };
+        let Some(unit) = &running.server.service.unit else { return Ok(()) };
+        let target = setup.build;
         if target.is_run_by(&running.info)
             || !self.switches_build()
             || is_ignored("sandbox", &self.upgrade.ignore_settings)
         {
             return Ok(());
         }
-        let Err(why) = trial_in_sandbox(target, files, given, (unit, account), self.reporter).await else {
+        let Err(why) = setup.start_in_sandbox(files, unit).await else {
             return Ok(());
         };
         ensure!(
-            trial_in_sandbox(current, &running.files, given, (unit, account), self.reporter).await.is_err(),
+            TrialSetup { build: current, ..*setup }.start_in_sandbox(&running.files, unit).await.is_err(),
             "{} does not start in the sandbox of {}: {why:#}; relax that unit, or add \"sandbox\" to ignore_settings in [upgrade]",
             target.name(),
             unit.0

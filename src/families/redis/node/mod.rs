@@ -495,7 +495,7 @@ impl Node<'_> {
         let level = build.level()?;
         let mut files = server.read()?;
         let edits =
-            changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] }).0;
+            changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] });
         server.write(&files)?;
         let account = &server.service.account;
         let nodes = server.dir.join(&record.data.nodes);

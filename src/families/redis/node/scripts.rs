@@ -39,7 +39,7 @@ use crate::{
         judge::{Judge, Modules},
         verify_snapshot,
     },
-    fit::trial,
+    fit::TrialSetup,
     server::effective::{config_command, read_settings},
 };
 
@@ -198,7 +198,8 @@ async fn check_start(release: &str, config: &str, mut build: Build, account: &Ac
         Ok(ServerFiles { acl: acl.as_deref().map(ConfigFiles::read_acl).transpose()?, config })
     })?;
     build.version = builds::number(&release.parse()?);
-    trial(&build, &files, &[], account, &Reporter::plain()).await.map(drop)
+    let setup = TrialSetup { build: &build, given: &[], account, reporter: &Reporter::plain() };
+    setup.settings_with(&files).await.map(drop)
 }
 
 /// Prepares the config and ACL files for starting `release`. An upgrade backs up the files of the old release `from`, and a

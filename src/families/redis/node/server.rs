@@ -283,11 +283,15 @@ pub fn log_tail(file: &Path) -> Option<String> {
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
     let text = String::from_utf8_lossy(&end);
-    let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(|line| {
-        let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
-        line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)
-    });
+    let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(without_prefix);
     Some(tail(&lines.collect::<Vec<_>>().join("\n")))
+}
+
+/// Strips the process ID, the time and the level from a log line. The time has one word or four, depending on its format.
+fn without_prefix(line: &str) -> &str {
+    let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
+    let level = [" # ", " * ", " - ", " . "].into_iter().filter_map(|level| line.split_once(level));
+    level.min_by_key(|(prefix, _)| prefix.len()).filter(|_| has_prefix).map_or(line, |(_, message)| message)
 }
 
 /// Splits a log into lines. If it ends with a crash report, only the lines that state the cause are returned.

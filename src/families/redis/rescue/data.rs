@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Error, Result, anyhow, bail};
 use indicatif::BinaryBytes;
+use segue_container::Waiver;
 use segue_core::LossPolicy;
 use segue_family_redis::{
     convert::{Cut, Damage, Salvage},
@@ -20,7 +21,7 @@ use segue_family_redis::{
         judge::Judge,
         path_of,
     },
-    fit::Refusal,
+    fit::{StartFailure, StartRefusal},
 };
 use segue_ops::{Event, Progress};
 use segue_redis::{
@@ -244,7 +245,12 @@ impl<'a> Stager<'a> {
             snapshot_age_max: self.options.snapshot_age_max,
             reserve: None,
             checks_files: true,
-            master_check: if self.options.checks_master { MasterCheck::Lenient } else { MasterCheck::Off },
+            widens_access: false,
+            master_check: if self.options.waivers.contains(&Waiver::Master) {
+                MasterCheck::Off
+            } else {
+                MasterCheck::Lenient
+            },
             siblings: None,
             predecessor: Predecessor::of(&|_| None),
         };
@@ -450,42 +456,10 @@ enum Rejection {
 
 impl Rejection {
     fn of(error: &Error) -> Self {
-        match error.downcast_ref::<Refusal>() {
-            Some(refusal) if !refusal.was_killed => Self::in_log(&refusal.log),
+        match error.downcast_ref::<StartRefusal>().map(|refusal| &refusal.failure) {
+            Some(StartFailure::BadData) => Self::Content,
+            Some(StartFailure::UnknownCommand) => Self::Command,
             _ => Self::Other,
-        }
-    }
-
-    fn in_log(log: &str) -> Self {
-        let command = log.split_once("Unknown command '").and_then(|(_, rest)| rest.split('\'').next());
-        match command {
-            // The commands of modules have a prefix, as in JSON.SET.
-            Some(name) if name.contains('.') => Self::Other,
-            Some(_) => Self::Command,
-            None if ["module", "No space left", "configured to handle more than"]
-                .iter()
-                .any(|cause| log.contains(cause)) =>
-            {
-                Self::Other
-            }
-            None => Self::Content,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missing_module_is_not_taken_for_damage() {
-        for (log, expected) in [
-            ("Unknown command 'JSON.SET' reading the append only file", Rejection::Other),
-            ("The RDB file contains module data for the module type 'ReJSON-RL'", Rejection::Other),
-            ("Unknown command 'SXT' reading the append only file", Rejection::Command),
-            ("RDB has duplicated key '' in DB 0", Rejection::Content),
-        ] {
-            assert_eq!(Rejection::in_log(log), expected, "{log}");
         }
     }
 }

@@ -44,7 +44,7 @@ use segue_ops::Progress;
 use install::Installed;
 use left_behind::LeftBehind;
 pub use report::{Kind, Outcome, Repair, Report, counted};
-use segue_container::Environment;
+use segue_container::{Environment, Waiver};
 use service::Service;
 use subject::Subject;
 pub use workspace::Interruption;
@@ -60,8 +60,7 @@ pub struct Options {
     pub command: Vec<OsString>,
     pub loss: LossPolicy,
     pub snapshot_age_max: Duration,
-    /// Whether to refuse a replica whose master would empty it.
-    pub checks_master: bool,
+    pub waivers: Vec<Waiver>,
 }
 
 /// The means of a rescue to reach its operator.
@@ -165,7 +164,7 @@ impl Plan {
             }
             None => {}
         }
-        let config = config::adapt(subject, wanted, report)?;
+        let config = config::adapt(subject, wanted, options, report)?;
         let data = subject.account.run(|| {
             data::Stager::new(subject, &config, &source, workspace, options, progress).stage(report)
         })?;

@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context, Result};
 use segue_family_redis::{
     files::Word,
-    fit::{Trial, trial},
+    fit::{self, Rejections, SettledConfig, TrialSetup},
     info::Info,
     node::{Effective, ServerFiles},
 };
@@ -38,7 +38,22 @@ impl Loaded {
 }
 
 pub(crate) fn without_data(subject: &Subject, files: &ServerFiles) -> Result<Effective> {
-    block_on(trial(&subject.build, files, &given(subject), &subject.account, &Reporter::plain()))
+    run(subject, &given(subject), async |setup| setup.settings_with(files).await)
+}
+
+/// Disables options and modules until the server starts without data.
+pub(crate) fn settle(subject: &Subject, files: &ServerFiles) -> Result<SettledConfig> {
+    let mut rejected = Rejections { options: Vec::new(), modules: Some(Vec::new()) };
+    run(subject, &given(subject), async |setup| fit::settle(setup, files, &mut rejected).await)
+}
+
+/// Runs `work` entirely as the server's user. In a container without `CAP_DAC_OVERRIDE`, root couldn't reach the trial's socket.
+fn run<T: Send>(
+    Subject { build, account, .. }: &Subject,
+    given: &[Vec<Word>],
+    work: impl AsyncFnOnce(&TrialSetup<'_>) -> Result<T> + Send,
+) -> Result<T> {
+    account.run(|| block_on(work(&TrialSetup { build, given, account, reporter: &Reporter::plain() })))
 }
 
 /// Has the server load the files in `dir`, with the `extra` options. Without a unit, no other start follows, so it saves them too.
@@ -53,15 +68,13 @@ pub(crate) fn with_data(
     // Eviction would hide keys, and a cluster node would need its ports.
     let overrides = [["maxmemory", "0"], ["cluster-enabled", "no"], ["save", ""]];
     options.extend(overrides.map(|line| line.map(Word::from).to_vec()).into_iter().chain(extra));
-    block_on(async {
-        let Subject { build, account, .. } = subject;
-        let mut trial =
-            Trial::start(build, files, &options, Some((dir, progress)), account, &Reporter::plain()).await?;
+    run(subject, &options, async |setup| {
+        let mut trial = setup.start(files, Some((dir, progress))).await?;
         let loaded = Loaded::of(&trial.connection.info().await?);
         if subject.unit.is_none() {
             let saved = trial.connection.ask_all_within::<()>(redis::pipe().cmd("SAVE"), SAVE_TIME_MAX).await;
             saved.with_context(|| {
-                format!("{} loads the data, but can't save it: {}", build.name(), trial.log())
+                format!("{} loads the data, but can't save it: {}", subject.build.name(), trial.log())
             })?;
         }
         Ok(loaded)

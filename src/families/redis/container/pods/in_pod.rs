@@ -9,16 +9,18 @@ use segue_family_redis::{
     assess::{self, Reader},
     connection::Connection,
     convert::{preview::Preview, shared_modules},
-    files::{DataFiles, path_of},
+    files::{ConfigFiles, DataFiles, path_of},
     info::Info,
 };
 use segue_ops::Error;
-use segue_store::{driver::ConnectOptions, upkeep::Settings};
+use segue_redis::releases;
+use segue_store::{driver::ConnectOptions, finding::Finding, upkeep::Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     originals::{Room, size_bytes},
-    prepare::judgement::Pinned,
+    prepare::{config, judgement::Pinned},
+    waiver,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +89,9 @@ pub struct Report {
     pub snapshot_bytes: Option<u64>,
     /// Only a sidecar from 0.6 on reports that.
     pub files: Option<Files>,
+    /// The restrictions in a config on the volume that the target release lacks, and for which `prepare` would refuse.
+    #[serde(default)]
+    pub wider_access: Option<String>,
 }
 
 /// The state of the files that the next pod would convert.
@@ -106,6 +111,7 @@ pub struct Question<'a> {
     pub modules: &'a [String],
     pub includes_memory: bool,
     pub checks_room: bool,
+    pub widens_access: bool,
     pub state_dir: &'a Path,
     /// The directory that the pod's init container converts.
     pub prepared_dir: Option<&'a Path>,
@@ -124,7 +130,8 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
     if let Some(usage) = report.state.as_mut().and_then(|state| state.usage.as_mut()) {
         usage.spare_bytes = available_bytes();
     }
-    let Some(Question { to, modules, includes_memory, checks_room, prepared_dir, state_dir }) = question
+    let Some(Question { to, modules, includes_memory, checks_room, widens_access, prepared_dir, state_dir }) =
+        question
     else {
         return Ok(report);
     };
@@ -157,6 +164,7 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
             "the server keeps its files in {used}, but Segue converts those in {dir}"
         )));
     }
+    report.wider_access = waiver::accept(config_findings(&info, dir, to), widens_access).err();
     let files = DataFiles::found_in(dir, &settings);
     let snapshot = dir.join(&files.snapshot);
     let appends = info.is_set("aof_enabled");
@@ -187,6 +195,17 @@ pub async fn report(own: &ConnectOptions, question: Option<Question<'_>>) -> Res
         appends,
     });
     Ok(report)
+}
+
+/// Judges the server's config as `prepare` would. One that the sidecar can't read isn't on the volume, so `prepare` won't edit it.
+fn config_findings(info: &Info, dir: &Path, to: &Release) -> Vec<Finding> {
+    let judge = || {
+        let dir = dir.canonicalize().ok()?;
+        let main = info.get("config_file").filter(|file| !file.is_empty())?;
+        let (files, _) = ConfigFiles::locate(main.as_ref(), &dir).ok()?;
+        Some(config::adapt(&files, &dir, releases::level(to)?).1.findings(to))
+    };
+    judge().unwrap_or_default()
 }
 
 /// Reads the settings that determine the server's data files, skipping any that are unavailable.

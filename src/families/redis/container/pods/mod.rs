@@ -33,6 +33,7 @@ use serde_json::Value;
 
 pub use crate::kubectl::Kubectl;
 use crate::{
+    Waiver,
     inject::{self, Summary},
     originals::HOW_TO_MAKE_ROOM,
 };
@@ -46,7 +47,7 @@ const HOW_TO_FILTER: &str = "add --post-renderer segue to helm upgrade. A helm r
 const HOW_TO_RESCUE: &str =
     "see kubectl describe pod and kubectl logs. If it fails on its files, docs/rescue.md shows the rescue";
 const UNKNOWN_POLICY: &str = "no pod has it, and your rights don't show whether the namespace enables it";
-const HOW_TO_QUERY: &str = "correct the cause; SEGUE_PASSWORD in the server's container supplies a login, and the \
+const HOW_TO_QUERY: &str = "see kubectl logs; SEGUE_PASSWORD in the server's container supplies a login, and the \
                             annotation segue/port a port";
 const ENFORCED_LEVEL: &str = "pod-security.kubernetes.io/enforce";
 
@@ -55,6 +56,12 @@ pub struct Target {
     pub release: Release,
     /// The modules that the target release will load.
     pub modules: Vec<String>,
+}
+
+/// The evidence that the operator does without.
+#[derive(Clone, Copy)]
+pub struct Allowances {
+    pub assumes_pullable: bool,
     /// Whether a check that couldn't be made is only a note.
     pub allows_unchecked: bool,
 }
@@ -109,6 +116,8 @@ pub enum ProblemKind {
     Rejected,
     Quota,
     SharedClaim,
+    /// The target release lacks a restriction in a config on the volume.
+    WiderAccess,
 }
 
 impl Problem {
@@ -126,7 +135,7 @@ impl Problem {
 pub fn run(
     kubectl: &Kubectl,
     target: Option<&Target>,
-    assumes_pullable: bool,
+    Allowances { assumes_pullable, allows_unchecked }: Allowances,
     progress: &Progress,
 ) -> Result<Survey, Error> {
     let all_pods = kubectl.list("pods")?;
@@ -188,11 +197,11 @@ pub fn run(
             problems.extend(front::check(&servers, &target.release));
         }
         surveyor.conclude(&target.release);
-        let Survey { problems, notes, .. } = &mut surveyor.survey;
-        let waived = problems
-            .extract_if(.., |problem| target.allows_unchecked && problem.kind == ProblemKind::Unchecked);
-        notes.extend(waived.map(|Problem { object, text, .. }| format!("{object}: {text}")));
     }
+    let Survey { problems, notes, .. } = &mut surveyor.survey;
+    let waived =
+        problems.extract_if(.., |problem| allows_unchecked && problem.kind == ProblemKind::Unchecked);
+    notes.extend(waived.map(|Problem { object, text, .. }| format!("{object}: {text}")));
     Ok(surveyor.survey)
 }
 
@@ -327,7 +336,11 @@ impl Surveyor<'_> {
             }
             None => match self.query(name, summary) {
                 Ok(state) => (Some(state), None),
-                Err(error) => (None, Some(error.to_string())),
+                Err(error) => {
+                    let text = "its server can't be queried, so it may not be running".to_owned();
+                    self.report(ProblemKind::Unchecked, object.clone(), text, HOW_TO_QUERY);
+                    (None, Some(error.to_string()))
+                }
             },
         };
         if let Some(usage) = state.as_mut().and_then(|state| state.usage.as_mut())
@@ -414,13 +427,8 @@ impl Surveyor<'_> {
         let mut shared = BTreeMap::<String, Data>::new();
         for (name, pod, state) in servers {
             let object = format!("pod/{name}");
-            let Some(state) = state else {
-                if !self.survey.problems.iter().any(|problem| problem.object == object) {
-                    let text = "its server can't be queried, so its data was not checked".to_owned();
-                    self.report(ProblemKind::Unchecked, object, text, HOW_TO_QUERY);
-                }
-                continue;
-            };
+            // A server without a state is among the problems already.
+            let Some(state) = state else { continue };
             let includes_memory = state.in_sync && checked.insert(state.replication_id.clone());
             let needs_conversion = assessment::needs_translation(&state, &target.release);
             if !pod.has_segue && includes_memory {
@@ -453,6 +461,10 @@ impl Surveyor<'_> {
                     );
                 }
                 if let Ok(report) = &report {
+                    if let Some(text) = report.wider_access.clone() {
+                        let remedy = format!("to accept that, set SEGUE_WAIVE={}", Waiver::WiderAccess);
+                        self.report(ProblemKind::WiderAccess, object.clone(), text, &remedy);
+                    }
                     let data = shared.get(&state.replication_id).copied().unwrap_or_default().with(report);
                     if includes_memory {
                         shared.insert(state.replication_id.clone(), data);

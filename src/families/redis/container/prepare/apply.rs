@@ -11,7 +11,6 @@ use segue_core::LossPolicy;
 use segue_family_redis::{
     convert::{self, Cause, Report, Salvage},
     files::{
-        ConfigFiles,
         decide::{Conversion, describe_age},
         fit_nodes, judge,
     },
@@ -19,12 +18,15 @@ use segue_family_redis::{
 use segue_ops::{Error, Event, Progress};
 
 use super::{
-    Options,
+    Options, config,
     judgement::{Pinned, Prospect},
     observe::Target,
     swap::Swap,
 };
-use crate::originals::{self, Reserve, Room};
+use crate::{
+    originals::{self, Reserve, Room},
+    waiver::{self, Waiver},
+};
 
 const UNCHANGED: &str = "nothing was changed";
 
@@ -37,7 +39,10 @@ pub(super) struct TextEdit {
 }
 
 /// Returns the edits that make `nodes.conf` and any config files in the data directory readable by the target release.
-pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
+///
+/// # Errors
+/// Fails if they would widen access, unless that is waived.
+pub(super) fn text_edits(options: &Options, target: &Target) -> Result<Vec<TextEdit>, Error> {
     let mut edits = Vec::new();
     let nodes = target.files().nodes;
     if let Ok(text) = fs::read_to_string(target.dir.join(&nodes)) {
@@ -46,29 +51,24 @@ pub(super) fn text_edits(target: &Target) -> Vec<TextEdit> {
             edits.push(TextEdit { name: nodes, content: fitted.into_bytes(), warnings: Vec::new() });
         }
     }
-    let config = target.config().cloned();
-    let users = config.as_ref().and_then(|config| ConfigFiles::read_acl(&config.path("aclfile")?).ok());
-    for mut files in config.into_iter().chain(users).filter(|files| files.main().starts_with(&target.dir)) {
-        let main = files.main().display().to_string();
-        let mut omitted = files.fit(target.level, &[]);
-        omitted.extend(
-            files.drop_vanished_modules().iter().map(|file| format!("the module {}", file.display())),
-        );
-        let mut warnings: Vec<_> = omitted
-            .iter()
-            .map(|name| format!("{main} or an include: disabled {name}, which {} lacks", target.release))
-            .collect();
-        for (path, content, is_changed) in files.contents() {
-            if let (Ok(name), true) = (path.strip_prefix(&target.dir), is_changed) {
-                edits.push(TextEdit {
-                    name: name.to_owned(),
-                    content,
-                    warnings: std::mem::take(&mut warnings),
-                });
-            }
+    let Some(config) = target.config() else { return Ok(edits) };
+    let (mut files, verdict) = config::adapt(config, &target.dir, target.level);
+    let mut warnings =
+        waiver::accept(verdict.findings(&target.release), options.widens_access).map_err(|why| {
+            Error::failed(format_args!(
+                "{why}, or accept that with SEGUE_WAIVE={}; {UNCHANGED}",
+                Waiver::WiderAccess
+            ))
+        })?;
+    let disabled =
+        |name| format!("disabled {name} in the server's files, because {} lacks it", target.release);
+    warnings.extend(verdict.names().into_iter().map(disabled));
+    for (path, content, is_changed) in files.each().flat_map(|files| files.contents()) {
+        if let (Ok(name), true) = (path.strip_prefix(&target.dir), is_changed) {
+            edits.push(TextEdit { name: name.to_owned(), content, warnings: std::mem::take(&mut warnings) });
         }
     }
-    edits
+    Ok(edits)
 }
 
 /// Writes the converted data files and edited config files to the staging directory. Returns the warnings to show once they have

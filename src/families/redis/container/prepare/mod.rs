@@ -10,6 +10,7 @@
 //! | [`pod`] | divides the work between a pod's init container and the server's |
 //! | `observe` | inspects the server; [`decide`] then chooses what to convert |
 //! | `judgement` | decides whether a conversion may go ahead |
+//! | `config` | adapts the config and ACL files that are in the data directory |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `memory` | warns if the converted data won't fit |
@@ -20,6 +21,7 @@
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
+pub(crate) mod config;
 pub(crate) mod judgement;
 mod lock;
 mod master;
@@ -90,6 +92,8 @@ pub struct Options {
     pub reserve: Option<Reserve>,
     /// Whether the files are inspected at all.
     pub checks_files: bool,
+    /// Whether a restriction that the release lacks may be dropped from a config in the data directory.
+    pub widens_access: bool,
     pub master_check: MasterCheck,
     pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
@@ -184,9 +188,8 @@ pub async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prep
         return Err(Error::failed(format_args!("{danger}. To go ahead anyway, set SEGUE_MASTER_CHECK=off")));
     }
     let mut swap = Swap::new(&target.dir);
-    let staged =
-        apply::stage(options, &target, &plan.conversions, apply::text_edits(&target), &mut swap, progress)
-            .await?;
+    let edits = apply::text_edits(options, &target)?;
+    let staged = apply::stage(options, &target, &plan.conversions, edits, &mut swap, progress).await?;
     let source_of = |name: &Path| {
         let conversion = plan.conversions.iter().find(|conversion| conversion.target == name);
         (conversion.map_or(name, |conversion| &conversion.source).to_owned(), name.to_owned())
@@ -209,7 +212,7 @@ pub async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prep
 fn observe(options: &Options, progress: &Progress) -> Result<Option<Target>, Error> {
     if !options.checks_files && options.start != Start::None {
         progress(Event::Warning(
-            "SEGUE_FILES_CHECK is off, so the server starts with its files as they are".to_owned(),
+            "the check of the files is waived, so the server starts with its files as they are".to_owned(),
         ));
         return Ok(None);
     }
@@ -250,7 +253,7 @@ impl Preparation<'_> {
         }
         let observed = target.fingerprint();
         let plan = self.plan().await?;
-        let edits = apply::text_edits(target);
+        let edits = apply::text_edits(options, target)?;
         let Some(master) = self.await_master(&plan, waiting).await else { return Ok(Attempt::Disturbed) };
         if plan.conversions.is_empty() && edits.is_empty() {
             if Swap::is_staged(&target.dir) && self.has_exclusive_use() {

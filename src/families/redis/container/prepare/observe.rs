@@ -95,8 +95,9 @@ impl Target {
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
         let editable = command.config.clone().filter(|config| config.main().starts_with(&dir));
         let vanished = editable.map(|mut config| config.drop_vanished_modules()).unwrap_or_default();
+        let has_vanished = |file: &PathBuf| vanished.iter().any(|module| module.module_file() == Some(file));
         let loaded: Vec<_> =
-            loaded.map(|file| dir.join(path_of(file))).filter(|file| !vanished.contains(file)).collect();
+            loaded.map(|file| dir.join(path_of(file))).filter(|file| !has_vanished(file)).collect();
         let modules = match (&options.modules, knowledge) {
             (Some(names), _) => Modules::Listed(names.clone()),
             (None, Knowledge::Exact) => Modules::Files(ModuleFiles::new(&build, loaded)),

@@ -21,7 +21,7 @@ use segue_redis::aof::Layout;
 use serde::{Deserialize, Serialize};
 
 use super::{Lock, Options, observe::Target, ownership, run, stand_in};
-use crate::{Environment, is_off};
+use crate::{Environment, Waiver};
 
 /// The path of the [`Record`].
 pub(crate) const RECORD_VARIABLE: &str = "SEGUE_POD_RECORD";
@@ -128,7 +128,7 @@ impl Record {
         let mismatch = self.last_sighting(&options.dir).filter(|last| {
             last.server_release != last.init_release
                 && !is_own_revision(&last.matching_revision)
-                && !is_off("SEGUE_IMAGE_CHECK", environment)
+                && !Waiver::Image.is_given(environment)
         });
         let warn = |text: String| progress(Event::Warning(text));
         let for_all = "give the server's image to the containers segue-prepare and segue too";
