@@ -21,6 +21,31 @@ pub fn gid(group: &str) -> Result<u32, String> {
     number(GROUPS, "group", group)
 }
 
+/// Returns the default group of a user, if it has an entry.
+#[must_use]
+pub fn default_gid(uid: u32) -> Option<u32> {
+    fs::read_to_string(USERS).ok()?.lines().find_map(|line| {
+        let mut fields = line.split(':').skip(2);
+        (fields.next()?.parse() == Ok(uid)).then(|| fields.next()?.parse().ok())?
+    })
+}
+
+/// Returns the groups that list a user as a member.
+#[must_use]
+pub fn memberships(uid: u32) -> Vec<u32> {
+    let groups = fs::read_to_string(GROUPS).unwrap_or_default();
+    name(USERS, uid).map(|user| groups_with(&user, &groups)).unwrap_or_default()
+}
+
+fn groups_with(user: &str, groups: &str) -> Vec<u32> {
+    let with_user = |line: &str| {
+        let mut fields = line.split(':').skip(2);
+        let gid = fields.next()?.parse().ok()?;
+        fields.next()?.split(',').any(|member| member == user).then_some(gid)
+    };
+    groups.lines().filter_map(with_user).collect()
+}
+
 /// Returns the name of a user, or `uid 1000` if it has none.
 #[must_use]
 pub fn user_name(uid: u32) -> String {
@@ -63,6 +88,12 @@ fn number(file: &str, kind: &str, name: &str) -> Result<u32, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_has_its_default_group_and_those_that_list_it() {
+        assert_eq!((default_gid(0), default_gid(4_000_000_000)), (Some(0), None));
+        assert_eq!(groups_with("redis", "redis:x:1:\nkeys:x:2:www,redis\nbroken\nother:x:3:redis2\n"), [2]);
+    }
 
     #[test]
     fn users_and_groups_are_found_by_number_and_name() {

@@ -63,6 +63,27 @@ impl Account {
         })
     }
 
+    /// Looks up the account under which a supervisor starts a process. Without a `group`, the user has its default one, or else
+    /// `gid_default`. It is in the `further` groups, and in those that list it.
+    ///
+    /// # Errors
+    /// The user or a group doesn't exist.
+    pub fn of_service<'a>(
+        user: &str,
+        group: Option<&str>,
+        further: impl IntoIterator<Item = &'a str>,
+        gid_default: impl FnOnce(u32) -> u32,
+    ) -> Result<Self> {
+        let look_up = || {
+            let uid = accounts::uid(user)?;
+            let gid = group.map(accounts::gid).transpose()?.or_else(|| accounts::default_gid(uid));
+            let mut groups = further.into_iter().map(accounts::gid).collect::<Result<Vec<_>, _>>()?;
+            groups.extend(accounts::memberships(uid));
+            Ok(Self { uid, gid: gid.unwrap_or_else(|| gid_default(uid)), groups })
+        };
+        look_up().map_err(|why: String| anyhow!(why))
+    }
+
     /// Runs `work` on a thread that has dropped privileges to this account. Processes spawned by `work` inherit those
     /// credentials. Unless the caller is root, the user is left unchanged.
     ///

@@ -170,10 +170,9 @@ impl Unit {
     pub fn account(&self) -> Result<Account> {
         let user =
             Some(self.property("User")?).filter(|name| !name.is_empty()).unwrap_or_else(|| "root".to_owned());
-        Account::named(
-            &user,
-            &Some(self.property("Group")?).filter(|name| !name.is_empty()).unwrap_or(user.clone()),
-        )
+        let group = Some(self.property("Group")?).filter(|name| !name.is_empty());
+        let further = self.property("SupplementaryGroups")?;
+        Account::of_service(&user, group.as_deref(), further.split_whitespace(), |uid| uid)
     }
 
     /// Returns whether the unit file was installed by a package.
