@@ -24,6 +24,7 @@ use segue_store::upkeep::Settings;
 use super::{copy_permissions, read_chunk, source::Source};
 use crate::files::{header, judge::Judge};
 
+const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
 const CHECKSUM_BYTES: u64 = 8;
 /// The end of a snapshot, with the checksum that tells a server not to verify it.
 const UNVERIFIED_END: [u8; 9] = [0xff, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -122,7 +123,7 @@ impl<'a> Salvage<'a> {
     /// # Errors
     /// Fails if the file can't be read.
     pub fn find_damage(&self, progress: &Progress) -> Result<Option<Damage>, Error> {
-        if !self.is_log && self.has_right_checksum()? {
+        if !self.is_log && self.has_right_checksum()? || self.has_unknown_format() {
             return Ok(None);
         }
         progress(Event::ReadStarted(Some(self.size_bytes())));
@@ -141,6 +142,44 @@ impl<'a> Salvage<'a> {
         }
         let is_truncation = matches!(stop, Stop::CutOff | Stop::Fault(FaultKind::Truncated { .. }));
         Ok(Some(Damage { is_truncation, ..self.assess(cut)? }))
+    }
+
+    /// Returns whether the file begins with a snapshot that Segue can't read, although nothing suggests damage: it has another
+    /// signature, or an unknown version and no checksum that speaks against it.
+    #[must_use]
+    pub fn has_unknown_format(&self) -> bool {
+        let is_snapshot =
+            |part: &&Part| !self.is_log || part.name.extension().is_some_and(|own| own == "rdb");
+        let Some(first) = self.parts.first().filter(is_snapshot) else { return false };
+        let read_at = |at: u64| {
+            let mut bytes = [0; UNVERIFIED_END.len()];
+            File::open(self.judge.dir.join(&first.name)).ok()?.read_exact_at(&mut bytes, at).ok()?;
+            Some(bytes)
+        };
+        let Some(head) = read_at(0) else { return false };
+        // One wrong byte, or a block of zeros, is damage.
+        let differences =
+            |magic: &&[u8]| magic.iter().zip(head).filter(|(own, found)| **own != *found).count();
+        if MAGICS.iter().map(differences).all(|count| count > 1) {
+            return head[0] != 0;
+        }
+        let silent: Progress = std::sync::Arc::new(drop);
+        let has_unknown_version = matches!(
+            self.scan(head.len() as u64, None, &silent),
+            Ok((_, Stop::Fault(FaultKind::Malformed { .. })))
+        );
+        let has_no_checksum = || read_at(first.span.end - head.len() as u64) == Some(UNVERIFIED_END);
+        has_unknown_version && (has_no_checksum() || self.has_right_checksum().unwrap_or(false))
+    }
+
+    /// Counts the keys of a snapshot up to its first damage, and returns whether it is intact.
+    ///
+    /// # Errors
+    /// Fails if the file can't be read.
+    pub fn count_keys(&self) -> Result<(u64, bool), Error> {
+        let silent: Progress = std::sync::Arc::new(drop);
+        let (cut, stop) = self.scan(self.size_bytes(), None, &silent)?;
+        Ok((cut.keys, matches!(stop, Stop::End) && cut.wrong_checksum.is_none() && cut.end > 0))
     }
 
     /// Returns the cut after the last whole key, command or transaction within the first `limit` bytes.
@@ -539,6 +578,15 @@ mod tests {
         future.extend(crc_fast::checksum(CrcAlgorithm::Crc64Redis, &future).to_le_bytes());
         assert!(repair("dump.rdb", &[("dump.rdb", &future)]).is_none());
         assert!(repair_log(&future, SET, SET).is_none());
+    }
+
+    #[test]
+    fn another_signature_or_an_unknown_version_without_a_checksum_is_not_damage_but_zeros_are() {
+        let unverified = [b"VALKEY099\xe0?", &UNVERIFIED_END[..]].concat();
+        for intact in [&unverified[..], b"VCS\x01\x01\0\x01 compressed", b"\x1f\x8b\x08\0\0\0\0\0\0\x03"] {
+            assert!(repair("dump.rdb", &[("dump.rdb", intact)]).is_none());
+        }
+        assert!(repair("dump.rdb", &[("dump.rdb", &[0; 64])]).is_some());
     }
 
     proptest! {
