@@ -82,6 +82,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     let known: Vec<KnownProtocol<'_>> = protocols.iter().map(|protocol| (&**protocol).into()).collect();
     match command {
         Command::Rescue(args) => wait(cli::node::rescue::run(args, operator().asks, variable)),
+        Command::RescueInContainer => cli::node::rescue::in_container(variable),
         Command::Deploy(args) => wait(cli::deploy::install(args, operator(), own_program()?)),
         Command::Remove(args) => wait(cli::deploy::uninstall(args, operator())),
         Command::Ui(args) => wait(cli::deploy::ui(&args, &operator())),

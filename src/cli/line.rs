@@ -85,6 +85,9 @@ pub enum Command {
     /// Copy this binary into a pod's volume, and install the pod's rules.
     #[command(hide = true)]
     SetUpPod(container::SetUpPodArgs),
+    /// Carry out one task of segue rescue in a container's image.
+    #[command(hide = true)]
+    RescueInContainer,
     /// Answer one request of segue deploy on this host.
     #[command(hide = true)]
     Remote,

@@ -33,8 +33,8 @@ pub mod no_driver {
 
 /// The release probe and server driver for Redis, Valkey and Redict.
 pub mod redis {
-    pub use segue_container::fuzz_answer;
     pub use segue_family_redis::{RedisDriver, RedisProbe, same_address};
+    pub use segue_rescue::fuzz_answer;
 
     pub mod rehearsal {
         pub use segue_family_redis::rehearse::commands::{

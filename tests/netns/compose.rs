@@ -1,8 +1,13 @@
 //! Tests the Compose guide and the README's lines on a real Docker engine.
 
-use std::{fs, process::Command, time::Duration};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    process::Command,
+    time::Duration,
+};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use segue_lab::{build, child::wait_for, docker::Docker, image};
 
 use crate::readme;
@@ -160,14 +165,9 @@ fn the_readmes_lines_revive_a_crashed_service_and_keep_it_alive() -> Result<()> 
     write_with_redis("first")?;
     let crash = service.up(&file(&plain))?;
     ensure!(service.keys().is_none() && crash.contains("Can't handle RDB format version"), "{crash}");
-    for line in readme::block("In Compose")? {
-        let line = line
-            .replace("SERVICE", "cache")
-            .replace("$PWD", &service.0.dir().to_string_lossy())
-            .replace('"', "");
-        println!("{}", service.0.docker(line.strip_prefix("docker ").context("not a command of Docker")?)?);
-    }
-    wait_for(START_TIME_MAX, || Ok(service.keys().filter(|keys| *keys == 1)))?.context("the key is gone")?;
+    let [command] = readme::block("On the server's host")?[..] else { bail!("the README has other steps") };
+    let said = service.0.segue(command.strip_prefix("sudo segue ").context("not a command of Segue")?)?;
+    ensure!(service.keys() == Some(1) && said.contains("is running with 1 key"), "{said}");
 
     write_with_redis("second")?;
     let lasting = readme::block("With a new image in Compose")?.join("\n");
@@ -176,5 +176,36 @@ fn the_readmes_lines_revive_a_crashed_service_and_keep_it_alive() -> Result<()> 
     let without_command: Vec<_> = lasting.lines().filter(|line| !line.contains("command:")).collect();
     let refusal = service.up(&file(&without_command.join("\n")))?;
     ensure!(refusal.contains("command: [valkey-server]"), "{refusal}");
+    Ok(())
+}
+
+#[test]
+fn one_command_on_the_host_revives_each_kind_of_service_and_its_undo_has_no_password() -> Result<()> {
+    let service = Service(start_engine()?);
+    let config = service.0.dir().join("server.conf");
+    let cases = [
+        // The image's own volume.
+        "command: [SERVER]\n    volumes: [/data]",
+        "command: [SERVER]\n    volumes: [/data]\n    cap_drop: [ALL]\n    cap_add: [CHOWN, SETGID, SETUID]",
+        "command: [SERVER, --appendonly, 'yes', --masterauth, secret]\n    volumes: [/data]",
+        "command: [SERVER, /etc/server.conf]\n    volumes: [/data, ./server.conf:/etc/server.conf]",
+    ];
+    for fields in cases {
+        let file = format!("services:\n  cache:\n    image: {NEW_IMAGE}\n    {fields}\n")
+            .replace("SERVER", "valkey-server");
+        fs::write(&config, "").and_then(|()| fs::set_permissions(&config, Permissions::from_mode(0o666)))?;
+        service.up(&with_old_image(&file))?;
+        service.ask("SET key 1").and_then(|_| service.ask("SAVE"))?;
+        fs::write(&config, "loadmodule /usr/lib/redis/modules/rejson.so\n")?;
+        service.up(&file)?;
+        ensure!(service.keys().is_none(), "{fields}");
+
+        let said = service.0.segue("rescue --yes")?;
+        ensure!(service.keys() == Some(1) && !said.contains("secret"), "{fields}: {said}");
+        let (_, undo) = said.trim_end().rsplit_once("segue ").context("no undo")?;
+        service.0.segue(undo)?;
+        ensure!(service.up(&file).is_ok() && service.keys().is_none(), "the undo has not restored the files");
+        service.0.docker("compose down --volumes")?;
+    }
     Ok(())
 }

@@ -139,7 +139,8 @@ impl Info {
         ["aof_rewrite_in_progress", "aof_rewrite_scheduled", "loading"].iter().any(|field| self.is_set(field))
     }
 
-    pub(crate) fn has_failed_save(&self) -> bool {
+    #[must_use]
+    pub fn has_failed_save(&self) -> bool {
         self.get("rdb_last_bgsave_status") == Some("err")
     }
 

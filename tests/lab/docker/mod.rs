@@ -64,6 +64,12 @@ impl Docker {
         run("run docker", self.command().args(arguments.split(' ')))
     }
 
+    /// Runs the `segue` in [`Self::dir`] with space-separated arguments and this engine's `docker`, and returns its output.
+    pub fn segue(&self, arguments: &str) -> Result<String> {
+        let mut segue = self.client(&self.dir().join("segue"));
+        run("run segue", segue.env("PATH", self.tools.join("usr/bin")).args(arguments.split(' ')))
+    }
+
     /// Adds a server image whose entrypoint and working directory mimic the official images.
     pub fn add_server(&self, image: &str, build: &str) -> Result<()> {
         let archive = kubernetes::fetch()?.root().join(format!("images/{}.tar", Store::want(build)?.name()));
@@ -82,7 +88,11 @@ impl Docker {
     }
 
     fn command(&self) -> Command {
-        let mut docker = Command::new(self.tools.join("usr/bin/docker"));
+        self.client(&self.tools.join("usr/bin/docker"))
+    }
+
+    fn client(&self, program: &Path) -> Command {
+        let mut docker = Command::new(program);
         docker.env_clear().current_dir(self.dir());
         docker.env("DOCKER_HOST", socket(self.dir())).env("DOCKER_CONFIG", self.dir().join("client"));
         docker.env("COMPOSE_PROJECT_NAME", "lab");

@@ -20,6 +20,8 @@ use segue_lab::{
     stores::Store,
 };
 
+pub use prepare::contents;
+
 fn start(release: &str) -> Result<Server> {
     Server::start(&Store::want(release)?, Options::new().arguments(&["--repl-diskless-sync-delay", "0"]))
 }

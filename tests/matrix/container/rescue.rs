@@ -135,8 +135,10 @@ fn newer_files_are_converted_once_and_the_undo_restores_them() -> Result<()> {
     for (release, options) in [("valkey-8.1", &SAVES[..]), ("redis-7.0", &APPENDS), ("redis-6.2", &APPENDS)] {
         let volume = filled("redis-8.0", options)?;
         let before = volume.files();
-        rescue(&volume, "redis-8.0", &[])?.expect(0, &["starts with 300 keys", "nothing was changed"])?;
-        rescue(&volume, release, &["--dry-run"])?.expect(0, &["convert", "loaded 300 keys"])?;
+        let said = rescue(&volume, "redis-8.0", &[])?
+            .expect(0, &[": 300 keys", "nothing was changed", "has assumed"])?;
+        ensure!(!said.contains("starts with"), "{said}");
+        rescue(&volume, release, &["--dry-run"])?.expect(0, &["convert", ": 300 keys"])?;
         ensure!(volume.files() == before);
 
         let said = rescue(&volume, release, &[])?.expect(0, &["The files are repaired"])?;
@@ -150,6 +152,9 @@ fn newer_files_are_converted_once_and_the_undo_restores_them() -> Result<()> {
             "{undo}"
         );
         ensure!(without_originals(volume.files()) == before, "{release}");
+        // As a server would that is still running in another container.
+        before.keys().try_for_each(fs::remove_file)?;
+        assert_originals_exist(&volume, &before)?;
         rescue(&volume, release, &["--undo"])?.expect(1, &["no rescue to undo"])?;
     }
     Ok(())
@@ -205,7 +210,7 @@ fn options_and_modules_are_disabled_unless_they_restrict_access() -> Result<()> 
     with_config("redis-7.0", "requirepas secret\n")?
         .expect(1, &["requirepas", "line 1", "may restrict access"])?;
     with_config("redis-6.2", "enable-debug-command no\n")?.expect(1, &["may restrict access"])?;
-    with_config("redis-6.2", "user reader on nopass %R~* +get\n")?.expect(1, &["%R~* of user reader"])?;
+    with_config("valkey-8.1", "user reader on nopass db=1 +get\n")?.expect(1, &["db=1 of user reader"])?;
     with_config("redis-7.0", "maxmemory plenty\n")?.expect(1, &["argument must be a memory value"])?;
     with_config("redis-7.0", "# ours\rrequirepass secret\r")?
         .expect(1, &["redis.conf", "carriage returns"])?;
@@ -215,7 +220,9 @@ fn options_and_modules_are_disabled_unless_they_restrict_access() -> Result<()> 
         .expect(0, &["comment out", "convert dump.rdb"])?;
     let commented: String = disabled.lines().map(|line| format!("# {line}\n")).collect();
     ensure!(fs::read_to_string(&config)? == format!("requirepass secret\n{commented}"));
-    Ok(())
+
+    let own_log = "loglevel nothing\nlog-timestamp-format iso8601\nloadmodule /missing/json.so\n";
+    with_config("valkey-8.1", own_log)?.expect(0, &["comment out the module /missing/json.so"]).map(drop)
 }
 
 #[test]
@@ -240,16 +247,94 @@ fn nothing_changes_while_a_server_runs_or_if_content_would_be_lost() -> Result<(
         .map(drop)
 }
 
+/// Returns the flags that give the rescue the server's command.
+fn with_command<'a>(flags: &[&'a str], options: &[&'a str]) -> Vec<&'a str> {
+    [flags, &["--", "redis-server"], options].concat()
+}
+
 #[test]
-fn data_that_the_server_would_ignore_is_pointed_out() -> Result<()> {
+fn a_snapshot_that_a_server_ignores_is_kept_at_once_and_replaces_its_writes_only_on_request() -> Result<()> {
+    let (volume, options) = (filled("redis-7.0", &SAVES)?, ["--appendonly", "yes", "--requirepass", ""]);
+    let while_running = volume.run("redis-7.0", false, &options, |server| {
+        command!("SET", "session", 1).exec(server)?;
+        Ok(rescue(&volume, "redis-7.0", &with_command(&["--yes"], &options)))
+    })?;
+    while_running?.expect(0, &["dump.rdb: 300 keys", "kept it as segue-ignored-1.rdb"])?;
+    rescue(&volume, "redis-7.0", &with_command(&["--yes"], &options))?
+        .expect(0, &["has loaded 1 key,", "--from segue-ignored-1.rdb"])?;
+
+    let secret = ["--appendonly", "yes", "--requirepass", "secret"];
+    let chosen = |flags: &[&str]| {
+        rescue(
+            &volume,
+            "redis-7.0",
+            &with_command(&[flags, &["--from", "segue-ignored-1.rdb"]].concat(), &secret),
+        )
+    };
+    chosen(&[])?.expect(1, &["give up the server's own keys", "add --yes"])?;
+    let said = chosen(&["--yes"])?.expect(0, &["loaded 300 keys", "--undo"])?;
+    ensure!(!said.contains("secret") && keys(&volume, "redis-7.0", &options)? == KEYS, "{said}");
+    Ok(())
+}
+
+#[test]
+fn a_server_without_keys_is_offered_the_file_that_it_ignores() -> Result<()> {
     let volume = filled("redis-7.0", &APPENDS)?;
-    rescue(&volume, "redis-7.0", &["--", "redis-server"])?
-        .expect(0, &["starts with 0 keys", "appendonlydir has data"])?;
+    rescue(&volume, "redis-7.0", &with_command(&[], &[]))?
+        .expect(1, &["start from appendonlydir", "add --yes"])?;
+    ensure!(keys(&volume, "redis-6.2", &APPENDS)? == 0);
+    rescue(&volume, "redis-6.2", &with_command(&[], &APPENDS))?.expect(0, &["loaded 300 keys"])?;
+    ensure!(keys(&volume, "redis-6.2", &APPENDS)? == KEYS);
+    Ok(())
+}
+
+#[test]
+fn keys_that_were_deleted_do_not_come_back_unasked() -> Result<()> {
+    let volume = filled("redis-7.0", &APPENDS)?;
+    volume
+        .run("redis-7.0", false, &APPENDS, |server| redis::pipe().cmd("SAVE").cmd("FLUSHDB").exec(server))?;
+    rescue(&volume, "redis-7.0", &with_command(&["--yes"], &APPENDS))?
+        .expect(0, &["loaded 0 keys", "--from"])?;
+    ensure!(keys(&volume, "redis-7.0", &APPENDS)? == 0);
+    Ok(())
+}
+
+#[test]
+fn a_manifest_is_rebuilt_so_that_the_next_rewrite_keeps_the_data() -> Result<()> {
+    let volume = filled("redis-7.0", &APPENDS)?;
     let logs = volume.0.path().join("appendonlydir");
-    fs::remove_file(logs.join("appendonly.aof.2.incr.aof"))?;
-    rescue(&volume, "redis-7.0", &["--yes"])?.expect(1, &["2.incr.aof", "Restore the missing file"])?;
-    fs::remove_file(logs.join("appendonly.aof.manifest"))?;
-    rescue(&volume, "redis-7.0", &["--yes"])?.expect(1, &["has no manifest"]).map(drop)
+    let [increment, away] = [logs.join("appendonly.aof.2.incr.aof"), logs.join("away")];
+    fs::rename(&increment, &away)?;
+    rescue(&volume, "redis-7.0", &["--yes"])?.expect(1, &["2.incr.aof", "Restore that file"])?;
+    fs::rename(&away, &increment).and_then(|()| fs::remove_file(logs.join("appendonly.aof.manifest")))?;
+    rescue(&volume, "redis-7.0", &[])?.expect(0, &["write a manifest for its 2 parts"])?;
+    let manifest = fs::read_to_string(logs.join("appendonly.aof.manifest"))?;
+    ensure!(
+        manifest.matches("seq 2").count() == 2 && keys(&volume, "redis-7.0", &APPENDS)? == KEYS,
+        "{manifest}"
+    );
+    Ok(())
+}
+
+#[test]
+fn no_data_an_unknown_format_and_a_damaged_cluster_state_each_get_their_diagnosis() -> Result<()> {
+    let volume = Volume::new()?;
+    rescue(&volume, "redis-7.0", &[])?.expect(1, &["has no snapshot and no append-only file"])?;
+    let snapshot = volume.0.path().join("dump.rdb");
+    fs::write(&snapshot, b"VCS\x01\x01\0\x01 compressed")?;
+    let said =
+        rescue(&volume, "redis-7.0", &["--yes", "--loss", "degrade"])?.expect(1, &["is in a format"])?;
+    ensure!(!said.contains("damaged"), "{said}");
+
+    let volume = filled("redis-7.0", &SAVES)?;
+    let node = format!("{} 192.0.2.1:6379@16379 myself,master - 0 0 0 connected 0-16383\n", "a".repeat(40));
+    for flags in [vec![], with_command(&[], &["--cluster-enabled", "yes"])] {
+        fs::write(volume.0.path().join("nodes.conf"), &node)?;
+        rescue(&volume, "redis-7.0", &flags)?.expect(0, &["300 keys"])?;
+        fs::write(volume.0.path().join("nodes.conf"), format!("{node}va"))?;
+        rescue(&volume, "redis-7.0", &flags)?.expect(1, &["rejects", "nodes.conf"])?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -108,6 +108,15 @@ fn without_a_sidecar_a_server_is_queried_with_the_login_and_files_that_one_would
     Ok(())
 }
 
+#[test]
+fn a_server_that_does_not_answer_is_a_problem_unless_that_is_waived() -> Result<()> {
+    let namespace = Namespace::new(&json!({ "containers": [container(port::free()?, &[])] }), "")?;
+    let survey = namespace.survey(Command::new(SEGUE), &[])?;
+    ensure!(survey["ok"] == false && has_problem(&survey, "unchecked"), "{survey}");
+    ensure!(namespace.survey(Command::new(SEGUE), &["--allow-unchecked"])?["ok"] == true);
+    Ok(())
+}
+
 fn has_problem(survey: &Value, kind: &str) -> bool {
     survey["problems"].as_array().into_iter().flatten().any(|problem| problem["kind"] == kind)
 }

@@ -55,7 +55,9 @@ impl Patient {
     /// Rescues the server, writes to it, and undoes the rescue with the command that it has printed.
     fn rescue_and_undo(&self, client: &str, parts: &[&str]) -> Result<()> {
         let before = self.files()?;
-        let [command] = readme::block("On a host")?[..] else { anyhow::bail!("the README has other steps") };
+        let [command] = readme::block("On the server's host")?[..] else {
+            anyhow::bail!("the README has other steps")
+        };
         self.expect(&format!("{command} --dry-run"), 0, parts)?;
         ensure!(self.files()? == before, "a dry run has changed a file");
         let output =
@@ -161,5 +163,38 @@ fn a_unit_of_ones_own_is_read_as_systemd_reads_it() -> Result<()> {
         ensure!(patient.files()? == before);
     }
     host.run("chown root /var/lib/redis/own/dump.rdb && chmod 600 /var/lib/redis/own/dump.rdb")?;
-    patient.expect("segue rescue cache", 1, &["run chown -R redis: /var/lib/redis/own"]).map(drop)
+    let before = patient.files()?;
+    patient.expect("segue rescue cache", 0, &["make redis the owner of", "is running with 2,000 keys"])?;
+    patient.expect("segue rescue --undo cache", 0, &[])?;
+    ensure!(patient.files()? == before);
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots a Debian host"]
+fn a_unit_is_tried_with_its_groups_and_started_once_its_error_is_corrected() -> Result<()> {
+    let patient = Patient::start("", "")?;
+    patient.host.run(
+        "systemctl stop redis-server && cd /etc/redis && groupadd keys && usermod -aG keys redis && \
+         echo 'maxmemory 1 gb' >more.conf && chown root:keys more.conf && chmod 640 more.conf && \
+         echo \"include $PWD/more.conf\" >>redis.conf && systemctl start redis-server; \
+         until systemctl is-failed redis-server; do sleep 0.1; done",
+    )?;
+    patient.expect("segue rescue", 1, &["maxmemory 1 gb"])?;
+    patient.host.run("echo 'maxmemory 1gb' >/etc/redis/more.conf")?;
+    patient.expect("segue rescue", 0, &["is running with 2,000 keys, and can save them"])?;
+
+    patient.host.run(
+        "systemd-run --unit watcher /usr/bin/redis-server /etc/redis/missing.conf --sentinel; \
+         until systemctl is-failed watcher; do sleep 0.1; done",
+    )?;
+    patient.expect("segue rescue", 1, &["the Sentinel watcher.service has failed"])?;
+
+    patient.host.run(
+        "systemctl reset-failed && systemctl stop redis-server && cp -a /var/lib/redis /srv/redis && \
+         printf 'dir /srv/redis\\nunknown-option 1\\n' >>/etc/redis/redis.conf",
+    )?;
+    let said = patient.expect("segue rescue redis-server", 1, &["save has failed"])?;
+    ensure!(!said.contains("can save"), "its unit may not write there");
+    Ok(())
 }

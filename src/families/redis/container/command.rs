@@ -160,6 +160,11 @@ impl ServerCommand {
         self.options.push((name, arguments.to_vec()));
     }
 
+    /// Appends a `loadmodule` option, as a start script would.
+    pub fn add_module(&mut self, file: &Path) {
+        self.set("loadmodule".to_owned(), &[file.as_os_str().as_bytes().to_vec()]);
+    }
+
     /// Returns the arguments of each occurrence of an option.
     pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [Word]> {
         self.options.iter().filter(move |(option, _)| option == name).map(|(_, arguments)| &**arguments)

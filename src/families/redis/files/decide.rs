@@ -241,7 +241,8 @@ pub fn describe_age(age: Duration) -> String {
 
 /// Returns whether `other` is certainly the only file with data, and so should replace `loaded`, the file that the server would
 /// load. This is false if `loaded` is empty but was saved later, which means that the data was deleted on purpose.
-fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
+#[must_use]
+pub fn supersedes(other: &DataFile, loaded: Option<&DataFile>) -> bool {
     let emptied_at_s = loaded.and_then(|loaded| loaded.saved_at_s);
     seems_only_data(other, loaded) && (emptied_at_s.is_none() || other.saved_at_s > emptied_at_s)
 }

@@ -76,20 +76,26 @@ impl Judge {
         volume
     }
 
-    /// Describes all data files in the directory.
+    /// Describes the data files in the directory that the server loads, or might load instead.
     pub fn volume(&self) -> Volume {
+        let mut volume = self.all_files();
+        if !volume.has_data() {
+            // A file that can't be read is no alternative to starting empty. It may have been renamed for that very reason.
+            volume.others.retain(|file| self.inspect(&file.name, Question::IsReadable).error.is_none());
+        }
+        volume
+    }
+
+    /// Describes all data files in the directory.
+    pub fn all_files(&self) -> Volume {
         let mut volume = self.own_files();
         let own = [&volume.snapshot, &volume.log_file, &volume.log_directory];
         let is_own = |name: &PathBuf| own.iter().copied().flatten().any(|file| file.name == *name);
         let others = entries(&self.dir).filter(|path| looks_like_data(path));
         let others =
             others.filter_map(|path| path.file_name().map(PathBuf::from)).filter(|name| !is_own(name));
-        // A file that can't be read is no alternative to starting empty. It may have been renamed for that very reason.
-        let is_readable = |name: &PathBuf| self.inspect(name, Question::IsReadable).error.is_none();
         volume.others = others.filter_map(|name| self.data_file(&name)).collect();
-        if !volume.has_data() {
-            volume.others.retain(|file| is_readable(&file.name));
-        }
+        volume.others.sort_by(|one, other| one.name.cmp(&other.name));
         volume
     }
 

@@ -77,7 +77,7 @@ use record::{Record, Side};
 pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
-pub use server::{ServerFiles, log_tail};
+pub use server::{ServerFiles, last_log_lines, log_tail};
 
 pub use crate::server::effective::Effective;
 

@@ -282,9 +282,13 @@ pub fn log_tail(file: &Path) -> Option<String> {
     let mut end = Vec::new();
     log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
-    let text = String::from_utf8_lossy(&end);
-    let lines = up_to_cause(&text).into_iter().filter(|line| !line.contains("# WARNING")).map(without_prefix);
-    Some(tail(&lines.collect::<Vec<_>>().join("\n")))
+    Some(last_log_lines(&String::from_utf8_lossy(&end)))
+}
+
+/// Like [`log_tail`], for the text of a log.
+pub fn last_log_lines(text: &str) -> String {
+    let lines = up_to_cause(text).into_iter().filter(|line| !line.contains("# WARNING")).map(without_prefix);
+    tail(&lines.collect::<Vec<_>>().join("\n"))
 }
 
 /// Strips the process ID, the time and the level from a log line. The time has one word or four, depending on its format.

@@ -5,15 +5,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Error, Result, anyhow, ensure};
 use segue_container::{Waiver, waiver};
 use segue_family_redis::{
-    fit::{ConfigVerdict, SettledConfig, StartRefusal},
+    fit::{ConfigVerdict, SettledConfig, StartFailure, StartRefusal},
     node::ServerFiles,
 };
 
 use crate::{
     Options,
+    data_set::DataSet,
     report::{Kind, Repair, Report},
     subject::Subject,
     trial,
@@ -33,6 +34,8 @@ pub(crate) struct Adapted {
     pub files: ServerFiles,
     /// The new content of each file that changes.
     pub contents: BTreeMap<PathBuf, Vec<u8>>,
+    /// The server's data files. They are where its config had them before any option was disabled.
+    pub set: DataSet,
     pub has_save_points: bool,
     /// The server's `maxmemory`, or 0.
     pub memory_bytes_max: u64,
@@ -56,7 +59,9 @@ pub(crate) fn adapt(
         Ok(effective) => {
             SettledConfig { files: wanted.clone(), verdict: ConfigVerdict::default(), effective }
         }
-        Err(error) if error.is::<StartRefusal>() => trial::settle(subject, &wanted).map_err(beyond_repair)?,
+        Err(error) if error.is::<StartRefusal>() => {
+            trial::settle(subject, &wanted).map_err(|error| beyond_repair(subject, error))?
+        }
         Err(error) => return Err(error),
     };
     let findings = verdict.findings(&subject.build.release()?);
@@ -81,7 +86,7 @@ pub(crate) fn adapt(
         }
     }
     for path in contents.keys().filter(|path| path.exists()) {
-        subject.account.check_replace(path, subject.is_config(path)).map_err(|error| {
+        check_editable(subject, path).map_err(|error| {
             let changes: Vec<_> = report.repairs.iter().map(|repair| &*repair.change).collect();
             anyhow!(
                 "{error:#}. Make it writable, or do this yourself and run the rescue again: {}",
@@ -91,7 +96,12 @@ pub(crate) fn adapt(
     }
     let has_save_points = !effective.text("save").is_empty();
     let memory_bytes_max = effective.text("maxmemory").parse().unwrap_or(0);
-    Ok(Adapted { files, contents, has_save_points, memory_bytes_max })
+    let set = if subject.has_options() {
+        DataSet::of(&subject.settings_with(&wanted.config))
+    } else {
+        subject.data_set()
+    };
+    Ok(Adapted { files, contents, set, has_save_points, memory_bytes_max })
 }
 
 /// Lists the config files and the ACL file, each with its content and whether that was edited.
@@ -103,7 +113,24 @@ fn texts(files: &ServerFiles) -> BTreeMap<PathBuf, Vec<u8>> {
     contents_of(files).map(|(path, content, _)| (path.to_owned(), content)).collect()
 }
 
-fn beyond_repair(error: Error) -> Error {
+fn check_editable(subject: &Subject, path: &Path) -> Result<()> {
+    let is_lasting = subject.container().is_none_or(|host| host.is_on_volume(path));
+    ensure!(is_lasting, "{} is part of the image, or written by its start script", path.display());
+    subject.account.check_replace(path, subject.is_config(path))
+}
+
+fn beyond_repair(subject: &Subject, error: Error) -> Error {
+    let is_given = |option: &str| subject.command.beyond_config().iter().any(|(name, _)| name == option);
+    let given = match error.downcast_ref::<StartRefusal>().map(|refusal| &refusal.failure) {
+        Some(StartFailure::UnknownOption(name)) if is_given(name) => Some(name.clone()),
+        Some(StartFailure::MissingModule(file)) if is_given("loadmodule") => {
+            Some(format!("loadmodule {}", file.display()))
+        }
+        _ => None,
+    };
+    if let Some(option) = given {
+        return anyhow!("{error:#}\nRemove --{option} from the server's command, and run the rescue again");
+    }
     anyhow!("{error:#}\nSegue can't repair that. Correct it, and run the rescue again")
 }
 

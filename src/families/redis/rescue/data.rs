@@ -4,63 +4,74 @@ use std::{
     ffi::OsString,
     fs,
     os::unix::ffi::{OsStrExt, OsStringExt},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Error, Result, anyhow, bail};
 use indicatif::BinaryBytes;
-use segue_container::Waiver;
-use segue_core::LossPolicy;
+use segue_container::{
+    Waiver,
+    prepare::{self, Change, MasterCheck, Predecessor, Prepared, Start},
+};
 use segue_family_redis::{
     convert::{Cut, Damage, Salvage},
-    files::{
-        DataFiles, Word,
-        decide::{Volume, describe_age},
-        header, join,
-        judge::Judge,
-        path_of,
-    },
+    files::{DataFiles, Word, decide::Volume, header, join, path_of},
     fit::{StartFailure, StartRefusal},
+    node::ServerFiles,
 };
 use segue_ops::{Event, Progress};
-use segue_redis::{
-    aof::{self, Layout},
-    releases::settings::lacks_option,
-};
+use segue_redis::releases::settings::lacks_option;
 use segue_store::upkeep::Settings;
 
 use crate::{
     Options, block_on,
-    config::Adapted,
-    data_set::{DataSet, HOW_TO_COMPLETE},
-    report::{Kind, Repair, Report, counted},
+    copies::sources,
+    data_set::DataSet,
+    report::{Kind, Repair, counted},
     subject::Subject,
     trial::{self, Loaded},
     workspace::{self, Room, Workspace},
 };
-use segue_container::prepare::{self, MasterCheck, Predecessor, Prepared, Start};
 
 const HOW_TO_ACCEPT: &str = "To accept the loss, add --loss degrade.";
+const HOW_TO_COMPLETE: &str =
+    "Restore that file. If it is the last increment, you can create it empty and lose its writes";
 /// The number of databases of a trial if the server's own is unknown.
 const DATABASES_ASSUMED: &str = "1024";
 
 /// Repaired files in the workspace, which the server has loaded.
+#[derive(Default)]
 pub(crate) struct Staged {
-    pub set: DataSet,
-    pub loaded: Loaded,
+    /// One trial, or one for each file if the server's options are unknown, or none if there are no files.
+    pub tried: Vec<TriedFile>,
+    pub repairs: Vec<Repair>,
+    /// Whether the server would do all that by itself.
+    pub is_tolerated: bool,
+    pub warnings: Vec<String>,
+    /// The damage that leaves no key, if there is such.
+    pub total_loss: Option<String>,
 }
 
+pub(crate) struct TriedFile {
+    pub name: PathBuf,
+    pub loaded: Loaded,
+    pub has_lost_data: bool,
+}
+
+#[derive(Clone, Copy)]
 pub(crate) struct Stager<'a> {
-    subject: &'a Subject,
-    config: &'a Adapted,
+    pub subject: &'a Subject,
+    /// The config with which the server starts.
+    pub config: &'a ServerFiles,
+    pub set: &'a DataSet,
     /// The directory with the files to repair.
-    source: &'a Path,
-    workspace: &'a Workspace<'a>,
-    options: &'a Options,
-    progress: &'a Progress,
-    settings: Settings,
-    set: DataSet,
+    pub source: &'a Path,
+    pub workspace: &'a Workspace<'a>,
+    pub options: &'a Options,
+    /// Whether each trial saves a snapshot, of which the last is left in [`Room::Saved`].
+    pub saves: bool,
+    pub progress: &'a Progress,
 }
 
 /// A file that the server may load.
@@ -75,64 +86,46 @@ struct Attempt {
     loaded: Loaded,
 }
 
-impl<'a> Stager<'a> {
-    pub fn new(
-        subject: &'a Subject,
-        config: &'a Adapted,
-        source: &'a Path,
-        workspace: &'a Workspace<'a>,
-        options: &'a Options,
-        progress: &'a Progress,
-    ) -> Self {
-        let settings = subject.settings_with(&config.files.config);
-        let set = if subject.has_options() { DataSet::of(&settings) } else { subject.data_set() };
-        Self { subject, config, source, workspace, options, progress, settings, set }
+impl Staged {
+    /// Returns what the server will hold, unless that depends on options that are unknown.
+    pub fn loaded(&self) -> Option<Loaded> {
+        let first = self.tried.first().map(|tried| tried.loaded).unwrap_or_default();
+        self.tried.iter().all(|tried| tried.loaded.keys == first.keys).then_some(first)
     }
+}
 
-    /// Leaves the repaired files in the workspace, and adds the repairs to `report`.
-    pub fn stage(self, report: &mut Report) -> Result<Staged> {
-        self.set.check_movable(&self.subject.dir)?;
+impl Stager<'_> {
+    /// Leaves the repaired files in the workspace.
+    pub fn stage(&self) -> Result<Staged> {
         self.set.check_usable(self.source)?;
         let judge = self.subject.judge(self.source, self.set.files.clone())?;
         let volume = judge.own_files();
-        let mut candidates = self.candidates(&judge, &volume)?;
-        let mut attempts = Vec::new();
-        for index in 0..candidates.len() {
-            attempts.push(
-                self.settle(&mut candidates, index).map_err(|error| anyhow!(self.in_real_paths(&error)))?,
-            );
-        }
-        // The workspace holds the files of the last attempt.
-        let loaded = attempts.iter().map(|attempt| attempt.loaded).max_by_key(|loaded| loaded.keys);
-        let prepared = match attempts.pop() {
-            Some(last) => last.prepared,
-            None => self.prepare(&[])?,
-        };
-        let loaded = loaded.unwrap_or_default();
-        let damages: Vec<_> = candidates.into_iter().filter_map(|candidate| candidate.damage).collect();
-        self.check_remains(&damages, loaded)?;
-        self.describe(&damages, prepared, &volume, report)?;
-        report.warnings.extend(self.memory_warning(loaded));
-        report.keys = Some(loaded.keys);
-        report.can_save = self.subject.unit.is_none().then_some(true);
-        sync_all(&self.workspace.path(Room::Repaired), &self.set)?;
-        Ok(Staged { set: self.set, loaded })
-    }
-
-    /// Examines the files that the server would load. If its options are unknown, that may be the AOF or the snapshot.
-    fn candidates<'j>(&self, judge: &'j Judge, volume: &Volume) -> Result<Vec<Candidate<'j>>> {
-        let logs = match aof::layout(&judge.release) {
-            Some(Layout::File) => [&volume.log_file, &volume.log_directory],
-            _ => [&volume.log_directory, &volume.log_file],
-        };
-        let may_append = self.set.files.appends || !self.subject.has_options();
-        let log = logs.into_iter().flatten().find(|log| log.has_data && may_append);
-        let snapshot = volume.snapshot.as_ref().filter(|_| log.is_none() || !self.set.files.appends);
-        let examine = |name: &Path| {
-            let file = Salvage::open(judge, name).map_err(|error| anyhow!("{error}. {HOW_TO_COMPLETE}"))?;
+        let examine = |name: &PathBuf| {
+            let file = Salvage::open(&judge, name).map_err(|error| anyhow!("{error}. {HOW_TO_COMPLETE}"))?;
             Ok(Candidate { damage: file.find_damage(self.progress)?, file })
         };
-        log.into_iter().chain(snapshot).map(|file| examine(&file.name)).collect()
+        let names = sources(self.subject, self.set, &volume)?;
+        let mut candidates = names.iter().map(examine).collect::<Result<Vec<_>>>()?;
+        let (mut tried, mut last) = (Vec::new(), None);
+        for (index, name) in names.into_iter().enumerate() {
+            let attempt =
+                self.settle(&mut candidates, index).map_err(|error| anyhow!(self.in_real_paths(&error)))?;
+            let has_lost_data = candidates[index].damage.as_ref().is_some_and(is_loss);
+            tried.push(TriedFile { name, loaded: attempt.loaded, has_lost_data });
+            last = Some(attempt.prepared);
+        }
+        // The workspace holds the files of the last attempt.
+        let prepared = last.map_or_else(|| self.prepare(&[]), Ok)?;
+        if tried.is_empty() || !self.subject.has_options() {
+            self.check_nodes()?;
+        }
+        sync_all(&self.workspace.path(Room::Repaired), self.set)?;
+        let damages: Vec<_> = candidates.into_iter().filter_map(|candidate| candidate.damage).collect();
+        self.describe(tried, &damages, prepared)
+    }
+
+    fn settings(&self) -> Settings {
+        self.subject.settings_with(&self.config.config)
     }
 
     /// Finds the least that has to be cut from a candidate for the server to load it.
@@ -141,7 +134,7 @@ impl<'a> Stager<'a> {
         let may_be_harmless =
             |damage: &mut Damage| !damage.is_in_snapshot && !damage.is_truncation && damage.lost_commands > 0;
         if let Some(damage) = candidates[index].damage.take_if(may_be_harmless) {
-            let is_tolerated = damage.is_tolerated(&self.settings, self.subject.build.level()?);
+            let is_tolerated = damage.is_tolerated(&self.settings(), self.subject.build.level()?);
             if !is_tolerated && let Ok(attempt) = self.attempt(candidates, index) {
                 return Ok(attempt);
             }
@@ -152,12 +145,20 @@ impl<'a> Stager<'a> {
             Err(error) => error,
         };
         let Candidate { file, damage } = &candidates[index];
+        if error.is::<StartRefusal>() && file.has_unknown_format() {
+            bail!(
+                "{} is in a format that neither Segue nor {} knows, such as a compressed one or that of a later release. Start the \
+                 release that wrote it, or update Segue",
+                file.name.display(),
+                self.subject.build.name()
+            );
+        }
         let is_sure = damage.as_ref().is_some_and(|damage| damage.is_in_snapshot);
         match Rejection::of(&error) {
             Rejection::Other => Err(error),
             Rejection::Content if is_sure => self.search(candidates, index),
             _ if !file.is_log() && !is_sure => Err(error),
-            _ if self.options.loss == LossPolicy::Degrade => self.search(candidates, index),
+            _ if self.options.accepts_losses => self.search(candidates, index),
             _ => bail!(
                 "{error:#}\nIf the server's options are right, {} is damaged there. To cut it before that point, add --loss degrade",
                 file.name.display()
@@ -209,10 +210,15 @@ impl<'a> Stager<'a> {
     fn attempt(&self, candidates: &[Candidate<'_>], index: usize) -> Result<Attempt> {
         let prepared = self.prepare(candidates)?;
         let repaired = self.workspace.path(Room::Repaired);
+        let mut names = self.set.existing(&repaired);
+        names.retain(|name| *name != self.set.files.nodes);
         let dir = self.workspace.empty(Room::Trial)?;
-        workspace::copy_all(&repaired, &self.set.existing(&repaired), &dir, self.progress)?;
-        let extra = self.trial_options(&candidates[index], &prepared)?;
-        let loaded = trial::with_data(self.subject, &self.config.files, extra, &dir, self.progress);
+        workspace::copy_all(&repaired, &names, &dir, self.progress)?;
+        let loaded = self.load(self.trial_options(&candidates[index], &prepared)?, &dir, self.saves);
+        if self.saves && loaded.is_ok() {
+            let snapshot = &self.set.files.snapshot;
+            fs::rename(dir.join(snapshot), self.workspace.empty(Room::Saved)?.join(snapshot))?;
+        }
         self.workspace.empty(Room::Trial)?;
         match loaded {
             Ok(loaded) => Ok(Attempt { prepared, loaded }),
@@ -222,10 +228,44 @@ impl<'a> Stager<'a> {
         }
     }
 
+    /// Starts the server in `dir`. A cluster node gets its repaired state.
+    fn load(&self, extra: Vec<Vec<Word>>, dir: &Path, saves: bool) -> Result<Loaded> {
+        let nodes = self.nodes();
+        nodes.iter().try_for_each(|nodes| trial::provide_nodes(nodes, dir))?;
+        trial::with_data(self.subject, self.config, extra, dir, saves, self.progress).map_err(|error| {
+            if failure_of(&error) != Some(&StartFailure::BadNodes) {
+                return error;
+            }
+            anyhow!(
+                "{} rejects {}, which has this node's place in its cluster. Restore that file from a backup. Or move it away, and \
+                 add the node to the cluster again, where it has a new identity",
+                self.subject.build.name(),
+                self.subject.dir.join(&self.set.files.nodes).display()
+            )
+        })
+    }
+
+    /// Returns the repaired `nodes.conf`, or the original if that is outside the data directory.
+    fn nodes(&self) -> Option<PathBuf> {
+        let path = self.workspace.path(Room::Repaired).join(&self.set.files.nodes);
+        (self.set.has_nodes && path.exists()).then_some(path)
+    }
+
+    /// Has the server read only its `nodes.conf`, if it has one.
+    fn check_nodes(&self) -> Result<()> {
+        if self.nodes().is_some() {
+            let extra = vec![["cluster-enabled", "yes"].map(Word::from).to_vec()];
+            self.load(extra, &self.workspace.empty(Room::Trial)?, false)?;
+        }
+        Ok(())
+    }
+
     /// Fills the workspace with the cut candidates and with copies of the other data files, and converts them.
     fn prepare(&self, candidates: &[Candidate<'_>]) -> Result<Prepared> {
         let dir = self.workspace.empty(Room::Repaired)?;
         let mut names = self.set.existing(self.source);
+        let volume = self.subject.judge(self.source, self.set.files.clone())?.own_files();
+        names.retain(|name| empty_rival(&volume).is_none_or(|rival| !name.starts_with(rival)));
         for Candidate { file, damage } in candidates {
             if let Some(damage) = damage {
                 file.write(&damage.cut, &dir, self.progress)?;
@@ -239,7 +279,7 @@ impl<'a> Stager<'a> {
             command: self.command(),
             working_dir: dir,
             start: Start::Trial,
-            loss: self.options.loss,
+            loss: self.options.loss(),
             modules: None,
             how_to_accept: HOW_TO_ACCEPT.to_owned(),
             snapshot_age_max: self.options.snapshot_age_max,
@@ -269,7 +309,9 @@ impl<'a> Stager<'a> {
             return Vec::new();
         }
         let mut words = vec![OsString::from("redis-server")];
-        for (name, mut arguments) in self.subject.options_with(&self.config.files.config) {
+        for (name, mut arguments) in
+            self.subject.options_with(&self.config.config).into_iter().chain(self.file_options())
+        {
             match (&*name, arguments.first_mut()) {
                 ("dir" | "include", _) => continue,
                 (name, Some(file))
@@ -287,15 +329,24 @@ impl<'a> Stager<'a> {
         words
     }
 
+    /// Returns the options that locate the data, which the config may no longer have.
+    fn file_options(&self) -> [(String, Vec<Word>); 2] {
+        let DataFiles { append_dir, appends, .. } = &self.set.files;
+        let options =
+            [("appenddirname", append_dir.as_os_str().as_bytes()), ("appendonly", yes_or_no(*appends))];
+        options.map(|(name, value)| (name.to_owned(), vec![value.to_vec()]))
+    }
+
     fn trial_options(&self, candidate: &Candidate<'_>, prepared: &Prepared) -> Result<Vec<Vec<Word>>> {
         let level = self.subject.build.level()?;
         let mut options: Vec<(&str, Word)> = Vec::new();
+        let appends = self.set.files.appends || candidate.file.is_log();
+        options.push(("appendonly", yes_or_no(appends).to_vec()));
         if !self.subject.has_options() {
             let DataFiles { snapshot, append_file, append_dir, .. } = &self.set.files;
             let names =
                 [("dbfilename", snapshot), ("appendfilename", append_file), ("appenddirname", append_dir)];
             options.extend(names.map(|(option, path)| (option, path.as_os_str().as_bytes().to_vec())));
-            options.push(("appendonly", if candidate.file.is_log() { "yes" } else { "no" }.into()));
             options.push(("databases", DATABASES_ASSUMED.into()));
             options.extend(
                 prepared.module_files.iter().map(|file| ("loadmodule", file.as_os_str().as_bytes().to_vec())),
@@ -309,51 +360,35 @@ impl<'a> Stager<'a> {
         Ok(options.into_iter().map(|(option, value)| vec![option.into(), value]).collect())
     }
 
-    /// Fails if nothing is left of data that was there, unless the operator has accepted losses.
-    fn check_remains(&self, damages: &[Damage], loaded: Loaded) -> Result<()> {
-        let fatal = damages.iter().find(|damage| is_loss(damage) && loaded.keys == 0);
-        match fatal {
-            Some(damage) if self.options.loss == LossPolicy::Refuse => bail!(
-                "{damage}, and no key can be recovered. Restore a backup if there is one. To start empty, add --loss degrade"
-            ),
-            _ => Ok(()),
-        }
-    }
-
-    fn describe(
-        &self,
-        damages: &[Damage],
-        prepared: Prepared,
-        volume: &Volume,
-        report: &mut Report,
-    ) -> Result<()> {
-        let release = self.subject.build.name();
-        let level = self.subject.build.level()?;
-        let conversions = prepared.changed.into_iter().map(|(source, target)| {
-            let name = source.display();
-            let (cause, change) = if source == target {
-                (format!("{name} is too new for {release}"), format!("convert {name}"))
-            } else {
-                (
-                    format!("{release} would not load {name}"),
-                    format!("convert {name} to {}", target.display()),
-                )
-            };
-            Repair { kind: Kind::Convert { file: self.subject.dir.join(&source) }, cause, change }
-        });
-        let conversions: Vec<_> = conversions.collect();
+    fn describe(&self, tried: Vec<TriedFile>, damages: &[Damage], prepared: Prepared) -> Result<Staged> {
+        let (level, settings) = (self.subject.build.level()?, self.settings());
         // A server also takes a damaged length for the end of its file, and would drop the commands behind it without a word.
         let is_harmless =
-            |damage: &Damage| damage.is_tolerated(&self.settings, level) && damage.lost_commands <= 1;
-        if conversions.is_empty() && report.repairs.is_empty() && damages.iter().all(is_harmless) {
-            return Ok(());
-        }
-        report.repairs.extend(damages.iter().map(|damage| self.repair_of(damage)).chain(conversions));
-        report.warnings.extend(prepared.warnings.iter().map(|warning| self.in_real_paths(warning)));
-        if let Some(damage) = damages.iter().find(|damage| is_loss(damage)) {
-            report.warnings.extend(self.other_copies(damage, volume));
-        }
-        Ok(())
+            |damage: &Damage| damage.is_tolerated(&settings, level) && damage.lost_commands <= 1;
+        let is_tolerated = prepared.changed.is_empty() && damages.iter().all(is_harmless);
+        let cuts = damages.iter().map(|damage| self.repair_of(damage));
+        let repairs = cuts.chain(prepared.changed.iter().map(|change| self.conversion_of(change))).collect();
+        let loss = damages.iter().find(|damage| is_loss(damage));
+        let mut warnings: Vec<_> =
+            prepared.warnings.iter().map(|warning| self.in_real_paths(warning)).collect();
+        warnings.extend(loss.and_then(|damage| self.replica_warning(damage)));
+        let has_keys = tried.iter().any(|tried| tried.loaded.keys > 0);
+        let total_loss = if has_keys { None } else { loss.map(Damage::to_string) };
+        Ok(Staged { tried, repairs, is_tolerated, warnings, total_loss })
+    }
+
+    fn conversion_of(&self, Change { source, target, is_too_new }: &Change) -> Repair {
+        let (name, release) = (source.display(), self.subject.build.name());
+        let cause = match is_too_new {
+            _ if source != target => format!("{release} would not load {name}"),
+            true => format!("{name} is too new for {release}"),
+            false => {
+                format!("{name} has content that {release} can't load, such as that of a missing module")
+            }
+        };
+        let renamed = if source == target { String::new() } else { format!(" to {}", target.display()) };
+        let kind = Kind::Convert { file: self.subject.dir.join(source) };
+        Repair { kind, cause, change: format!("convert {name}{renamed}") }
     }
 
     fn repair_of(&self, damage: &Damage) -> Repair {
@@ -389,53 +424,48 @@ impl<'a> Stager<'a> {
         Repair { kind, cause, change }
     }
 
-    /// Points to places that may have what a repair loses.
-    fn other_copies(&self, damage: &Damage, volume: &Volume) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if let Some(snapshot) =
-            volume.snapshot.as_ref().filter(|snapshot| snapshot.has_data && snapshot.name != damage.part)
-        {
-            warnings.push(format!(
-                "{} was saved {} ago, and may have data that is lost here; it is kept with the originals",
-                snapshot.name.display(),
-                describe_age(snapshot.age)
-            ));
-        }
+    /// Points to the replicas, which may have what a repair loses.
+    fn replica_warning(&self, damage: &Damage) -> Option<String> {
         let is_replica =
-            self.settings.get("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case(b"no one"));
+            self.settings().get("replicaof").is_some_and(|master| !master.eq_ignore_ascii_case(b"no one"));
         // Only a snapshot shows that there were none.
         let was_alone = !self.set.files.appends
             && damage.part == self.set.files.snapshot
             && damage.cut.keys > 0
             && !header::is_of_replication(&self.source.join(&self.set.files.snapshot));
-        if !is_replica && !was_alone {
-            warnings.push(
-                "if this server has replicas, they may have what is lost, but will sync from it once it starts: promote one instead".to_owned(),
-            );
-        }
-        warnings
-    }
-
-    fn memory_warning(&self, loaded: Loaded) -> Option<String> {
-        (1..loaded.memory_bytes).contains(&self.config.memory_bytes_max).then(|| {
-            format!(
-                "the data takes {}, but maxmemory is {}, so the server will evict keys or refuse writes unless you raise that first",
-                BinaryBytes(loaded.memory_bytes),
-                BinaryBytes(self.config.memory_bytes_max)
-            )
+        (!is_replica && !was_alone).then(|| {
+            "if this server has replicas, they may have what is lost, but will sync from it once it starts: promote one instead".to_owned()
         })
     }
 
     /// Words a message about the copies as one about their originals.
     fn in_real_paths(&self, message: &dyn std::fmt::Display) -> String {
         let copies = self.workspace.path(Room::Repaired);
-        format!("{message:#}").replace(&*copies.to_string_lossy(), &self.subject.dir.to_string_lossy())
+        let real = self.subject.dir.to_string_lossy();
+        format!("{message:#}").replace(&*copies.to_string_lossy(), &real)
     }
 }
 
 /// Returns whether a cut loses more than an unfinished last command, which no client was told had succeeded.
 fn is_loss(damage: &Damage) -> bool {
-    damage.is_in_snapshot || damage.lost_commands > 1
+    // A whole file can't be merely the writes that hadn't reached the disk.
+    let is_whole_file = damage.cut.end == 0 && !damage.is_truncation;
+    damage.is_in_snapshot || damage.lost_commands > 1 || is_whole_file
+}
+
+/// Returns the empty AOF that a server has created at its start, because it has ignored the one in the other layout.
+pub(crate) fn empty_rival(volume: &Volume) -> Option<&Path> {
+    let (file, directory) = (volume.log_file.as_ref()?, volume.log_directory.as_ref()?);
+    let (empty, full) = if file.has_data { (directory, file) } else { (file, directory) };
+    (full.has_data && !empty.has_data && empty.saved_at_s.is_none()).then_some(&*empty.name)
+}
+
+const fn yes_or_no(is_on: bool) -> &'static [u8] {
+    if is_on { b"yes" } else { b"no" }
+}
+
+fn failure_of(error: &Error) -> Option<&StartFailure> {
+    error.downcast_ref::<StartRefusal>().map(|refusal| &refusal.failure)
 }
 
 fn sync_all(dir: &Path, set: &DataSet) -> Result<()> {
@@ -456,7 +486,7 @@ enum Rejection {
 
 impl Rejection {
     fn of(error: &Error) -> Self {
-        match error.downcast_ref::<StartRefusal>().map(|refusal| &refusal.failure) {
+        match failure_of(error) {
             Some(StartFailure::BadData) => Self::Content,
             Some(StartFailure::UnknownCommand) => Self::Command,
             _ => Self::Other,

@@ -5,17 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use rustix::fs::{Access, access};
-use segue_base::accounts::user_name;
+use segue_base::accounts::user_or_id;
 use segue_family_redis::files::DataFiles;
 use segue_store::upkeep::Settings;
+
+use crate::owner_of;
 
 #[derive(Clone)]
 pub(crate) struct DataSet {
     pub files: DataFiles,
-    has_log: bool,
-    has_nodes: bool,
+    pub has_log: bool,
+    pub has_nodes: bool,
 }
 
 impl DataSet {
@@ -27,8 +29,14 @@ impl DataSet {
     }
 
     /// Infers the files of a server whose options are unknown.
-    pub fn found_in(dir: &Path) -> Self {
-        Self { files: DataFiles::found_in(dir, &Settings::new()), has_log: true, has_nodes: true }
+    pub fn found_in(dir: &Path, known: &Settings) -> Self {
+        let files = DataFiles { appends: false, ..DataFiles::found_in(dir, known) };
+        Self { files, has_log: true, has_nodes: true }
+    }
+
+    /// Returns the files that the server would have with `appendonly yes`.
+    pub fn appending(&self) -> Self {
+        Self { files: DataFiles { appends: true, ..self.files.clone() }, has_log: true, ..*self }
     }
 
     /// Returns the names that the server writes in its data directory, whether or not they exist.
@@ -71,36 +79,35 @@ impl DataSet {
         }
     }
 
-    /// Fails if this thread's user, as whom the server runs, can't use the files, or if the AOF lacks its manifest.
+    /// Fails if this thread's user, as whom the server runs, can't use the files.
     pub fn check_usable(&self, dir: &Path) -> Result<()> {
-        for name in self.existing(dir) {
-            let is_appended = name.extension().is_some_and(|extension| extension == "aof");
-            let needs = if is_appended { Access::READ_OK | Access::WRITE_OK } else { Access::READ_OK };
-            let path = dir.join(&name);
-            let user = user_name(rustix::process::geteuid().as_raw());
-            ensure!(
-                access(&path, needs) != Err(rustix::io::Errno::ACCESS),
-                "the server runs as {user}, who may not use {}: run chown -R {user}: {}",
-                path.display(),
-                dir.display()
-            );
-        }
-        let logs = dir.join(&self.files.append_dir);
-        let has_parts = self.existing(dir).iter().any(|name| name.starts_with(&self.files.append_dir));
-        ensure!(
-            !has_parts || self.manifest(dir).exists(),
-            "{} has no manifest, so the server would ignore its parts. {HOW_TO_COMPLETE}",
-            logs.display()
-        );
-        Ok(())
+        let Some(path) = self.existing(dir).iter().map(|name| dir.join(name)).find(|path| is_denied(path))
+        else {
+            return Ok(());
+        };
+        let (uid, file) = (rustix::process::geteuid().as_raw(), path.display());
+        let user = user_or_id(uid);
+        let remedy = match owner_of(&path) {
+            Some(owner) if owner.uid == uid => format!("chmod u+rw {file}"),
+            _ => format!("chown -R {user}: {}", dir.display()),
+        };
+        bail!("the user {user} may not use {file}: run {remedy}")
     }
 
-    fn manifest(&self, dir: &Path) -> PathBuf {
+    pub fn manifest(&self, dir: &Path) -> PathBuf {
         dir.join(&self.files.append_dir).join(format!("{}.manifest", self.files.append_file.display()))
     }
 }
 
-pub(crate) const HOW_TO_COMPLETE: &str = "Restore the missing file as docs/rescue.md shows, or move that directory away to start from the snapshot";
+/// Returns whether this thread's user lacks a permission that a server needs for one of its files or directories.
+pub(crate) fn is_denied(path: &Path) -> bool {
+    let needs = match path.extension() {
+        _ if path.is_dir() => Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK,
+        Some(extension) if extension == "aof" || extension == "conf" => Access::READ_OK | Access::WRITE_OK,
+        _ => Access::READ_OK,
+    };
+    access(path, needs) == Err(rustix::io::Errno::ACCESS)
+}
 
 pub(crate) fn is_manifest(path: &Path) -> bool {
     let is_temporary = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"temp-"));

@@ -13,14 +13,17 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_base::atomic_file;
 use segue_family_redis::node::migrate;
+use segue_ops::Progress;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     config::Adapted,
     data_set::DataSet,
+    entries,
+    owners::{self, FormerOwner},
     report::{Kind, Repair},
     subject::Subject,
-    workspace::{Room, Workspace},
+    workspace::{self, Room, Workspace},
 };
 use segue_container::originals::{next_name, number_of, originals_in};
 
@@ -28,6 +31,8 @@ use segue_container::originals::{next_name, number_of, originals_in};
 const RECORD: &str = "segue-rescue.json";
 /// The subdirectory there for the files that an undo replaces.
 const UNDONE: &str = "undone";
+/// The subdirectory in which an undo copies an original.
+const RESTORING: &str = ".restoring";
 
 /// A rescue whose files are in place.
 pub(crate) struct Installed {
@@ -43,17 +48,30 @@ struct Record {
     data: Vec<PathBuf>,
     /// The config files that were written. Those that existed are among the originals, under [`backup_name`].
     config: Vec<PathBuf>,
+    /// The owners that the rescue has changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    owners: Vec<FormerOwner>,
+}
+
+/// How an original gets back into the data directory.
+#[derive(Clone, Copy)]
+enum Return<'a> {
+    Move,
+    /// It also stays where it is, because a server that Segue can't see may overwrite the restored file.
+    Copy(&'a Progress),
 }
 
 impl Installed {
     pub fn make(
         subject: &Subject,
         config: &Adapted,
-        set: &DataSet,
+        owners: &[FormerOwner],
         mut workspace: Workspace<'_>,
     ) -> Result<Self> {
         let name = next_name(&subject.dir);
-        let record = Record { snapshot: set.files.snapshot.clone(), data: Vec::new(), config: Vec::new() };
+        let set = &config.set;
+        let snapshot = set.files.snapshot.clone();
+        let record = Record { snapshot, data: Vec::new(), config: Vec::new(), owners: owners.to_vec() };
         let mut installed = Self { originals: subject.dir.join(&name), record };
         let mut put_in_place = || {
             subject.account.run(|| Ok(fs::create_dir(&installed.originals)?))?;
@@ -104,7 +122,7 @@ impl Installed {
                 continue;
             };
             ensure!(
-                record.data.iter().all(is_inside),
+                record.data.iter().chain(record.owners.iter().map(|owner| &owner.name)).all(is_inside),
                 "{} lists a file outside the data directory",
                 file.display()
             );
@@ -116,7 +134,8 @@ impl Installed {
     }
 
     pub fn undoing(&self, subject: &Subject) -> Repair {
-        let stop = subject.unit.as_ref().map(|unit| format!("stop {}, and ", unit.0)).unwrap_or_default();
+        let stop =
+            subject.supervisor.as_ref().map(|_| format!("stop {}, and ", subject.name())).unwrap_or_default();
         let mut change =
             format!("{stop}restore the data in {}, setting aside any writes since", self.originals.display());
         if !self.record.config.is_empty() {
@@ -127,16 +146,27 @@ impl Installed {
         Repair { kind: Kind::Undo { originals: self.originals.clone() }, cause, change }
     }
 
-    /// Restores the originals, and returns the directory to which the present files were moved. It can be repeated after an
-    /// interruption.
-    pub fn undo(&self, subject: &Subject) -> Result<PathBuf> {
+    /// Restores copies of the originals, and returns the directory to which the present files were moved. It can be repeated after
+    /// an interruption.
+    pub fn undo(&self, subject: &Subject, progress: &Progress) -> Result<PathBuf> {
+        let undone = self.restore(subject, Return::Copy(progress))?;
+        owners::restore(subject, &self.record.owners)?;
+        Ok(undone)
+    }
+
+    fn restore(&self, subject: &Subject, how: Return<'_>) -> Result<PathBuf> {
         let undone = self.originals.join(UNDONE);
         let account = &subject.account;
         account.run(|| Ok(fs::create_dir_all(&undone)?))?;
         let mut remaining = self.record.clone();
         while let Some(name) = remaining.data.pop() {
             account.run(|| {
-                restore_data(&subject.dir.join(&name), &self.originals.join(&name), &undone.join(&name))?;
+                let original = match how {
+                    Return::Move => self.originals.join(&name),
+                    Return::Copy(progress) => self.duplicate(&name, progress)?,
+                };
+                restore_data(&subject.dir.join(&name), &original, &undone.join(&name))?;
+                let _only_directories = fs::remove_dir_all(self.originals.join(RESTORING));
                 // A restored file must not be taken for one that the server has added.
                 let record = self.originals.join(RECORD);
                 Ok(atomic_file::write_json(&self.originals, &record, &remaining)?)
@@ -159,10 +189,24 @@ impl Installed {
         Ok(undone)
     }
 
+    /// Copies an original file or directory, if it exists, and returns the path for that copy.
+    fn duplicate(&self, name: &Path, progress: &Progress) -> Result<PathBuf> {
+        let copies = self.originals.join(RESTORING);
+        let _absent = fs::remove_dir_all(&copies);
+        let original = self.originals.join(name);
+        let files = entries(&original).chain([original.clone()]).filter(|path| path.is_file());
+        let names: Vec<_> =
+            files.filter_map(|path| Some(path.strip_prefix(&self.originals).ok()?.to_owned())).collect();
+        fs::create_dir(&copies)?;
+        workspace::copy_all(&self.originals, &names, &copies, progress)?;
+        names.iter().try_for_each(|name| File::open(copies.join(name))?.sync_all())?;
+        Ok(copies.join(name))
+    }
+
     /// Undoes a rescue after which the server has accepted no writes, and leaves nothing of it behind.
     pub fn retract(&self, subject: &Subject) -> Result<()> {
         let failed = || format!("cannot restore the originals from {}", self.originals.display());
-        let undone = self.undo(subject).with_context(failed)?;
+        let undone = self.restore(subject, Return::Move).with_context(failed)?;
         let backups = self.record.config.iter().enumerate().map(|(number, path)| backup_name(number, path));
         let backups: Vec<_> = backups.map(|name| self.originals.join(name)).collect();
         subject.account.run(|| {
@@ -197,8 +241,11 @@ fn restore_data(live: &Path, original: &Path, undone: &Path) -> Result<()> {
         to.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::rename(from, to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))
     };
-    if live.exists() && !undone.exists() {
-        rename(live, undone)?;
+    // After an interruption, the live file may be the restored one already.
+    if live.exists() && (!undone.exists() || original.exists()) {
+        let later = (2..).map(|number: u64| PathBuf::from(format!("{}.{number}", undone.display())));
+        let mut places = [undone.to_owned()].into_iter().chain(later);
+        rename(live, &places.find(|place| !place.exists()).context("there is no free name")?)?;
     }
     if original.exists() { rename(original, live) } else { Ok(()) }
 }

@@ -39,7 +39,7 @@ pub(crate) struct LeftBehind {
 impl LeftBehind {
     /// Finds the data of another product that is no longer installed.
     pub fn find(subject: &Subject) -> Result<Option<Self>> {
-        if subject.unit.is_none() || subject.command.config.is_none() {
+        if subject.unit().is_none() || subject.command.config.is_none() {
             return Ok(None);
         }
         for product in PRODUCTS.into_iter().filter(|product| *product != subject.build.product) {
@@ -115,7 +115,7 @@ impl LeftBehind {
             wanted = self.relocate(old, reader, subject)?;
             report.warnings.extend(socket_warning(&old.config, &wanted.files.config, to));
         }
-        if let Some(unit) = &subject.unit
+        if let Some(unit) = subject.unit()
             && unit.property("UnitFileState")? == "disabled"
         {
             report.warnings.push(format!("{0} doesn't start at boot: run systemctl enable {0}", unit.0));

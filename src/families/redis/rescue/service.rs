@@ -1,49 +1,28 @@
-//! Controls the server's unit, and checks the running server.
+//! Controls the server's unit or container, and checks the running server.
 
-use std::{
-    collections::BTreeSet,
-    thread,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
-use anyhow::{Result, anyhow, bail};
-use segue_config::Credentials;
+use anyhow::{Context, Result, anyhow, bail};
+use segue_container::Environment;
 use segue_family_redis::{
-    connection::{Connection, StoreError},
     files::{judge::written_at, path_of},
-    fit::LoadingBar,
-    info::Info,
     node::log_tail,
 };
 use segue_hosts::{process::Process, systemd::Unit};
-use segue_ops::{Progress, init::tls};
-use segue_store::driver::ConnectOptions;
+use segue_ops::Progress;
 
 use crate::{
-    block_on,
+    docker::Call,
+    query::{Answer, Client, ServerState},
     report::{Outcome, Report, counted},
-    subject::Subject,
+    subject::{Subject, Supervisor},
     trial::Loaded,
 };
-use segue_container::{Access, Environment, Given};
-
-const POLL_PERIOD: Duration = Duration::from_millis(20);
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// The time after which a process that can't be queried counts as running. One that crashes on its files exits sooner, or reports that
-/// it is loading.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 pub(crate) struct Service<'a> {
-    subject: &'a Subject,
-    access: Option<Access>,
-}
-
-/// A server that has loaded its data.
-pub(crate) struct Running<'a> {
-    service: &'a Service<'a>,
-    process: Process,
-    /// Its first answer, or why it can't be queried.
-    info: Result<Info, StoreError>,
+    pub subject: &'a Subject,
+    environment: Environment<'a>,
+    progress: &'a Progress,
 }
 
 pub(crate) fn has_property(unit: &Unit, name: &str, value: &str) -> bool {
@@ -56,207 +35,162 @@ pub(crate) fn has_failed(unit: &Unit) -> bool {
     is_restarting || !has_property(unit, "Result", "success")
 }
 
+/// Formats the lines of a log for a message. A server that restarts repeats its error, so each line appears only once.
+pub(crate) fn indented<'a>(lines: impl IntoIterator<Item = &'a str>) -> String {
+    let mut shown = BTreeSet::from([""]);
+    lines.into_iter().filter(|line| shown.insert(line)).map(|line| format!("\n  {line}")).collect()
+}
+
 impl<'a> Service<'a> {
-    pub fn of(subject: &'a Subject, environment: Environment<'_>) -> Self {
-        Self { subject, access: subject.command.access(Given::default(), environment).ok() }
+    pub fn of(subject: &'a Subject, environment: Environment<'a>, progress: &'a Progress) -> Self {
+        Self { subject, environment, progress }
     }
 
-    /// Returns the server if it is running. Fails if another one uses its files.
-    pub fn running(&self, progress: &Progress) -> Result<Option<Running<'_>>> {
-        let process = match &self.subject.unit {
-            Some(unit) => main_process(unit),
-            None => self.subject.users().into_iter().next(),
-        };
-        if let Some(process) = process {
-            // A unit that keeps crashing is between two attempts once this process has exited.
-            return self.await_loaded(process, progress);
+    /// Returns the same service after its config has changed.
+    pub fn of_changed<'b>(&'b self, subject: &'b Subject) -> Service<'b> {
+        Service { subject, environment: self.environment, progress: self.progress }
+    }
+
+    /// Returns the server's answer if it is running. Fails if another one uses its files.
+    pub fn running(&self) -> Result<Option<Answer>> {
+        if let Some(host) = self.subject.container() {
+            return host.call(Call::Query);
         }
-        self.subject.check_unused().map(|()| None)
+        match self.client() {
+            // A unit that keeps crashing is between two attempts once this process has exited.
+            Some(client) => client.await_loaded(self.progress),
+            None => self.subject.check_unused().map(|()| None),
+        }
     }
 
-    /// Returns the server's own error, if its unit has failed.
-    pub fn last_failure(&self) -> Option<String> {
-        self.subject.unit.as_ref().filter(|unit| has_failed(unit)).map(|unit| self.log(unit))
+    pub fn has_failed(&self) -> Result<bool> {
+        match &self.subject.supervisor {
+            Some(Supervisor::Unit(unit)) => Ok(has_failed(unit)),
+            Some(Supervisor::Container(host)) => host.call(Call::HasFailed),
+            None => Ok(false),
+        }
     }
 
     pub fn stop(&self) -> Result<()> {
-        self.without_timeouts(|unit| unit.control(&["stop"]))
-    }
-
-    /// Starts the unit, and waits until the server has loaded its data.
-    pub fn start(&self, progress: &Progress) -> Result<Running<'_>> {
-        let Some(unit) = &self.subject.unit else { bail!("the server has no unit") };
-        let _not_failed = unit.control(&["reset-failed"]);
-        let started = self.without_timeouts(|unit| unit.control(&["start"]));
-        let process = main_process(unit).filter(|_| started.is_ok());
-        let running = process.map(|process| self.await_loaded(process, progress)).transpose()?;
-        running.flatten().ok_or_else(|| match started {
-            Err(error) if !has_failed(unit) => anyhow!(" {error:#}"),
-            _ => anyhow!(self.log(unit)),
-        })
-    }
-
-    /// Keeps systemd from killing a server that takes long to load or to save.
-    fn without_timeouts(&self, control: impl FnOnce(&Unit) -> Result<()>) -> Result<()> {
-        let Some(unit) = &self.subject.unit else { return Ok(()) };
-        unit.relax(&[])?;
-        let controlled = control(unit);
-        unit.restore().and(controlled)
-    }
-
-    /// Returns `None` if the process exits first.
-    fn await_loaded(&self, process: Process, progress: &Progress) -> Result<Option<Running<'_>>> {
-        let mut bar = LoadingBar::new(progress);
-        let mut answered_at = Instant::now();
-        while process.runs() {
-            match block_on(async { Ok(self.connect(process).await) })? {
-                Ok((_, info)) if !info.is_set("loading") => {
-                    return Ok(Some(Running { service: self, process, info: Ok(info) }));
-                }
-                Ok((_, info)) => {
-                    bar.show(&info);
-                    answered_at = Instant::now();
-                }
-                Err(error) if answered_at.elapsed() > SETTLE_TIME => {
-                    return Ok(Some(Running { service: self, process, info: Err(error) }));
-                }
-                Err(_) => {}
-            }
-            thread::sleep(POLL_PERIOD);
+        match &self.subject.supervisor {
+            Some(Supervisor::Unit(unit)) => without_timeouts(unit, "stop"),
+            Some(Supervisor::Container(host)) => host.call(Call::Stop),
+            None => Ok(()),
         }
-        Ok(None)
     }
 
-    /// Connects with the first login that the server accepts.
-    async fn connect(&self, process: Process) -> Result<(Connection, Info), StoreError> {
-        for login in self.access.iter().flat_map(|access| &access.logins) {
-            match self.connect_as(process, Some(login.clone())).await {
-                Err(error) if error.is_refused_login() => {}
-                connected => return connected,
+    /// Starts the server, and waits until it has loaded its data.
+    pub fn start(&self) -> Result<Answer> {
+        let answer = match &self.subject.supervisor {
+            Some(Supervisor::Unit(unit)) => {
+                let _not_failed = unit.control(&["reset-failed"]);
+                match without_timeouts(unit, "start") {
+                    Ok(()) => {
+                        self.client().map(|client| client.await_loaded(self.progress)).transpose()?.flatten()
+                    }
+                    Err(_) if has_failed(unit) => None,
+                    Err(error) => bail!(" {error:#}"),
+                }
             }
-        }
-        self.connect_as(process, None).await
+            Some(Supervisor::Container(host)) => {
+                host.call(Call::Start).map_err(|error| anyhow!(" {error:#}"))?
+            }
+            None => bail!("the server has neither a unit nor a container"),
+        };
+        answer.ok_or_else(|| anyhow!(self.log()))
     }
 
-    async fn connect_as(
-        &self,
-        process: Process,
-        credentials: Option<Credentials>,
-    ) -> Result<(Connection, Info), StoreError> {
-        let not_listening = || std::io::Error::from(std::io::ErrorKind::NotConnected);
-        let access = self.access.as_ref().ok_or_else(not_listening)?;
-        let mut options = ConnectOptions {
-            address: access.address.clone(),
-            credentials,
-            keys: access.tls.as_ref().and_then(|(files, _)| tls::keys(&files.client).ok()),
-            mark: None,
-            limit: ANSWER_TIME_MAX,
-            bytes_max: None,
+    fn client(&self) -> Option<Client<'_>> {
+        let process = match self.subject.unit() {
+            Some(unit) => Process::of(unit.property("MainPID").ok()?.parse().ok()?),
+            None => self.subject.users().into_iter().next(),
         };
-        let mut connection = if let Some(socket) = self.subject.command.text("unixsocket") {
-            Connection::open_socket(&self.subject.dir.join(socket), &options).await?
-        } else {
-            // Another server may have the same port at another address.
-            let own = process.addresses().into_iter().find(|own| own.port() == access.address.port());
-            options.address = own.ok_or_else(not_listening)?.into();
-            Connection::open(&options).await?
-        };
-        let info = connection.info().await?;
-        Ok((connection, info))
+        Some(Client::of(self.subject, process?, self.environment))
+    }
+
+    fn save(&self) -> Result<bool> {
+        match self.subject.container() {
+            Some(host) => host.call(Call::Save),
+            None => self.client().context("it has exited")?.save(),
+        }
     }
 
     /// Returns the end of the server's log, as indented lines. An error in its config goes to the journal instead.
-    fn log(&self, unit: &Unit) -> String {
-        let Subject { account, command, dir, .. } = self.subject;
+    fn log(&self) -> String {
+        let Subject { account, command, dir, supervisor, .. } = self.subject;
         let file =
             command.settings.get("logfile").map(|file| dir.join(path_of(file))).filter(|file| file.is_file());
-        let written_at = file.as_deref().and_then(written_at);
-        let mut log = written_at.map_or_else(|| unit.journal(), |time| unit.journal_since(time));
+        let mut log = match (supervisor, file.as_deref().and_then(written_at)) {
+            (Some(Supervisor::Unit(unit)), Some(time)) => unit.journal_since(time),
+            (Some(Supervisor::Unit(unit)), None) => unit.journal(),
+            (Some(Supervisor::Container(host)), _) => {
+                host.call(Call::Log).unwrap_or_else(|error| error.to_string())
+            }
+            (None, _) => String::new(),
+        };
         if let (true, Some(file)) = (log.is_empty(), file) {
             log = account.run(|| Ok(log_tail(&file))).ok().flatten().unwrap_or_default();
         }
-        let result =
-            unit.property("Result").ok().filter(|result| !["success", "exit-code"].contains(&&**result));
+        let result = self.subject.unit().and_then(|unit| unit.property("Result").ok());
+        let result = result.filter(|result| !["success", "exit-code"].contains(&&**result));
         let result = result.map(|result| format!("systemd's result is {result}"));
-        // A unit that restarts repeats its error.
-        let mut shown = BTreeSet::from([""]);
-        let lines = log.split(" | ").chain(result.as_deref()).filter(|line| shown.insert(line));
-        lines.map(|line| format!("\n  {line}")).collect()
-    }
-}
-
-fn main_process(unit: &Unit) -> Option<Process> {
-    Process::of(unit.property("MainPID").ok()?.parse().ok()?)
-}
-
-impl Running<'_> {
-    pub fn keys(&self) -> Option<u64> {
-        self.info.as_ref().ok().map(Info::keys)
+        indented(log.split(" | ").chain(result.as_deref()))
     }
 
-    /// Compares the server with the trial, and has it save if it has save points.
-    pub fn verify(&self, expected: Loaded, has_save_points: bool, report: &mut Report) {
+    /// Compares the server that has started with the trial, and has it save if it has save points.
+    pub fn verify(
+        &self,
+        answer: &Answer,
+        expected: Option<Loaded>,
+        has_save_points: bool,
+        report: &mut Report,
+    ) {
         report.outcome = Outcome::Started;
-        report.keys = self.keys();
-        let in_trial = format!("the trial start had {}", counted(expected.keys, "key"));
-        let info = match &self.info {
-            Ok(info) => info,
-            Err(error) => {
-                let hint = if error.is_refused_login() {
-                    ". SEGUE_USER and SEGUE_PASSWORD supply a login"
-                } else {
-                    ""
-                };
-                return report.warnings.push(format!(
-                    "Segue can't query the server ({error}), so check it yourself: {in_trial}{hint}"
-                ));
-            }
-        };
-        let loaded = Loaded::of(info);
-        if loaded.lasting_keys < expected.lasting_keys && info.is_master() {
-            let fact = format!("the server has {}, but {in_trial}", counted(loaded.keys, "key"));
-            if info.number("evicted_keys") > 0 {
-                report
-                    .warnings
-                    .push(format!("{fact}, because it has evicted keys to stay within its maxmemory"));
-            } else if loaded.keys > 0 {
-                report.warnings.push(format!("{fact}; clients may have deleted the others already"));
-            } else {
-                report.problem = Some(format!("{fact}: check whether its unit gives it other options"));
-                return;
-            }
+        report.keys = answer.keys();
+        let Answer::State(state) = answer else { return report.warnings.extend(answer.warning()) };
+        if let Some(expected) = expected {
+            compare(state, expected, report);
         }
-        if !has_save_points {
-            report.can_save =
-                info.is_set("aof_enabled").then(|| info.get("aof_last_write_status") == Some("ok"));
-        } else {
-            match block_on(self.save()) {
-                Ok(has_saved) => report.can_save = Some(has_saved),
+        if report.problem.is_some() {
+            // A save would overwrite the data that the server has failed to load.
+            return;
+        }
+        report.can_save = state.can_append;
+        if has_save_points {
+            match self.save() {
+                Ok(has_saved) => report.can_save = Some(has_saved && state.can_append != Some(false)),
                 Err(error) => {
-                    report.warnings.push(format!("cannot check that the server can save: {error:#}"))
+                    report.can_save = None;
+                    report.warnings.push(format!("cannot check that the server can save: {error:#}"));
                 }
             }
         }
-        if let (Some(false), Some(unit)) = (report.can_save, &self.service.subject.unit) {
-            report.problem = Some(format!(
-                "the server can't save, and may refuse writes until it can:{}",
-                self.service.log(unit)
-            ));
+        if report.can_save == Some(false) {
+            report.problem =
+                Some(format!("the server's save has failed, so it may refuse writes:{}", self.log()));
         }
     }
+}
 
-    async fn save(&self) -> Result<bool> {
-        let (mut connection, info) = self.service.connect(self.process).await?;
-        if !info.is_saving() {
-            let command = self.service.subject.files.config.command("BGSAVE");
-            connection.ask::<()>(redis::Cmd::new().arg(command)).await?;
-        }
-        loop {
-            let info = connection.info().await?;
-            if !info.is_saving() {
-                return Ok(info.get("rdb_last_bgsave_status") == Some("ok"));
-            }
-            tokio::time::sleep(POLL_PERIOD).await;
-        }
+/// Reports a master that has fewer lasting keys than its trial had.
+fn compare(state: &ServerState, expected: Loaded, report: &mut Report) {
+    if state.loaded.lasting_keys >= expected.lasting_keys || !state.is_master {
+        return;
     }
+    let [real, in_trial] = [state.loaded.keys, expected.keys].map(|keys| counted(keys, "key"));
+    let fact = format!("the server has {real}, but the trial start had {in_trial}");
+    if state.has_evicted {
+        report.warnings.push(format!("{fact}, because it has evicted keys to stay within its maxmemory"));
+    } else if state.loaded.keys > 0 {
+        report.warnings.push(format!("{fact}; clients may have deleted the others already"));
+    } else {
+        report.problem = Some(format!("{fact}: check whether it is started with other options"));
+    }
+}
+
+/// Keeps systemd from killing a server that takes long to load or to save.
+fn without_timeouts(unit: &Unit, command: &str) -> Result<()> {
+    unit.relax(&[])?;
+    let controlled = unit.control(&[command]);
+    unit.restore().and(controlled)
 }

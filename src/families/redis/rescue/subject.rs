@@ -1,50 +1,54 @@
-//! Finds the server that is to be rescued, and reads its command line and config.
+//! The server that is to be rescued: its command line, config and user.
 
 use std::{
     ffi::OsString,
-    fs, io,
+    fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use segue_base::accounts::user_name;
+use segue_container::{
+    ServerCommand,
+    prepare::{
+        self,
+        stand_in::{self, is_server},
+    },
+};
 use segue_family_redis::{
     files::{
         ConfigFiles, DataFiles, Word,
-        decide::Volume,
         judge::{Judge, Modules},
+        modules, path_of,
     },
-    node::{Build, PRODUCTS, ServerFiles},
+    node::{Build, ServerFiles},
 };
-use segue_hosts::{
-    account::Account,
-    process::Process,
-    systemd::{Loaded, Unit, services},
-};
+use segue_hosts::{account::Account, process::Process, systemd::Unit};
 use segue_store::upkeep::Settings;
 
 use crate::{
-    Options,
+    Selection,
     data_set::{DataSet, is_manifest},
-    left_behind::LeftBehind,
-    owner_of,
-    service::{has_failed, has_property},
-};
-use segue_container::{
-    ServerCommand,
-    prepare::{self, stand_in::is_server},
+    docker::{HostLink, Invocation},
+    entries, owner_of,
+    target::NO_SENTINELS,
 };
 
-const HOW_TO_SPECIFY: &str = "Specify the data directory and the server's command instead, as in segue rescue DIR -- redis-server OPTIONS";
+pub(crate) const HOW_TO_SPECIFY: &str = "Specify the data directory and the server's command instead, as in segue rescue DIR -- redis-server OPTIONS";
 
 pub(crate) struct Subject {
-    pub unit: Option<Unit>,
+    pub supervisor: Option<Supervisor>,
     /// The units that use the same files, if the operator has specified another command for them.
-    bypassed_units: Vec<Unit>,
+    pub bypassed_units: Vec<Unit>,
     pub build: Build,
     /// The user as whom the server's files are read and written.
     pub account: Account,
+    /// Whether that is known to be the server's user.
+    pub is_account_known: bool,
+    /// The modules that the image's start script is taken to add to the command.
+    added_modules: Vec<PathBuf>,
     /// The data directory.
     pub dir: PathBuf,
     pub files: ServerFiles,
@@ -53,102 +57,18 @@ pub(crate) struct Subject {
     working_dir: PathBuf,
 }
 
-/// How likely it is that the operator means a unit, in ascending order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Need {
-    Disabled,
-    Running,
-    Stopped,
-    /// Another product has left data behind for it.
-    Successor,
-    Failed,
+/// What starts and stops the server.
+#[derive(Clone)]
+pub(crate) enum Supervisor {
+    Unit(Unit),
+    Container(HostLink),
 }
 
 /// The inode, size and modification time of each data file.
 pub(crate) type Fingerprint = Vec<(u64, u64, Option<SystemTime>)>;
 
 impl Subject {
-    pub fn find(options: &Options) -> Result<Self> {
-        let Some(target) = &options.target else { return Self::among_units() };
-        let name = target.to_string_lossy();
-        // A directory in the working directory may have a unit's name.
-        let names_unit = |loaded: &Loaded| [&*name, &format!("{name}.service")].contains(&&*loaded.unit.0);
-        let units = server_units(&name);
-        if let Some(loaded) = units.iter().find(|loaded| names_unit(loaded)) {
-            return Self::of_unit(&loaded.unit);
-        }
-        let path = target.canonicalize().map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => {
-                anyhow!("cannot open {name}: {error}; run the rescue with sudo")
-            }
-            _ => anyhow!(
-                "{name} is neither a file nor a unit that starts Redis or Valkey directly. {HOW_TO_SPECIFY}"
-            ),
-        })?;
-        let is_target = |subject: &Self| {
-            subject.dir == path || subject.files.config.main().canonicalize().is_ok_and(|main| main == path)
-        };
-        let of_units: Vec<_> =
-            units.iter().filter_map(|loaded| Self::of_unit(&loaded.unit).ok()).filter(is_target).collect();
-        if of_units.is_empty() || options.program.is_some() || !options.command.is_empty() {
-            let bypassed_units = of_units.into_iter().filter_map(|subject| subject.unit).collect();
-            return Ok(Self { bypassed_units, ..Self::at(&path, options)? });
-        }
-        Self::most_needy(of_units)
-    }
-
-    fn among_units() -> Result<Self> {
-        let units = server_units("");
-        ensure!(
-            !units.is_empty(),
-            "no systemd unit starts Redis or Valkey here: specify the server's data directory or config file, as in segue \
-             rescue /data"
-        );
-        let mut subjects = Vec::new();
-        let mut unreadable = None;
-        for loaded in &units {
-            match Self::of_unit(&loaded.unit) {
-                Ok(subject) => subjects.push(subject),
-                // The unit of a removed package is of no concern.
-                Err(error) if has_failed(&loaded.unit) && Path::new(&loaded.words[0]).exists() => {
-                    return Err(error);
-                }
-                Err(error) => unreadable = Some(error),
-            }
-        }
-        match unreadable {
-            Some(error) if subjects.is_empty() => Err(error),
-            _ => Self::most_needy(subjects),
-        }
-    }
-
-    fn most_needy(subjects: Vec<Self>) -> Result<Self> {
-        let mut subjects: Vec<_> = subjects.into_iter().map(|subject| (subject.need(), subject)).collect();
-        let greatest = subjects.iter().map(|(need, _)| *need).max();
-        subjects.retain(|(need, _)| Some(*need) == greatest);
-        if subjects.len() > 1 && greatest != Some(Need::Running) {
-            let names: Vec<_> = subjects.iter().map(|(_, subject)| subject.name()).collect();
-            bail!("several servers are down: specify one of {}", names.join(", "));
-        }
-        Ok(subjects.into_iter().next().context("there is no server")?.1)
-    }
-
-    fn need(&self) -> Need {
-        let is = |name, value| self.unit.iter().any(|unit| has_property(unit, name, value));
-        if self.unit.as_ref().is_some_and(has_failed) {
-            Need::Failed
-        } else if LeftBehind::find(self).is_ok_and(|left| left.is_some()) {
-            Need::Successor
-        } else if is("ActiveState", "active") {
-            Need::Running
-        } else if is("UnitFileState", "enabled") {
-            Need::Stopped
-        } else {
-            Need::Disabled
-        }
-    }
-
-    fn of_unit(unit: &Unit) -> Result<Self> {
+    pub fn of_unit(unit: &Unit) -> Result<Self> {
         let account = unit.account()?;
         let own = Account::own().uid;
         ensure!(own == 0 || own == account.uid, "{} runs as another user: run the rescue with sudo", unit.0);
@@ -160,41 +80,68 @@ impl Subject {
         let working_dir = unit.property("WorkingDirectory")?;
         let working_dir = Path::new("/").join(working_dir.trim_start_matches(['-', '!']));
         let subject = Self::read(words, working_dir, None, account).with_context(|| unit.0.clone())?;
-        Ok(Self { unit: Some(unit.clone()), ..subject })
+        Ok(Self { supervisor: Some(Supervisor::Unit(unit.clone())), ..subject })
+    }
+
+    /// Describes a container's server, from within a helper that has its image and volumes.
+    pub fn of_container(invocation: &Invocation, host: HostLink) -> Result<Self> {
+        let Invocation { words, working_dir, account, unobserved, .. } = invocation.clone();
+        let mut subject = Self::read(words, working_dir, None, account)?;
+        if unobserved.is_some() {
+            subject = subject.behind_start_script()?;
+        }
+        Ok(Self { supervisor: Some(Supervisor::Container(host)), ..subject })
     }
 
     /// Describes the server of a config file or a data directory that no unit uses.
-    fn at(path: &Path, options: &Options) -> Result<Self> {
+    pub fn at(path: &Path, selection: &Selection) -> Result<Self> {
+        let Selection { program, command, .. } = selection;
         let (words, working_dir) = if path.is_dir() {
-            (options.command.clone(), path.to_owned())
+            (command.clone(), path.to_owned())
         } else {
             let is_data = path
                 .extension()
                 .is_some_and(|own| ["rdb", "aof", "manifest"].iter().any(|data| own == *data));
             ensure!(!is_data, "{} is a data file: specify the server's data directory", path.display());
-            ensure!(options.command.is_empty(), "specify either a config file, or a directory and a command");
-            let program = options
-                .program
-                .clone()
-                .map_or_else(|| prepare::identify(None).map(|build| build.program), Ok)?;
+            ensure!(command.is_empty(), "specify either a config file, or a directory and a command");
+            let program =
+                program.clone().map_or_else(|| prepare::identify(None).map(|build| build.program), Ok)?;
             (vec![program.into(), path.into()], std::env::current_dir()?)
         };
-        let subject = Self::read(words, working_dir, options.program.as_ref(), Account::own())?;
-        let name = subject.data_set().files.append_dir;
-        let is_log = path.is_dir() && fs::read_dir(path)?.flatten().any(|entry| is_manifest(&entry.path()));
+        let subject = Self::read(words, working_dir, program.as_ref(), Account::own())?;
         ensure!(
-            !is_log,
+            !subject.command.settings.contains_key("sentinel"),
+            "{} describes a Sentinel, whose own log has the cause of a failure. {NO_SENTINELS}",
+            subject.files.config.main().display()
+        );
+        ensure!(
+            !entries(path).any(|entry| is_manifest(&entry)),
             "{} looks like a server's {}: specify the directory above it",
             path.display(),
-            name.display()
+            subject.data_set().files.append_dir.display()
         );
-        // An image's start script may have left files that the directory's owner can't read.
-        let owner = owner_of(&subject.dir).filter(|owner| {
-            subject.account.uid == 0
-                && subject.paths().iter().filter_map(|path| owner_of(path)).all(|own| own.uid == owner.uid)
-                && subject.build.is_at(&subject.build.program, owner)
+        Ok(Self { is_account_known: false, ..subject.behind_start_script()? })
+    }
+
+    /// Adds what an image's start script usually does: it loads the image's modules, and switches from root to the files' owner.
+    fn behind_start_script(mut self) -> Result<Self> {
+        let search_path = std::env::var_os("PATH").unwrap_or_default();
+        let entrypoint =
+            stand_in::real_entrypoint(&search_path).and_then(|script| fs::read_to_string(script).ok());
+        if self.has_options() && entrypoint.is_some_and(|script| script.contains("loadmodule")) {
+            let loaded: Vec<_> = self.command.all("loadmodule").flatten().map(|word| path_of(word)).collect();
+            self.added_modules = modules::of_image().collect();
+            self.added_modules.retain(|file| loaded.iter().all(|own| own.file_name() != file.file_name()));
+            self = self.reread()?;
+        }
+        if self.account.uid != 0 {
+            return Ok(self);
+        }
+        // If the owners differ, the server may as well run as root.
+        let owner = owner_of(&self.dir).filter(|owner| {
+            self.file_of_other_owner().is_none() && self.build.is_at(&self.build.program, owner)
         });
-        Ok(Self { account: owner.unwrap_or(subject.account), ..subject })
+        Ok(Self { account: owner.unwrap_or(self.account), is_account_known: false, ..self })
     }
 
     fn read(
@@ -205,21 +152,19 @@ impl Subject {
     ) -> Result<Self> {
         let (command, files, build) = account.run(|| {
             let command = ServerCommand::parse_with_script(&words, &working_dir);
-            if let Some(error) = &command.config_error {
-                bail!("{error}");
-            }
-            let config = command.config.clone().unwrap_or_else(|| ConfigFiles::none(&command.dir));
-            let files = ServerFiles::with_acl(config, command.settings.get("aclfile").cloned())?;
+            let files = files_of(&command)?;
             let build = prepare::identify(program.or(command.program.as_ref()))?;
             Ok((command, files, build))
         })?;
         let dir = command.dir.canonicalize();
         let dir = dir.with_context(|| format!("cannot open the data directory {}", command.dir.display()))?;
         Ok(Self {
-            unit: None,
+            supervisor: None,
             bypassed_units: Vec::new(),
             build,
             account,
+            is_account_known: true,
+            added_modules: Vec::new(),
             dir,
             files,
             command,
@@ -231,13 +176,95 @@ impl Subject {
     /// Reads the config again, after it was changed.
     pub fn reread(&self) -> Result<Self> {
         let program = Some(&self.build.program);
-        let subject =
+        let mut subject =
             Self::read(self.words.clone(), self.working_dir.clone(), program, self.account.clone())?;
-        Ok(Self { unit: self.unit.clone(), ..subject })
+        self.added_modules.iter().for_each(|file| subject.command.add_module(file));
+        Ok(Self {
+            supervisor: self.supervisor.clone(),
+            is_account_known: self.is_account_known,
+            added_modules: self.added_modules.clone(),
+            ..subject
+        })
+    }
+
+    pub const fn unit(&self) -> Option<&Unit> {
+        match &self.supervisor {
+            Some(Supervisor::Unit(unit)) => Some(unit),
+            Some(Supervisor::Container(_)) | None => None,
+        }
+    }
+
+    pub const fn container(&self) -> Option<&HostLink> {
+        match &self.supervisor {
+            Some(Supervisor::Container(host)) => Some(host),
+            Some(Supervisor::Unit(_)) | None => None,
+        }
+    }
+
+    /// Lists what Segue has assumed about the server, each as a clause.
+    pub fn assumptions(&self) -> Vec<String> {
+        let mut assumptions = Vec::new();
+        if !self.has_options() {
+            assumptions.push("the server has the default options and the image's modules".to_owned());
+        } else if self.supervisor.is_none() {
+            assumptions.push("the server has no other options".to_owned());
+        }
+        if !self.added_modules.is_empty() {
+            assumptions.push(format!(
+                "its start script loads {}",
+                crate::counted(self.added_modules.len() as u64, "module")
+            ));
+        }
+        if !self.is_account_known {
+            assumptions.push(format!("it runs as {}", user_name(self.account.uid)));
+        }
+        assumptions
+    }
+
+    /// Lists the checks that those assumptions rule out, each as a noun phrase or an indirect question.
+    pub fn unchecked(&self) -> Vec<String> {
+        let of_options =
+            ["its config", "which file it loads (appendonly)", "whether a master would empty it"];
+        let of_options = of_options.into_iter().filter(|_| !self.has_options());
+        let of_user = (!self.is_account_known).then_some("whether its real user may use the files");
+        of_options.chain(of_user).map(str::to_owned).collect()
+    }
+
+    /// Returns a data file that doesn't belong to the owner of the data directory, even one that the server ignores.
+    pub fn file_of_other_owner(&self) -> Option<PathBuf> {
+        let uid = |path: &Path| owner_of(path).map(|owner| owner.uid);
+        let names = self.data_set().appending().existing(&self.dir);
+        names.into_iter().map(|name| self.dir.join(name)).find(|path| uid(path) != uid(&self.dir))
+    }
+
+    /// Returns the arguments of `segue rescue` that select this server again. They omit all options that may be secret.
+    pub fn selection_words(&self) -> Vec<String> {
+        let text = |path: &Path| path.display().to_string();
+        if self.supervisor.is_some() {
+            return vec![self.name()];
+        }
+        let mut words = vec![text(&self.working_dir)];
+        let mut program = self.build.program.clone();
+        if program.components().count() > 1 {
+            words.extend(["--program".to_owned(), text(&std::path::absolute(&program).unwrap_or(program))]);
+            program = format!("{}-server", self.build.product).into();
+        }
+        if self.has_options() {
+            words.extend(["--".to_owned(), text(&program)]);
+            words.extend(self.command.config.iter().map(|config| text(config.main())));
+            for (name, arguments) in self.command.beyond_config() {
+                if ["dir", "dbfilename", "aclfile"].contains(&&**name) {
+                    words.extend([format!("--{name}"), text(path_of(&arguments.concat()))]);
+                }
+            }
+        }
+        words
     }
 
     pub fn check_not_upgrading(&self) -> Result<()> {
-        if let Some(unit) = self.unit.iter().chain(&self.bypassed_units).find(|unit| unit.is_kept_down()) {
+        if let Some(unit) =
+            self.unit().into_iter().chain(&self.bypassed_units).find(|unit| unit.is_kept_down())
+        {
             bail!(
                 "an upgrade is restarting {} right now, so nothing was changed: see segue upgrade status",
                 unit.0
@@ -258,7 +285,11 @@ impl Subject {
     }
 
     pub fn name(&self) -> String {
-        self.unit.as_ref().map_or_else(|| self.build.name(), |unit| unit.0.clone())
+        match &self.supervisor {
+            Some(Supervisor::Unit(unit)) => unit.0.clone(),
+            Some(Supervisor::Container(host)) => host.name.clone(),
+            None => self.build.name(),
+        }
     }
 
     /// Returns whether the server's own command line leads to this config file, so that root may write it.
@@ -268,7 +299,7 @@ impl Subject {
 
     /// Returns whether the server's options are known. With only a directory, its files have to show what they are.
     pub fn has_options(&self) -> bool {
-        self.command.program.is_some() || !self.command.settings.is_empty()
+        !self.command.is_incomplete && (self.command.program.is_some() || !self.command.settings.is_empty())
     }
 
     /// Returns the options that the server would have with this config, in the order in which it reads them.
@@ -282,7 +313,8 @@ impl Subject {
     }
 
     pub fn data_set(&self) -> DataSet {
-        if self.has_options() { DataSet::of(&self.command.settings) } else { DataSet::found_in(&self.dir) }
+        let settings = &self.command.settings;
+        if self.has_options() { DataSet::of(settings) } else { DataSet::found_in(&self.dir, settings) }
     }
 
     /// Returns the judge of the data files in `dir` for this server.
@@ -299,28 +331,8 @@ impl Subject {
         })
     }
 
-    fn volume(&self) -> Result<Volume> {
-        self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files()))
-    }
-
     pub fn has_data(&self) -> Result<bool> {
-        Ok(self.volume()?.has_data())
-    }
-
-    /// Returns a warning if the server has no `keys`, although a file with one of its names has data.
-    pub fn ignored_data(&self, keys: Option<u64>) -> Option<String> {
-        if keys != Some(0) {
-            return None;
-        }
-        let volume = self.volume().ok()?;
-        let ignored = [volume.snapshot, volume.log_directory, volume.log_file]
-            .into_iter()
-            .flatten()
-            .find(|file| file.has_data)?;
-        Some(format!(
-            "the server is empty, but {} has data, which it may overwrite. If you need that, copy it now, and see docs/rescue.md",
-            self.dir.join(ignored.name).display()
-        ))
+        self.account.run(|| Ok(self.judge(&self.dir, self.data_set().files)?.own_files().has_data()))
     }
 
     fn paths(&self) -> Vec<PathBuf> {
@@ -355,11 +367,19 @@ impl Subject {
             other.is_some_and(|other| other.data_set().entries().iter().all(|name| !entries.contains(name)))
         };
         // The rescue stops its own unit, which may be restarting again and again.
-        let is_own = |process: &Process| {
-            self.unit.as_ref().is_some_and(|unit| process.service().as_ref() == Some(&unit.0))
-        };
+        let is_own =
+            |process: &Process| self.unit().is_some_and(|unit| process.service().as_ref() == Some(&unit.0));
         servers_in(&self.dir).filter(|process| !is_own(process) && !has_own_files(process)).collect()
     }
+}
+
+/// Returns the config and ACL files of a command.
+pub(crate) fn files_of(command: &ServerCommand) -> Result<ServerFiles> {
+    if let Some(error) = &command.config_error {
+        bail!("{error}");
+    }
+    let config = command.config.clone().unwrap_or_else(|| ConfigFiles::none(&command.dir));
+    ServerFiles::with_acl(config, command.settings.get("aclfile").cloned())
 }
 
 /// Returns the data servers whose working directory is `dir`, also in other mount namespaces.
@@ -379,28 +399,4 @@ pub(crate) fn is_data_server(process: Process) -> bool {
     let words_max = if program.starts_with("ld-") { usize::MAX } else { 1 };
     let is_named = title.split(' ').take(words_max).any(|word| is_server(word.as_ref()));
     (is_named || is_server(program.trim_end_matches(" (deleted)").as_ref())) && !title.contains("[sentinel]")
-}
-
-/// Lists the units that start a data server. The packages' units and the one called `also` are included even if systemd has
-/// unloaded them.
-fn server_units(also: &str) -> Vec<Loaded> {
-    let mut names: Vec<_> =
-        PRODUCTS.iter().flat_map(|product| [format!("{product}-server"), (*product).to_owned()]).collect();
-    if !also.is_empty()
-        && also.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_@.:".contains(letter))
-    {
-        names.push(also.trim_end_matches(".service").to_owned());
-    }
-    let known: Vec<_> = names.iter().map(|name| Unit(format!("{name}.service"))).collect();
-    let mut units = services(&known).or_else(|_| services(&[])).unwrap_or_default();
-    units.retain(|Loaded { words, .. }| {
-        // The binary may follow a wrapper, such as `numactl` or `sh -c`.
-        let is_binary = |(at, word): (usize, &String)| {
-            is_server(word.as_ref()) && (at == 0 || word.starts_with('/')) && !word.starts_with("/etc/")
-        };
-        words.iter().enumerate().any(is_binary) && words.iter().all(|word| word != "--sentinel")
-    });
-    units.sort_by(|one, other| one.unit.0.cmp(&other.unit.0));
-    units.dedup_by(|one, other| one.unit == other.unit);
-    units
 }

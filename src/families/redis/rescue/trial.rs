@@ -1,6 +1,6 @@
 //! Starts the installed server on a private socket, to see whether it accepts a config and loads a copy of the data.
 
-use std::{path::Path, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
 use segue_family_redis::{
@@ -11,6 +11,7 @@ use segue_family_redis::{
 };
 use segue_hosts::helper::Reporter;
 use segue_ops::Progress;
+use serde::{Deserialize, Serialize};
 
 use crate::{block_on, subject::Subject};
 
@@ -18,7 +19,7 @@ use crate::{block_on, subject::Subject};
 const SAVE_TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// What a server holds after its start.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Loaded {
     pub keys: u64,
     /// The keys without a TTL, whose number doesn't change by itself.
@@ -56,22 +57,23 @@ fn run<T: Send>(
     account.run(|| block_on(work(&TrialSetup { build, given, account, reporter: &Reporter::plain() })))
 }
 
-/// Has the server load the files in `dir`, with the `extra` options. Without a unit, no other start follows, so it saves them too.
+/// Has the server load the files in `dir`, with the `extra` options, and save them too if it `saves`.
 pub(crate) fn with_data(
     subject: &Subject,
     files: &ServerFiles,
     extra: Vec<Vec<Word>>,
     dir: &Path,
+    saves: bool,
     progress: &Progress,
 ) -> Result<Loaded> {
     let mut options = given(subject);
-    // Eviction would hide keys, and a cluster node would need its ports.
-    let overrides = [["maxmemory", "0"], ["cluster-enabled", "no"], ["save", ""]];
+    // Eviction would hide keys.
+    let overrides = [["maxmemory", "0"], ["save", ""]];
     options.extend(overrides.map(|line| line.map(Word::from).to_vec()).into_iter().chain(extra));
     run(subject, &options, async |setup| {
         let mut trial = setup.start(files, Some((dir, progress))).await?;
         let loaded = Loaded::of(&trial.connection.info().await?);
-        if subject.unit.is_none() {
+        if saves {
             let saved = trial.connection.ask_all_within::<()>(redis::pipe().cmd("SAVE"), SAVE_TIME_MAX).await;
             saved.with_context(|| {
                 format!("{} loads the data, but can't save it: {}", subject.build.name(), trial.log())
@@ -79,6 +81,12 @@ pub(crate) fn with_data(
         }
         Ok(loaded)
     })
+}
+
+/// Copies a cluster node's state to where a trial in `dir` looks for it.
+pub(crate) fn provide_nodes(nodes: &Path, dir: &Path) -> Result<()> {
+    let text = fs::read(nodes).with_context(|| format!("cannot read {}", nodes.display()))?;
+    Ok(fs::write(dir.join("nodes.conf"), fit::isolate_nodes(&text))?)
 }
 
 /// Returns the options on the server's command line, as config lines.

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use segue_base::poll::Poller;
-use segue_family_redis::{convert::copy_permissions, files::header};
+use segue_family_redis::convert::copy_permissions;
 use segue_hosts::process::Process;
 use segue_ops::Progress;
 
@@ -32,6 +32,10 @@ pub(crate) struct Workspace<'a> {
 pub(crate) enum Room {
     /// Copies of another product's files.
     LeftBehind,
+    /// Links to the files that are to be repaired, if they aren't usable where they are.
+    Source,
+    /// The snapshot that a trial has saved.
+    Saved,
     /// The files that will be put in place.
     Repaired,
     /// Copies of those, which a trial start may change.
@@ -60,6 +64,8 @@ impl<'a> Workspace<'a> {
     pub fn path(&self, room: Room) -> PathBuf {
         match room {
             Room::LeftBehind => Swap::staging(self.dir).join("left-behind"),
+            Room::Source => Swap::staging(self.dir).join("source"),
+            Room::Saved => Swap::staging(self.dir).join("saved"),
             Room::Repaired => self.swap.staged_dir(),
             Room::Trial => Swap::staging(self.dir).join("trial"),
         }
@@ -121,13 +127,24 @@ pub(crate) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Pro
             let model = fs::metadata(from.join(parent)).with_context(unreadable)?;
             copy_permissions(&File::open(to.join(parent))?, &model, &copy, progress)?;
         }
-        let is_log = name.extension().is_some_and(|extension| extension == "aof");
-        if is_log || !header::is_snapshot(&original) || fs::hard_link(&original, &copy).is_err() {
+        // An append-only file may begin like a snapshot, and have any name.
+        let is_snapshot = name.extension().is_some_and(|extension| extension == "rdb");
+        if !is_snapshot || fs::hard_link(&original, &copy).is_err() {
             let model = file.metadata()?;
             copy_file(file, &copy, Some(&model), progress)?;
         }
     }
     Ok(())
+}
+
+/// Gives a file that is only to be read another name, or copies it where that isn't possible.
+pub(crate) fn link(original: &Path, to: &Path, progress: &Progress) -> Result<()> {
+    to.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if fs::hard_link(original, to).is_ok() {
+        return Ok(());
+    }
+    let file = File::open(original).with_context(|| format!("cannot read {}", original.display()))?;
+    copy_file(file, to, None, progress)
 }
 
 /// Copies a file with its mode and time. It gets the owner of `model`, if that is given.

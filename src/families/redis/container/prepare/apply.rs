@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, Write},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use indicatif::BinaryBytes;
@@ -148,7 +149,9 @@ impl Stager<'_> {
                 .map_err(|error| self.options.waivable(error))?,
         };
         let mut warnings = Vec::from_iter(self.accept_losses(conversion, &report)?);
-        if let Some(age) = conversion.substitute_age {
+        // A snapshot without a limit on its age is one that the operator has chosen.
+        if let Some(age) = conversion.substitute_age.filter(|_| self.options.snapshot_age_max < Duration::MAX)
+        {
             warnings.push(format!(
                 "the server has no append-only file with data, so it starts from {name}, which was saved {} ago",
                 describe_age(age)

@@ -168,11 +168,19 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
 
 /// What [`convert_copy`] has done.
 pub struct Prepared {
-    /// The name of each converted file, and the name that it has now.
-    pub changed: Vec<(PathBuf, PathBuf)>,
+    pub changed: Vec<Change>,
     pub warnings: Vec<String>,
     /// The modules that the server is taken to load.
     pub module_files: Vec<PathBuf>,
+}
+
+/// A file that was converted.
+#[derive(PartialEq, Eq)]
+pub struct Change {
+    pub source: PathBuf,
+    /// The name that it has now.
+    pub target: PathBuf,
+    pub is_too_new: bool,
 }
 
 /// Converts the files in a directory that nothing else uses, without waiting for anything.
@@ -185,14 +193,18 @@ pub async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prep
         && plan.conversions.iter().any(|conversion| conversion.is_too_new)
         && let Some(danger) = master::examine(&target, None).await.danger(options.master_check)
     {
-        return Err(Error::failed(format_args!("{danger}. To go ahead anyway, set SEGUE_MASTER_CHECK=off")));
+        return Err(Error::failed(format_args!("{danger}. To go ahead anyway, add --waive master")));
     }
     let mut swap = Swap::new(&target.dir);
     let edits = apply::text_edits(options, &target)?;
     let staged = apply::stage(options, &target, &plan.conversions, edits, &mut swap, progress).await?;
     let source_of = |name: &Path| {
         let conversion = plan.conversions.iter().find(|conversion| conversion.target == name);
-        (conversion.map_or(name, |conversion| &conversion.source).to_owned(), name.to_owned())
+        Change {
+            source: conversion.map_or(name, |conversion| &conversion.source).to_owned(),
+            target: name.to_owned(),
+            is_too_new: conversion.is_none_or(|conversion| conversion.is_too_new),
+        }
     };
     let mut changed: Vec<_> = swap.scheduled().map(source_of).collect();
     changed.dedup();

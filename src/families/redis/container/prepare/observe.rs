@@ -101,10 +101,11 @@ impl Target {
         let modules = match (&options.modules, knowledge) {
             (Some(names), _) => Modules::Listed(names.clone()),
             (None, Knowledge::Exact) => Modules::Files(ModuleFiles::new(&build, loaded)),
-            (None, Knowledge::Partial | Knowledge::Hidden) => Modules::Guessed(ModuleFiles::new(
-                &build,
-                loaded.into_iter().chain(modules::of_image()).collect(),
-            )),
+            (None, Knowledge::Partial | Knowledge::Hidden) => {
+                let files = ModuleFiles::new(&build, loaded.into_iter().chain(modules::of_image()).collect());
+                // A trial loads exactly these.
+                if options.start == Start::Trial { Modules::Files(files) } else { Modules::Guessed(files) }
+            }
         };
         let renamed = command.renamed_commands();
         let drops_module_keys =
