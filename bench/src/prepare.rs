@@ -1,4 +1,4 @@
-//! Compares the run time of `segue prepare` with the server's startup time on the same volume.
+//! Compares the run times of `segue prepare` and `segue rescue` with the server's startup time on the same volume.
 
 use std::{
     fs,
@@ -60,8 +60,25 @@ impl Files {
     }
 }
 
+#[derive(Clone, Copy)]
+enum Subcommand {
+    Prepare,
+    /// Besides converting, it has the server load and save a copy. Its peak is that of Segue alone.
+    Rescue,
+}
+
+impl Subcommand {
+    /// Returns its name, and the flag that makes it do its work and nothing else.
+    fn words(self) -> [&'static str; 2] {
+        match self {
+            Self::Prepare => ["prepare", "--only"],
+            Self::Rescue => ["rescue", "--yes"],
+        }
+    }
+}
+
 struct Round {
-    prepare: Duration,
+    segue: Duration,
     start: Duration,
     peak_bytes: u64,
     has_converted: bool,
@@ -69,7 +86,7 @@ struct Round {
 
 impl Round {
     fn percent(&self) -> f64 {
-        100.0 * self.prepare.as_secs_f64() / self.start.as_secs_f64()
+        100.0 * self.segue.as_secs_f64() / self.start.as_secs_f64()
     }
 }
 
@@ -83,15 +100,20 @@ fn main() -> Result<()> {
     // The kernel would otherwise write these files during the first rounds.
     rustix::fs::sync();
 
-    println!("{keys} keys of {WRITER}; the median of {rounds} rounds\n");
-    println!("files     release     converted   prepare    start    added      range   peak");
-    for files in [Files::Snapshot, Files::Log] {
-        for release in &to {
-            let (store, original) = (Store::want(release)?, writer.folder().join(files.name()));
-            let measure = |_| round(&segue, &store, files, &original, keys);
-            let mut rounds = (0..rounds).map(measure).collect::<Result<Vec<_>>>()?;
-            rounds.sort_by(|one, other| one.percent().total_cmp(&other.percent()));
-            print_row(files, release, &rounds);
+    println!("{keys} keys of {WRITER}; the median of {rounds} rounds");
+    for subcommand in [Subcommand::Prepare, Subcommand::Rescue] {
+        println!(
+            "\nfiles     release     converted {:>9}    start    added      range   peak",
+            subcommand.words()[0]
+        );
+        for files in [Files::Snapshot, Files::Log] {
+            for release in &to {
+                let (store, original) = (Store::want(release)?, writer.folder().join(files.name()));
+                let measure = |_| round((&segue, subcommand), &store, files, &original, keys);
+                let mut rounds = (0..rounds).map(measure).collect::<Result<Vec<_>>>()?;
+                rounds.sort_by(|one, other| one.percent().total_cmp(&other.percent()));
+                print_row(files, release, &rounds);
+            }
         }
     }
     Ok(())
@@ -119,14 +141,25 @@ fn fill(server: &Server, keys: u64) -> Result<()> {
     Ok(())
 }
 
-fn round(segue: &Path, store: &Store, files: Files, original: &Path, keys: u64) -> Result<Round> {
+fn round(
+    (segue, subcommand): (&Path, Subcommand),
+    store: &Store,
+    files: Files,
+    original: &Path,
+    keys: u64,
+) -> Result<Round> {
     let volume = tempfile::tempdir()?;
     // Neither Segue nor a server without clients writes to the files, so links serve as a copy.
     ensure!(Command::new("cp").arg("-al").args([original, volume.path()]).status()?.success());
 
     let mut command = Command::new(segue);
-    command.arg("prepare").arg(volume.path()).arg("--program").arg(&store.server);
-    command.args(["--only", "--", "redis-server"]).args(files.options()).stderr(Stdio::null());
+    let [name, flag] = subcommand.words();
+    command.arg(name).arg(volume.path()).arg("--program").arg(&store.server);
+    command
+        .args([flag, "--", "redis-server"])
+        .args(files.options())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     // The originals show whether there was a conversion.
     command.env("SEGUE_ROOM_CHECK", "off");
     let (began, mut peak_bytes) = (Instant::now(), 0);
@@ -138,11 +171,11 @@ fn round(segue: &Path, store: &Store, files: Files, original: &Path, keys: u64) 
         peak_bytes = process.memory().map_or(peak_bytes, |memory| memory.resident_peak_bytes);
         thread::sleep(POLL_PERIOD);
     };
-    let prepare = began.elapsed();
+    let took = began.elapsed();
     ensure!(status.success(), "{command:?} has failed");
 
     let has_converted = fs::exists(volume.path().join("segue-originals-1"))?;
-    Ok(Round { prepare, start: start(store, files, volume.path(), keys)?, peak_bytes, has_converted })
+    Ok(Round { segue: took, start: start(store, files, volume.path(), keys)?, peak_bytes, has_converted })
 }
 
 /// Starts a server, and returns how long it takes to load all keys.
@@ -170,7 +203,7 @@ fn print_row(files: Files, release: &str, rounds: &[Round]) {
     println!(
         "{files:<9} {release:<11} {:<9} {:>7.2} s {:>6.2} s {:>6.1} % {range:>10} {:>3} MiB",
         if median.has_converted { "yes" } else { "no" },
-        median.prepare.as_secs_f64(),
+        median.segue.as_secs_f64(),
         median.start.as_secs_f64(),
         median.percent(),
         rounds.iter().map(|round| round.peak_bytes).max().unwrap_or(0) >> 20,

@@ -46,6 +46,7 @@ mod rehearse;
 mod rejected_login;
 mod reload;
 mod renamed;
+mod rescue_claims;
 mod restart;
 mod restricted;
 mod resync;
