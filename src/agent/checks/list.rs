@@ -93,13 +93,20 @@ checks! { Method;
         => on_server!(memory);
 }
 
-/// The conditions that are checked only after the preflight, and that can be waived.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 8] = [
+/// The conditions that can be waived, but have no check of their own in the preflight.
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 9] = [
     (
         CauseCode::SERVER_CRASHED,
         "The upgrade continues, and can be finalized, although upgraded servers crash.",
     ),
-    (CauseCode::COMMANDS_FAILING, "The same, although commands keep failing on the new release."),
+    (
+        CauseCode::COMMANDS_FAILING,
+        "The upgrade continues, and can be finalized, although commands keep failing.",
+    ),
+    (
+        CauseCode::WIDER_ACCESS,
+        "Options and ACL rules that the new release lacks are disabled although they restrict access.",
+    ),
     (
         CauseCode::DATA_MISSING,
         "A master that has restarted in place goes on without the keys that it hasn't loaded.",

@@ -4,6 +4,7 @@ use super::{
     clients::census,
     cluster::{View, unserved},
     files::{header, join, split},
+    fit::{StartFailure, isolate_nodes},
     sentinels::Hello,
     upkeep::health,
 };
@@ -20,6 +21,7 @@ pub fn fuzz_answer(text: &str) {
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
     drop((health::workload(&info), health::end_in(text, 1)));
+    drop((StartFailure::in_log(text, true), isolate_nodes(text.as_bytes())));
     drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));

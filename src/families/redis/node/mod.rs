@@ -6,7 +6,6 @@
 //! | `record` | the state that an upgrade's tasks persist about the node |
 //! | `server` | a running server or Sentinel: its process, files and log |
 //! | `builds` | the binaries and packages of both releases |
-//! | `trial` | test-starts a release with the node's settings, but without its data, ports or role |
 //! | `carry` | computes the edits that preserve settings, users and modules across releases |
 //! | `assessment` | tries the next build, and reads the server's data for it |
 //! | `room` | checks the disk space and memory that saving needs |
@@ -42,7 +41,6 @@ mod sentinels;
 mod server;
 mod stop;
 mod supervised;
-mod trial;
 
 use std::{
     fs::{self, File},
@@ -79,11 +77,9 @@ use record::{Record, Side};
 pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
-pub use server::{ServerFiles, end_of_log, log_tail};
-pub use trial::{LoadingBar, Refusal, Trial, trial};
+pub use server::{ServerFiles, end_of_log, last_log_lines, log_tail};
 
 pub use crate::server::effective::Effective;
-pub(crate) use trial::cluster_port;
 
 /// The context for running one task on this node.
 struct Node<'a> {
@@ -499,7 +495,7 @@ impl Node<'_> {
         let level = build.level()?;
         let mut files = server.read()?;
         let edits =
-            changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] }).0;
+            changes.apply(&mut files, level, if self.request.is_rollback { &record.edits } else { &[] });
         server.write(&files)?;
         let account = &server.service.account;
         let nodes = server.dir.join(&record.data.nodes);

@@ -296,13 +296,21 @@ pub fn end_of_log(file: &Path) -> Option<String> {
 
 /// Returns the last lines of a log file, with the process ID and timestamp stripped from each.
 pub fn log_tail(file: &Path) -> Option<String> {
-    let text = end_of_log(file)?;
+    Some(last_log_lines(&end_of_log(file)?))
+}
+
+/// Like [`log_tail`], for the text of a log.
+pub fn last_log_lines(text: &str) -> String {
     let is_routine = |line: &&str| ROUTINE_LINES.iter().any(|part| line.contains(part));
-    let lines = up_to_cause(&text).into_iter().filter(|line| !is_routine(line)).map(|line| {
-        let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
-        line.splitn(7, ' ').nth(6).filter(|_| has_prefix).unwrap_or(line)
-    });
-    Some(tail(&lines.collect::<Vec<_>>().join("\n")))
+    let lines = up_to_cause(text).into_iter().filter(|line| !is_routine(line)).map(without_prefix);
+    tail(&lines.collect::<Vec<_>>().join("\n"))
+}
+
+/// Strips the process ID, the time and the level from a log line. The time has one word or four, depending on its format.
+fn without_prefix(line: &str) -> &str {
+    let has_prefix = line.starts_with(|c: char| c.is_ascii_digit());
+    let level = [" # ", " * ", " - ", " . "].into_iter().filter_map(|level| line.split_once(level));
+    level.min_by_key(|(prefix, _)| prefix.len()).filter(|_| has_prefix).map_or(line, |(_, message)| message)
 }
 
 /// Splits a log into lines. If it ends with a crash report, only the lines that state the cause are returned.

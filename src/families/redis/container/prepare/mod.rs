@@ -10,6 +10,7 @@
 //! | [`pod`] | divides the work between a pod's init container and the server's |
 //! | `observe` | inspects the server; [`decide`] then chooses what to convert |
 //! | `judgement` | decides whether a conversion may go ahead |
+//! | `config` | adapts the config and ACL files that are in the data directory |
 //! | `apply` | stages the new files |
 //! | `swap` | moves them into place in a crash-safe way |
 //! | `memory` | warns if the converted data won't fit |
@@ -20,6 +21,7 @@
 //! | `lock` | prevents a conversion while a server is running |
 
 mod apply;
+pub(crate) mod config;
 pub(crate) mod judgement;
 mod lock;
 mod master;
@@ -53,13 +55,13 @@ use crate::{
 use judgement::HOW_TO_SKIP;
 pub use lock::Lock;
 use lock::Waiting;
-pub(crate) use lock::is_written;
+pub use lock::is_written;
 pub(crate) use master::{Master, examine_at};
 use observe::Target;
-pub(crate) use observe::identify;
+pub use observe::identify;
 pub use predecessor::Predecessor;
 pub use siblings::Siblings;
-pub(crate) use swap::Swap;
+pub use swap::Swap;
 
 /// The file in which Segue 0.3.0 records the release that last used a data directory. Later versions delete it, because a stale
 /// copy would mislead 0.3.0.
@@ -90,6 +92,8 @@ pub struct Options {
     pub reserve: Option<Reserve>,
     /// Whether the files are inspected at all.
     pub checks_files: bool,
+    /// Whether a restriction that the release lacks may be dropped from a config in the data directory.
+    pub widens_access: bool,
     pub master_check: MasterCheck,
     pub siblings: Option<Siblings>,
     pub predecessor: Predecessor,
@@ -163,16 +167,24 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Lock, Error> 
 }
 
 /// What [`convert_copy`] has done.
-pub(crate) struct Prepared {
-    /// The name of each converted file, and the name that it has now.
-    pub changed: Vec<(PathBuf, PathBuf)>,
+pub struct Prepared {
+    pub changed: Vec<Change>,
     pub warnings: Vec<String>,
     /// The modules that the server is taken to load.
     pub module_files: Vec<PathBuf>,
 }
 
+/// A file that was converted.
+#[derive(PartialEq, Eq)]
+pub struct Change {
+    pub source: PathBuf,
+    /// The name that it has now.
+    pub target: PathBuf,
+    pub is_too_new: bool,
+}
+
 /// Converts the files in a directory that nothing else uses, without waiting for anything.
-pub(crate) async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prepared, Error> {
+pub async fn convert_copy(options: &Options, progress: &Progress) -> Result<Prepared, Error> {
     let target = Target::observe(options, progress)?;
     let target = Arc::new(target.ok_or_else(|| Error::invalid("that command doesn't start a data server"))?);
     let lock = Lock::open(&options.dir);
@@ -181,15 +193,18 @@ pub(crate) async fn convert_copy(options: &Options, progress: &Progress) -> Resu
         && plan.conversions.iter().any(|conversion| conversion.is_too_new)
         && let Some(danger) = master::examine(&target, None).await.danger(options.master_check)
     {
-        return Err(Error::failed(format_args!("{danger}. To go ahead anyway, set SEGUE_MASTER_CHECK=off")));
+        return Err(Error::failed(format_args!("{danger}. To go ahead anyway, add --waive master")));
     }
     let mut swap = Swap::new(&target.dir);
-    let staged =
-        apply::stage(options, &target, &plan.conversions, apply::text_edits(&target), &mut swap, progress)
-            .await?;
+    let edits = apply::text_edits(options, &target)?;
+    let staged = apply::stage(options, &target, &plan.conversions, edits, &mut swap, progress).await?;
     let source_of = |name: &Path| {
         let conversion = plan.conversions.iter().find(|conversion| conversion.target == name);
-        (conversion.map_or(name, |conversion| &conversion.source).to_owned(), name.to_owned())
+        Change {
+            source: conversion.map_or(name, |conversion| &conversion.source).to_owned(),
+            target: name.to_owned(),
+            is_too_new: conversion.is_none_or(|conversion| conversion.is_too_new),
+        }
     };
     let mut changed: Vec<_> = swap.scheduled().map(source_of).collect();
     changed.dedup();
@@ -209,7 +224,7 @@ pub(crate) async fn convert_copy(options: &Options, progress: &Progress) -> Resu
 fn observe(options: &Options, progress: &Progress) -> Result<Option<Target>, Error> {
     if !options.checks_files && options.start != Start::None {
         progress(Event::Warning(
-            "SEGUE_FILES_CHECK is off, so the server starts with its files as they are".to_owned(),
+            "the check of the files is waived, so the server starts with its files as they are".to_owned(),
         ));
         return Ok(None);
     }
@@ -250,7 +265,7 @@ impl Preparation<'_> {
         }
         let observed = target.fingerprint();
         let plan = self.plan().await?;
-        let edits = apply::text_edits(target);
+        let edits = apply::text_edits(options, target)?;
         let Some(master) = self.await_master(&plan, waiting).await else { return Ok(Attempt::Disturbed) };
         if plan.conversions.is_empty() && edits.is_empty() {
             if Swap::is_staged(&target.dir) && self.has_exclusive_use() {

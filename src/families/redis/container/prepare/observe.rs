@@ -95,15 +95,17 @@ impl Target {
         let loaded = command.all("loadmodule").filter_map(|arguments| arguments.first());
         let editable = command.config.clone().filter(|config| config.main().starts_with(&dir));
         let vanished = editable.map(|mut config| config.drop_vanished_modules()).unwrap_or_default();
+        let has_vanished = |file: &PathBuf| vanished.iter().any(|module| module.module_file() == Some(file));
         let loaded: Vec<_> =
-            loaded.map(|file| dir.join(path_of(file))).filter(|file| !vanished.contains(file)).collect();
+            loaded.map(|file| dir.join(path_of(file))).filter(|file| !has_vanished(file)).collect();
         let modules = match (&options.modules, knowledge) {
             (Some(names), _) => Modules::Listed(names.clone()),
             (None, Knowledge::Exact) => Modules::Files(ModuleFiles::new(&build, loaded)),
-            (None, Knowledge::Partial | Knowledge::Hidden) => Modules::Guessed(ModuleFiles::new(
-                &build,
-                loaded.into_iter().chain(modules::of_image()).collect(),
-            )),
+            (None, Knowledge::Partial | Knowledge::Hidden) => {
+                let files = ModuleFiles::new(&build, loaded.into_iter().chain(modules::of_image()).collect());
+                // A trial loads exactly these.
+                if options.start == Start::Trial { Modules::Files(files) } else { Modules::Guessed(files) }
+            }
         };
         let renamed = command.renamed_commands();
         let drops_module_keys =
@@ -213,7 +215,7 @@ fn data_dir(
 }
 
 /// Runs the server binary to get its version. Without a `specified` binary, the first one found in `PATH` is used.
-pub(crate) fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
+pub fn identify(specified: Option<&PathBuf>) -> Result<Build, Error> {
     let identify = |program: &Path| Build::identify(program, None, &Account::own());
     match specified {
         Some(program) => identify(program).map_err(|error| Error::invalid(format_args!("{error:#}"))),

@@ -10,18 +10,18 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use segue_base::poll::Poller;
-use segue_family_redis::{convert::copy_permissions, files::header};
+use segue_family_redis::convert::copy_permissions;
 use segue_hosts::process::Process;
 use segue_ops::Progress;
 
-use super::subject::{Subject, is_data_server};
-use crate::prepare::{Lock, Swap};
+use crate::subject::{Subject, is_data_server};
+use segue_container::prepare::{Lock, Swap};
 
 /// How long to wait for the lock, which a container holds for a moment each time it crashes.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 const LOCK_PERIOD: Duration = Duration::from_millis(50);
 
-pub(super) struct Workspace<'a> {
+pub(crate) struct Workspace<'a> {
     pub swap: Swap<'a>,
     dir: &'a Path,
     _lock: Lock,
@@ -29,9 +29,13 @@ pub(super) struct Workspace<'a> {
 
 /// A subdirectory of the workspace.
 #[derive(Clone, Copy)]
-pub(super) enum Room {
+pub(crate) enum Room {
     /// Copies of another product's files.
     LeftBehind,
+    /// Links to the files that are to be repaired, if they aren't usable where they are.
+    Source,
+    /// The snapshot that a trial has saved.
+    Saved,
     /// The files that will be put in place.
     Repaired,
     /// Copies of those, which a trial start may change.
@@ -60,6 +64,8 @@ impl<'a> Workspace<'a> {
     pub fn path(&self, room: Room) -> PathBuf {
         match room {
             Room::LeftBehind => Swap::staging(self.dir).join("left-behind"),
+            Room::Source => Swap::staging(self.dir).join("source"),
+            Room::Saved => Swap::staging(self.dir).join("saved"),
             Room::Repaired => self.swap.staged_dir(),
             Room::Trial => Swap::staging(self.dir).join("trial"),
         }
@@ -91,7 +97,7 @@ impl Interruption {
     }
 
     /// Runs the last step of a rescue, which a signal must not interrupt.
-    pub(super) fn defer<T>(&self, step: impl FnOnce() -> T) -> T {
+    pub(crate) fn defer<T>(&self, step: impl FnOnce() -> T) -> T {
         let mut claimed = self.lock();
         *claimed = None;
         step()
@@ -111,7 +117,7 @@ fn stop_trials(dir: &Path) {
 }
 
 /// Copies data files with their owners and times. Snapshots are linked instead, because a server only ever replaces them.
-pub(super) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Progress) -> Result<()> {
+pub(crate) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Progress) -> Result<()> {
     for name in names {
         let [original, copy] = [from, to].map(|dir| dir.join(name));
         let unreadable = || format!("cannot read {}", original.display());
@@ -121,8 +127,9 @@ pub(super) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Pro
             let model = fs::metadata(from.join(parent)).with_context(unreadable)?;
             copy_permissions(&File::open(to.join(parent))?, &model, &copy, progress)?;
         }
-        let is_log = name.extension().is_some_and(|extension| extension == "aof");
-        if is_log || !header::is_snapshot(&original) || fs::hard_link(&original, &copy).is_err() {
+        // An append-only file may begin like a snapshot, and have any name.
+        let is_snapshot = name.extension().is_some_and(|extension| extension == "rdb");
+        if !is_snapshot || fs::hard_link(&original, &copy).is_err() {
             let model = file.metadata()?;
             copy_file(file, &copy, Some(&model), progress)?;
         }
@@ -130,8 +137,18 @@ pub(super) fn copy_all(from: &Path, names: &[PathBuf], to: &Path, progress: &Pro
     Ok(())
 }
 
+/// Gives a file that is only to be read another name, or copies it where that isn't possible.
+pub(crate) fn link(original: &Path, to: &Path, progress: &Progress) -> Result<()> {
+    to.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if fs::hard_link(original, to).is_ok() {
+        return Ok(());
+    }
+    let file = File::open(original).with_context(|| format!("cannot read {}", original.display()))?;
+    copy_file(file, to, None, progress)
+}
+
 /// Copies a file with its mode and time. It gets the owner of `model`, if that is given.
-pub(super) fn copy_file(
+pub(crate) fn copy_file(
     mut original: File,
     to: &Path,
     model: Option<&Metadata>,
