@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use segue_api::assessment::Reading;
+use segue_api::{assessment::Reading, health::ProcessEnd};
 use segue_config::host::Host;
 use segue_store::{
     failure::StoredData,
@@ -110,6 +110,8 @@ pub enum Task {
     Withdraw,
     /// Reports what the server's files hold.
     ExamineFiles,
+    /// Reports how the server's process with this ID has ended.
+    ExamineEnd(u64),
     /// Gives those files second names, because they may have writes that the master lacks.
     KeepNewerFiles,
     /// Kills a server that has failed, and that a stop would wait for.
@@ -145,6 +147,7 @@ pub enum Event {
     /// A certificate, its key and the CA, in PEM.
     Keys([String; 3]),
     StoredData(StoredData),
+    ProcessEnd(ProcessEnd),
     /// The directory that keeps files which may have newer writes than the master.
     NewerFiles(PathBuf),
     /// The keys of the only copy, which is about to be stopped.
@@ -304,6 +307,10 @@ impl Reporter {
 
     pub fn stored_data(&self, data: StoredData) {
         (self.send)(&Event::StoredData(data));
+    }
+
+    pub fn process_end(&self, end: ProcessEnd) {
+        (self.send)(&Event::ProcessEnd(end));
     }
 
     pub fn newer_files(&self, directory: PathBuf) {

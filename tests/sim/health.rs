@@ -22,7 +22,9 @@ impl HealthControl for Handle {
     }
 
     fn last_process(&self) -> Option<ServerProcess> {
-        self.lock().sidecars[self.node].last_run.map(|run| ServerProcess { run: run.to_string(), pid: 1 })
+        self.lock().sidecars[self.node]
+            .last_run
+            .map(|run| ServerProcess { run: run.to_string(), pid: run.into() })
     }
 
     /// In half of the runs, the sidecars can read their servers' logs.

@@ -202,6 +202,7 @@ impl Assessor<'_> {
             | Event::Counted(_)
             | Event::Kept(_)
             | Event::StoredData(_)
+            | Event::ProcessEnd(_)
             | Event::NewerFiles(_)
             | Event::Done
             | Event::Failed(_) => {}

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use segue_api::health::{Comparison, FailingCommand, Health, ProcessEnd};
 use segue_base::atomic_file;
 use segue_core::PeerName;
+use segue_hosts::helper::{Event, Task};
 use segue_store::{health::ServerProcess, upkeep::Upkeep};
 use segue_upgrade::{
     health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
@@ -46,6 +47,9 @@ struct HealthRecord {
 struct WatchedProcess {
     process: ServerProcess,
     boot_id: Option<String>,
+    /// Whether its log has been searched while the server was down.
+    #[serde(skip)]
+    was_examined: bool,
 }
 
 /// One round of the task, with the transaction as it was when the round began.
@@ -144,36 +148,64 @@ impl Round<'_> {
         let (watched, ended_run) =
             watch.change(transaction, |record| (record.process.clone(), record.ended_run.clone()));
         let latest = upkeep.last_process().filter(|latest| ended_run.as_ref() != Some(&latest.run));
-        if let Some(watched) = watched {
-            let is_replaced = latest.as_ref().is_some_and(|latest| latest.run != watched.process.run);
-            let Some(end) = self.end_of(&watched, is_replaced) else { return };
-            let run = watched.process.run;
-            if !self.report(HealthReport::Ended { run: run.clone(), end }).await {
-                return;
+        let Some(watched) = watched else {
+            if let Some(process) = latest {
+                let watched =
+                    WatchedProcess { process, boot_id: watch.node.clock.boot_id(), was_examined: false };
+                watch.change(transaction, |record| record.process = Some(watched));
+                watch.save();
             }
+            return;
+        };
+        let end = match latest.filter(|latest| latest.run != watched.process.run) {
+            Some(_) if watched.boot_id != watch.node.clock.boot_id() => Some(ProcessEnd::Rebooted),
+            // In a container, the log's lines of both have the same ID.
+            Some(next) if next.pid == watched.process.pid => Some(ProcessEnd::Unknown),
+            Some(_) => Some(self.logged_end(&watched.process).await),
+            None => self.crash_without_restart(&watched).await,
+        };
+        let (Some(end), run) = (end, watched.process.run) else { return };
+        if self.report(HealthReport::Ended { run: run.clone(), end }).await {
             watch.change(transaction, |record| (record.process, record.ended_run) = (None, Some(run)));
-            return watch.save();
-        }
-        if let Some(process) = latest {
-            let watched = WatchedProcess { process, boot_id: watch.node.clock.boot_id() };
-            watch.change(transaction, |record| record.process = Some(watched));
             watch.save();
         }
     }
 
-    /// Returns how the process has ended, if it has. Without a successor, only a crash is worth reporting.
-    fn end_of(&self, watched: &WatchedProcess, is_replaced: bool) -> Option<ProcessEnd> {
-        let node = &self.watch.node;
-        if !is_replaced && self.transaction.outage_of(&node.name) != Some(ServerOutage::Down) {
+    /// Looks once for a crash report of a server that stays down. The outage may be that of an earlier process, so the lack of a
+    /// shutdown in the log proves nothing.
+    async fn crash_without_restart(&self, watched: &WatchedProcess) -> Option<ProcessEnd> {
+        let Self { watch, transaction, .. } = self;
+        if watched.was_examined || transaction.outage_of(&watch.node.name) != Some(ServerOutage::Down) {
             return None;
         }
-        let end = match OldStore::read(&node.config().state.dir, self.transaction.id) {
-            _ if watched.boot_id != node.clock.boot_id() => ProcessEnd::Rebooted,
-            Some(old) => self.upkeep.end_of(&watched.process, &old.settings),
-            None => ProcessEnd::Unknown,
+        watch.change(transaction, |record| {
+            record.process = Some(WatchedProcess { was_examined: true, ..watched.clone() })
+        });
+        Some(self.logged_end(&watched.process).await)
+            .filter(|end| matches!(end, ProcessEnd::Crashed { signal: Some(_) }))
+    }
+
+    /// Reads the server's log, through the host's helper if there is one, because the sidecar's user may have no access to it.
+    async fn logged_end(&self, process: &ServerProcess) -> ProcessEnd {
+        let node = &self.watch.node;
+        let config = node.config();
+        let Some(helper) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
+            let old = OldStore::read(&config.state.dir, self.transaction.id);
+            return old.map_or(ProcessEnd::Unknown, |old| self.upkeep.end_of(process, &old.settings));
         };
-        // The outage may be that of an earlier process, so the absence of a shutdown proves nothing yet.
-        (is_replaced || matches!(end, ProcessEnd::Crashed { signal: Some(_) })).then_some(end)
+        let request = node.host_request(Task::ExamineEnd(process.pid), Generation::New, self.transaction);
+        let mut end = ProcessEnd::Unknown;
+        let mut note = |event| {
+            if let Event::ProcessEnd(found) = event {
+                end = found;
+            }
+        };
+        if let Some(Err(error)) =
+            node.clock.timeout(TIMERS.grace, node.host.run_task(helper, request, &mut note)).await
+        {
+            tracing::warn!(error, "the server's log can't be searched for a crash");
+        }
+        end
     }
 
     async fn watch_commands(&self) {

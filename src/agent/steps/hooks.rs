@@ -120,7 +120,12 @@ impl StepContext<'_> {
             Event::Counted(count) => self.record_count(Some(count)),
             Event::Kept(dir) => self.record_kept(dir),
             Event::NewerFiles(originals) => run.originals = Some(originals.display().to_string()),
-            Event::Read(_) | Event::Keys(_) | Event::StoredData(_) | Event::Done | Event::Failed(_) => {}
+            Event::Read(_)
+            | Event::Keys(_)
+            | Event::StoredData(_)
+            | Event::ProcessEnd(_)
+            | Event::Done
+            | Event::Failed(_) => {}
         };
         let ended = self.node.clock.within(&limit, self.node.host.run_task(host, request, &mut report)).await;
         *self.steps.hook_ended_at.lock() = Some(self.node.clock.now());

@@ -3,13 +3,27 @@
 use anyhow::Result;
 use segue_store::switchover::parking_address;
 
-use super::{Node, server::Server};
+use super::{
+    Node,
+    server::{Server, end_of_log},
+};
+use crate::upkeep::health;
 
 impl Node<'_> {
     pub(super) async fn examine_files(&self) -> Result<()> {
         let record = self.record().await?;
         let Server { dir, service, .. } = record.server()?;
         self.reporter.stored_data(service.account.run(|| record.data.examine(dir))?);
+        Ok(())
+    }
+
+    pub(super) async fn examine_end(&self, pid: u64) -> Result<()> {
+        let record = self.record().await?;
+        let Server { log, service, .. } = record.server()?;
+        let Some(file) = log.as_deref().or(service.output()) else { return Ok(()) };
+        if let Some(log) = service.account.run(|| Ok(end_of_log(file)))? {
+            self.reporter.process_end(health::end_in(&log, pid));
+        }
         Ok(())
     }
 

@@ -112,7 +112,10 @@ pub async fn run(
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     // An abandoned installation runs to its end, and the next task waits for it.
-    let is_query = matches!(request.task, Task::ShareKeys | Task::CheckOnlyCopy | Task::FindClient(_));
+    let is_query = matches!(
+        request.task,
+        Task::ShareKeys | Task::CheckOnlyCopy | Task::FindClient(_) | Task::ExamineEnd(_)
+    );
     let lock = if is_query { None } else { File::open(dir).ok() };
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
         reporter.pause().await?;
@@ -136,6 +139,7 @@ pub async fn run(
         }
         Task::Withdraw => node.withdraw().await,
         Task::ExamineFiles => node.examine_files().await,
+        Task::ExamineEnd(pid) => node.examine_end(pid).await,
         Task::KeepNewerFiles => node.keep_newer_files().await,
         Task::Kill => node.keeping_down(node.kill()).await,
         Task::Depose => node.depose().await,

@@ -86,10 +86,6 @@ impl HealthControl for RedisDriver {
     }
 
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
-        // In a container, the next process has the same ID.
-        if self.last_process().is_some_and(|last| last.pid == process.pid && last.run != process.run) {
-            return ProcessEnd::Unknown;
-        }
         let log = settings.get("dir").zip(settings.get("logfile"));
         let log = log.and_then(|(dir, file)| end_of_log(&path_of(dir).join(path_of(file))));
         log.map_or(ProcessEnd::Unknown, |log| end_in(&log, process.pid))
