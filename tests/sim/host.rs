@@ -65,6 +65,10 @@ impl Host for Handle {
         if self.lock().setup.has_sample_hooks { Adapter::SampleHook } else { Adapter::OtherHook }
     }
 
+    fn boot_id(&self) -> Option<String> {
+        Some(self.lock().sidecars[self.node].boots.to_string())
+    }
+
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
     }

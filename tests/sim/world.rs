@@ -265,10 +265,6 @@ impl Clock for Handle {
         Duration::from_millis(self.lock().now)
     }
 
-    fn boot_id(&self) -> Option<String> {
-        Some(self.lock().sidecars[self.node].boots.to_string())
-    }
-
     fn time_of_day(&self) -> Timestamp {
         let world = self.lock();
         Timestamp((EPOCH + world.now).saturating_add_signed(world.sidecars[self.node].clock_ahead_ms))

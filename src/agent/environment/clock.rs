@@ -20,9 +20,6 @@ pub trait Clock: Send + Sync {
     /// Returns the time since boot, including time spent suspended.
     fn uptime(&self) -> Duration;
 
-    /// Returns what tells this boot of the host from any other.
-    fn boot_id(&self) -> Option<String>;
-
     /// Returns the wall-clock time, which may jump.
     fn time_of_day(&self) -> Timestamp;
 
@@ -70,10 +67,6 @@ impl Clock for SystemClock {
 
     fn uptime(&self) -> Duration {
         boot_time::now()
-    }
-
-    fn boot_id(&self) -> Option<String> {
-        boot_time::id()
     }
 
     fn time_of_day(&self) -> Timestamp {

@@ -68,6 +68,8 @@ pub trait Host: Send + Sync {
     /// Finds out what a `set_aside` hook will do with the files.
     fn adapter(&self, set_aside: &Hook) -> Adapter;
 
+    /// Returns what tells this boot of the host from any other.
+    fn boot_id(&self) -> Option<String>;
     fn free_bytes(&self, directory: &Path) -> io::Result<u64>;
     fn read_config_file(&self, file: &Path) -> io::Result<Vec<u8>>;
     /// Returns keys with which the sidecar can connect to a TLS port of the cluster's servers.
@@ -151,6 +153,10 @@ impl Host for LocalHost {
 
     fn adapter(&self, set_aside: &Hook) -> Adapter {
         hooks::adapter(set_aside)
+    }
+
+    fn boot_id(&self) -> Option<String> {
+        segue_base::boot_time::id()
     }
 
     fn free_bytes(&self, directory: &Path) -> io::Result<u64> {

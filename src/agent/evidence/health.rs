@@ -151,14 +151,14 @@ impl Round<'_> {
         let Some(watched) = watched else {
             if let Some(process) = latest {
                 let watched =
-                    WatchedProcess { process, boot_id: watch.node.clock.boot_id(), was_examined: false };
+                    WatchedProcess { process, boot_id: watch.node.host.boot_id(), was_examined: false };
                 watch.change(transaction, |record| record.process = Some(watched));
                 watch.save();
             }
             return;
         };
         let end = match latest.filter(|latest| latest.run != watched.process.run) {
-            Some(_) if watched.boot_id != watch.node.clock.boot_id() => Some(ProcessEnd::Rebooted),
+            Some(_) if watched.boot_id != watch.node.host.boot_id() => Some(ProcessEnd::Rebooted),
             // In a container, the log's lines of both have the same ID.
             Some(next) if next.pid == watched.process.pid => Some(ProcessEnd::Unknown),
             Some(_) => Some(self.logged_end(&watched.process).await),
