@@ -99,6 +99,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         3_151_293_926,
         3_619_946_708,
         3_996_329_683,
+        2_216_409_135,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
     }

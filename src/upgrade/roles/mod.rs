@@ -175,6 +175,8 @@ pub struct Memory {
     finding: Option<(Finding, u64, Duration)>,
     own_run: Option<Option<String>>,
     origin: Origin,
+    /// The agreed master, if its server was last seen in sync with this node's server as its master.
+    replaced: Option<PeerName>,
     /// The timestamp of the latest topology seen in a running transaction.
     seen_at: Option<Timestamp>,
     /// When a transaction last made progress, or a replication cycle was last seen.
@@ -320,7 +322,9 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
     let is_unfit = match memory.origin {
         _ if view.is_held(&view.node) => master.is_none() && !view.has_begun(),
         _ if !view.is_master(&view.node) => false,
-        Origin::Started if master.is_none() => view.is_fenced || view.successor() != Some(&view.node),
+        Origin::Started if master.is_none() && memory.replaced.as_ref() != Some(agreed) => {
+            view.is_fenced || view.successor() != Some(&view.node)
+        }
         origin => origin != Origin::Promoted && transaction.keeps_down(&view.node),
     };
     if is_unfit && view.node != *agreed && view.own().is_some() {
@@ -585,6 +589,14 @@ impl Memory {
                 Some(_) => Origin::Started,
                 None => Origin::Unknown,
             };
+            match topology.master().and_then(|agreed| Some((agreed, view.server(agreed)?))) {
+                _ if !own.is_master => self.replaced = None,
+                Some((agreed, server)) => {
+                    let is_replica = !server.is_master && server.is_linked && server.history == own.history;
+                    self.replaced = is_replica.then(|| agreed.clone());
+                }
+                None => {}
+            }
         } else if self.own_run == Some(None) {
             // A server without a run ID may have restarted.
             self.own_run = None;

@@ -240,6 +240,20 @@ fn an_operators_choice_is_adopted_but_not_a_master_that_may_have_restarted() {
 }
 
 #[test]
+fn a_restarted_master_stays_if_the_silent_agreed_master_had_become_its_replica() {
+    let action_in_silence = |was_linked| {
+        let mut sidecar = Sidecar::of(2, 3);
+        sidecar.memory.own_run = Some(Some("before the restart".to_owned()));
+        let mut view = sidecar.view("2 M 1");
+        view.servers.get_mut("n1").unwrap().as_mut().unwrap().is_linked = was_linked;
+        decide(&view, &mut sidecar.memory, sidecar.now);
+        sidecar.poll("- M 1").1
+    };
+    assert_eq!(action_in_silence(false), Some(Follow(n(1))));
+    assert_eq!(action_in_silence(true), None);
+}
+
+#[test]
 fn the_server_with_the_newest_data_is_elected_once_all_answer() {
     let outcome = |servers| Sidecar::of(2, 3).outcome(servers);
     let unrelated = [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)];
