@@ -18,7 +18,8 @@ use crate::wording::{capitalized, seconds, since};
 
 /// With less than this, a failure that the new release causes has had little chance to show.
 const OBSERVED_S_MIN: u64 = 60;
-const OBSERVED_CALLS_MIN: u64 = 100;
+/// Segue's own probe and content checks make a few hundred calls.
+const OBSERVED_CALLS_MIN: u64 = 1000;
 /// Maximum length of a command's name in the table, which then fits 80 columns.
 const NAME_CHARS_MAX: usize = 20;
 

@@ -10,7 +10,7 @@ use crate::{
     cli::{
         Failure,
         init::questions::Prompts,
-        output::{brief::fit, render::seconds, table::escape_control},
+        output::{brief::fit, progress, render::seconds, table::escape_control},
         print,
     },
     diagnosis::health,
@@ -24,7 +24,7 @@ pub fn start(remarks: &Remarks) -> Result<(), Failure> {
 /// Asks for confirmation, unless `finalize` would be rejected anyway or has already started.
 pub fn finalize(status: &FullStatus) -> Result<(), Failure> {
     let Some(upgrade) = &status.transaction else { return Ok(()) };
-    if PhaseKind::of(&upgrade.phase) != PhaseKind::Upgraded || !health::causes(status).is_empty() {
+    if !would_finalize(status) {
         return Ok(());
     }
     let evidence = health::little_evidence(status).map(|little| format!(" {little}")).unwrap_or_default();
@@ -33,6 +33,18 @@ pub fn finalize(status: &FullStatus) -> Result<(), Failure> {
         upgrade.to, upgrade.from
     );
     ask(&fit(&escape_control(&warning)))
+}
+
+/// Gives the prompt's warning to a caller who isn't asked.
+pub fn warn_of_little_evidence(status: &FullStatus) {
+    if let Some(little) = health::little_evidence(status).filter(|_| would_finalize(status)) {
+        progress::notify(&little);
+    }
+}
+
+fn would_finalize(status: &FullStatus) -> bool {
+    let phase = status.transaction.as_ref().map(|upgrade| PhaseKind::of(&upgrade.phase));
+    phase == Some(PhaseKind::Upgraded) && health::causes(status).is_empty()
 }
 
 fn ask(consequence: &str) -> Result<(), Failure> {

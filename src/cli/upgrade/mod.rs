@@ -115,6 +115,8 @@ async fn finalize(args: &LongActionArgs, manner: Manner, caller: Caller) -> Resu
     }
     if caller.asks && !manner.yes && !args.action.json {
         confirm::finalize(&before)?;
+    } else if !args.action.json {
+        confirm::warn_of_little_evidence(&before);
     }
     let phase = before.transaction.as_ref().map(|transaction| PhaseKind::of(&transaction.phase));
     let action = LongAction {
