@@ -90,6 +90,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         1_843_062_679,
         2_101_624_267,
         2_139_218_699,
+        2_216_409_135,
         2_292_592_951,
         2_343_774_454,
         2_667_480_564,
@@ -99,7 +100,6 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         3_151_293_926,
         3_619_946_708,
         3_996_329_683,
-        2_216_409_135,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
     }
