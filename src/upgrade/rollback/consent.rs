@@ -86,8 +86,11 @@ impl Transaction {
             consent.concerns.extend(verdict.concerns);
         }
         let is_stuck = self.paused.as_ref().is_some_and(|pause| pause.cause != PauseCause::Operator);
-        if is_repeated && is_stuck && *terms != Terms::default() {
-            self.command(Command::Resume, now).map_err(|why| why.to_string())?;
+        if is_repeated && *terms != Terms::default() {
+            self.retry_failed_copies();
+            if is_stuck {
+                self.command(Command::Resume, now).map_err(|why| why.to_string())?;
+            }
         }
         Ok(())
     }
