@@ -23,10 +23,23 @@ pub fn commands(program: &Path) -> Result<Value> {
     Ok(json!(found))
 }
 
+/// Puts each list of possible values on one line.
+fn with_value_lists_unwrapped(text: &str) -> String {
+    let mut parts = text.split("[possible");
+    let mut unwrapped = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (list, rest) = part.split_once(']').unwrap_or((part, ""));
+        let words: Vec<_> = list.split_whitespace().collect();
+        unwrapped.extend(["[possible ", &words.join(" "), "]", rest]);
+    }
+    unwrapped
+}
+
 /// Parses a `--help` page, and returns its options and subcommand names.
 fn help(text: &str) -> (BTreeMap<String, Value>, Vec<String>) {
     let (mut options, mut commands) = (BTreeMap::new(), Vec::new());
     let (mut heading, mut last) = ("", String::new());
+    let text = with_value_lists_unwrapped(text);
     for line in text.lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         let Some(first) = words.first() else { continue };
