@@ -252,7 +252,11 @@ async fn an_upgrade_runs_from_start_to_finalize() {
 
     let over = post(&server, "rollback", "{}").await;
     assert_eq!(over.status(), "409");
-    assert_eq!(over.error(), "no upgrade runs; begin one with `segue upgrade start --to RELEASE`");
+    assert_eq!(
+        over.error(),
+        "the upgrade to redis-8.0 is finalized, so it can't be rolled back; to return all the same, run segue upgrade start --to \
+         redis-6.0"
+    );
 }
 
 /// Starting an upgrade waits for fresh status reports, because a replica that has just caught up may not have reported that yet.

@@ -40,11 +40,12 @@ const ROUTES: &[(&str, &str, Types, Types)] = &[
     ("POST /v1/upgrade/hand-over", "Records that `segue hand-over` moves this node's role, so that it doesn't count as a failover.", &["HandOverBody"], &[]),
 ];
 
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "src/api",
     "src/assessment",
     "src/admin/upgrade.rs",
     "src/diagnosis/causes.rs",
+    "src/diagnosis/health.rs",
     "src/diagnosis/mod.rs",
     "src/ops/token.rs",
     "src/upgrade/request.rs",
