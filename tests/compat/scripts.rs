@@ -133,7 +133,16 @@ fn assert_nothing_missing(format: &str, file: &str, now: &Value) {
 #[test]
 fn every_command_and_flag_still_exists() {
     let now = outline::commands(Path::new(SEGUE)).unwrap();
-    FORMATS.iter().for_each(|format| assert_nothing_missing(format, "commands.json", &now));
+    for format in FORMATS {
+        // A list of values that wrapped in the help was recorded up to its first comma.
+        let recorded = samples::json::<Value>(format, "commands.json").to_string().replace(",\"]", "\"]");
+        let missing = missing(&serde_json::from_str(&recorded).unwrap(), &now);
+        assert!(
+            missing.is_empty(),
+            "this release breaks scripts for that of {format}:\n{}",
+            missing.join("\n")
+        );
+    }
 }
 
 #[test]

@@ -63,6 +63,13 @@ impl Lab {
         (client, store)
     }
 
+    /// Drops the connections on which the sidecar has asked the server for its release, as it does before a change.
+    fn discard_probes(&self) {
+        self.store.set_nonblocking(true).unwrap();
+        while self.store.accept().is_ok() {}
+        self.store.set_nonblocking(false).unwrap();
+    }
+
     pub fn resident_bytes(&self) -> u64 {
         self.sidecar.rss_bytes().unwrap().resident_bytes
     }
@@ -247,6 +254,7 @@ fn tls_on_a_plain_link_is_refused_unless_translation_is_off() {
 
     let off = serde_json::json!({ "mode": "off" });
     assert_eq!(lab.sidecar.put_translation(&off).unwrap().0, 200);
+    lab.discard_probes();
     let (mut client, mut store) = lab.silent_link();
     client.write_all(HELLO).unwrap();
     let mut got = vec![0; HELLO.len()];
