@@ -74,6 +74,12 @@ pub struct Request {
     /// Whether the operator accepts that the disk may have no room for the snapshots.
     #[serde(default)]
     pub waives_disk: bool,
+    /// Whether the operator accepts that the host may run short of memory.
+    #[serde(default)]
+    pub waives_memory: bool,
+    /// Whether the upgrade began with sidecars that have no waivers, so that a message must not offer one.
+    #[serde(default)]
+    pub lacks_waivers: bool,
     /// Whether the operator accepts that the next release lacks a restriction of access.
     #[serde(default)]
     pub waives_access: bool,
@@ -174,6 +180,8 @@ impl Request {
             needs_room: false,
             waives_proof: false,
             waives_disk: false,
+            waives_memory: false,
+            lacks_waivers: false,
             waives_access: false,
             doubts_load: false,
             bars_promotion: false,

@@ -237,7 +237,7 @@ async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), Step
         return Err(error);
     }
     let mut phases = Phases::default();
-    phases.end("catch-up", pair);
+    phases.end("pause and catch-up", pair);
     if let Err(why) = pair.demote().await {
         return Err(undo(pair, control, &why, true).await);
     }

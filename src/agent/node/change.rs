@@ -5,6 +5,7 @@ use segue_core::{Protocol, Release};
 use segue_hosts::helper::{Request, Task};
 use segue_store::control::{DataPlan, Store};
 use segue_upgrade::{
+    compat::{Feature, FormatRules},
     steps::Generation,
     transaction::{Phase, Transaction},
 };
@@ -42,6 +43,9 @@ impl Node {
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
             waives_disk: transaction.waives(Code::DiskFull),
+            waives_memory: transaction.waives(CauseCode::MEMORY)
+                || transaction.waives(CauseCode::ROLLBACK_MEMORY),
+            lacks_waivers: !FormatRules::of_upgrade(transaction).has(Feature::Waivers),
             waives_access: transaction.waives(CauseCode::WIDER_ACCESS),
         }
     }

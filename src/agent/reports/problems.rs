@@ -151,6 +151,7 @@ impl Reporter {
     /// the last master change, because mixing old and new reports could show servers replicating from each other.
     pub(crate) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
+        let is_upgrading = self.mesh.state().running().is_some();
         let lacks_offsets = self.mesh.state().running().is_some_and(|running| running.topology.is_large());
         let mut nodes: BTreeMap<_, _> = nodes.iter_mut().map(|node| (node.id.clone(), node)).collect();
         for raw in self.mesh.consensus.reports() {
@@ -160,6 +161,9 @@ impl Reporter {
                 let is_outdated = self.recent.is_outdated(raw.age, self.node.clock.now());
                 let follows = if is_outdated { None } else { received.report.follows };
                 node.follows = follows.map(|follows| follows.to_string());
+                // The agreed view of an upgrade is outdated until a leader proposes another, as after a restart of all sidecars.
+                let is_silent = received.report.store.as_ref().is_some_and(|store| store.error.is_some());
+                node.reachable &= !(is_upgrading && is_silent && raw.age <= REPORT_LAG);
                 if let Some(store) =
                     received.report.store.filter(|store| lacks_offsets && store.error.is_none())
                 {

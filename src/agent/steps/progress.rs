@@ -6,6 +6,7 @@ use segue_store::upkeep::{Activity, Work};
 use segue_upgrade::{
     state::Entry,
     steps::{Action, Step},
+    transaction::Pending,
 };
 
 use super::executor::WAITS_PERIOD;
@@ -29,6 +30,7 @@ pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> Infallible {
     let mut first_seen = BTreeMap::new();
     let mut totals = BTreeMap::new();
     let mut reported_at = node.clock.now();
+    let mut last_text: Option<String> = None;
     *node.host_activity.lock() = None;
     loop {
         node.clock.sleep(PERIOD).await;
@@ -37,7 +39,12 @@ pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> Infallible {
             None => upkeep.activity(source.as_ref(), data_dir.as_deref()).await,
             some => some,
         };
-        let Some(mut activity) = activity else { continue };
+        let Some(mut activity) = activity else {
+            if let Some(text) = last_text.take() {
+                withdraw(mesh, action, &text).await;
+            }
+            continue;
+        };
         // Not every source knows the total.
         let total = totals.entry(activity.work).or_default();
         *total = activity.total_bytes.or(*total);
@@ -49,8 +56,19 @@ pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> Infallible {
             (*furthest, reported_at) = (activity.done_bytes, node.clock.now());
             let text =
                 describe(activity, activity.done_bytes.saturating_sub(start_bytes), node.clock.since(since));
+            last_text = Some(text.clone());
             let _logged = mesh.propose(Entry::Progressed { at: mesh.now(), id: action.id, text }).await;
         }
+    }
+}
+
+/// Replaces a progress message if the status still shows it, although its work has ended.
+async fn withdraw(mesh: &Mesh, action: &Action, text: &str) {
+    let is_shown =
+        |pending: &Pending| pending.action.id == action.id && pending.waits_for.as_deref() == Some(text);
+    if mesh.state().running().is_some_and(|running| running.pending.iter().any(is_shown)) {
+        let text = "the rest of the step".to_owned();
+        let _logged = mesh.propose(Entry::Progressed { at: mesh.now(), id: action.id, text }).await;
     }
 }
 

@@ -63,7 +63,9 @@ impl StepContext<'_> {
         }
         self.check_room_in_place().await?;
         let is_foreign = self.transaction.changed_outside(&self.node.name).is_some();
-        if self.upgrade.host.is_some() && (generation == Generation::New || has_served || is_foreign) {
+        // Clients may have written to a master in place although its start has counted as failed.
+        let may_have_served = has_served || is_foreign || self.keeps_role() && !own.loading;
+        if self.upgrade.host.is_some() && (generation == Generation::New || may_have_served) {
             self.try_on_host(Task::Examine, generation, run).await?;
             if self.node.upstream(&self.transaction).is_none() || run.is_only_copy {
                 self.node.while_saving(self.try_on_host(Task::ExamineContent, generation, run)).await?;

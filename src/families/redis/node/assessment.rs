@@ -88,10 +88,10 @@ impl Node<'_> {
         if finding.answer == Answer::Yes {
             return Ok(());
         }
-        let alternatives = if self.request.is_rollback {
-            "rollback --accept-losses, or keep the new release with segue upgrade abort"
-        } else {
-            "waive content"
+        let alternatives = match (self.request.is_rollback, self.request.lacks_waivers) {
+            (true, _) => "rollback --accept-losses, or keep the new release with segue upgrade abort",
+            (false, false) => "waive content",
+            (false, true) => bail!("{}", finding.message()),
         };
         bail!("{}; or accept that with segue upgrade {alternatives}", finding.message())
     }
@@ -122,10 +122,12 @@ impl Node<'_> {
             Ok(estimator.concern_about(&parts, &record.writer()?))
         })?;
         let Some(concern) = concern else { return Ok(()) };
-        bail!(
-            "{}; to accept that, run segue upgrade rollback --waive rollback-memory; the server's files are intact",
-            concern.message()
-        )
+        let consent = if self.request.lacks_waivers {
+            "add \"maxmemory\" to ignore_settings in [upgrade], and reload the sidecars"
+        } else {
+            "run segue upgrade rollback --waive rollback-memory"
+        };
+        bail!("{}; to accept that, {consent}; the server's files are unchanged", concern.message())
     }
 
     /// Has the server save a snapshot, and opens it.

@@ -13,7 +13,11 @@ use super::server::Running;
 /// Checks the room for the snapshots that a change of release needs.
 pub(super) fn check(running: &Running, request: &Request) -> Result<()> {
     check_waivable_disk(&running.server.dir, running.snapshot_bytes(), request)?;
-    check_memory(running)
+    if request.waives_memory {
+        return Ok(());
+    }
+    let waiver = if request.is_rollback { CauseCode::ROLLBACK_MEMORY } else { CauseCode::MEMORY };
+    check_memory(running).map_err(|why| with_waiver(why, &waiver, request))
 }
 
 /// Checks the room for an assessment's snapshot. No waiver applies, because the upgrade can go on without that one.
@@ -26,8 +30,11 @@ fn check_waivable_disk(dir: &Path, snapshot_bytes: u64, request: &Request) -> Re
     if request.waives_disk {
         return Ok(());
     }
-    let waiver = CauseCode::from(Code::DiskFull);
-    check_disk(dir, snapshot_bytes).map_err(|why| anyhow!("{why:#}, or accept that with --waive {waiver}"))
+    check_disk(dir, snapshot_bytes).map_err(|why| with_waiver(why, &Code::DiskFull.into(), request))
+}
+
+fn with_waiver(why: anyhow::Error, waiver: &CauseCode, request: &Request) -> anyhow::Error {
+    if request.lacks_waivers { why } else { anyhow!("{why:#}, or accept that with --waive {waiver}") }
 }
 
 fn check_disk(dir: &Path, snapshot_bytes: u64) -> Result<()> {
@@ -71,6 +78,8 @@ mod tests {
             check_waivable_disk(dir, 1024, &request).unwrap_err().to_string(),
             "/proc has 0 B free, and the snapshots need 2.00 KiB: make room, or accept that with --waive disk-full"
         );
+        let of_old_mesh = Request { lacks_waivers: true, ..request.clone() };
+        assert!(check_waivable_disk(dir, 1024, &of_old_mesh).unwrap_err().to_string().ends_with("make room"));
         assert!(check_waivable_disk(dir, 1024, &Request { waives_disk: true, ..request }).is_ok());
     }
 }
