@@ -103,9 +103,14 @@ impl StepContext<'_> {
         if !has_lost_data {
             return Ok(());
         }
+        self.report_changed_copy(revival).await;
+        Err(StepError::waits(CauseCode::NEWEST_COPY, "the server's files no longer have the chosen copy"))
+    }
+
+    /// Has the copies compared again.
+    async fn report_changed_copy(&self, revival: &Revival) {
         let report = ServerReport::CopyChanged { revival: revival.number };
         failures::report_server(self.node, self.mesh, &self.transaction, report).await;
-        Err(StepError::waits(CauseCode::NEWEST_COPY, "the server's files no longer have the chosen copy"))
     }
 
     /// Keeps the stopped master from starting as one, because another server is about to replace it.
@@ -165,6 +170,15 @@ impl StepContext<'_> {
         let is_failing = is_failed_master && revival.outage == ServerOutage::Failing;
         if own.is_master && !is_failing && run.action.step == Step::Stop {
             return Err(recovering());
+        }
+        let was_running =
+            revival.copies.get(&self.node.name).is_some_and(|own| own.source == CopySource::Memory);
+        if is_failing && own.is_master && !self.is_chosen() && !has_log && !was_running {
+            self.report_changed_copy(revival).await;
+            return Err(StepError::waits(
+                CauseCode::NEWEST_COPY,
+                "the server has restarted, and accepts writes again",
+            ));
         }
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);
