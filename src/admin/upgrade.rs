@@ -7,7 +7,7 @@ use segue_agent::{
     checks,
     control::{
         UpgradeControl,
-        commands::{CommandError, Commands},
+        commands::{CommandError, Commands, StartOptions},
     },
     environment::clock::SystemClock,
 };
@@ -17,6 +17,7 @@ use segue_api::{
     facts::{Facts, FullStatus},
     remarks::Remarked,
     routes::{Outlook, Route, RouteKind},
+    standby::StandbyChoice,
     upgrade::{PlanStatus, UpgradeStatus},
 };
 use segue_consensus::ProposeError;
@@ -25,6 +26,7 @@ use segue_upgrade::{
     plan::Command,
     request::{RequestError, UpgradeRequest},
     rollback::{consent::Terms, queries::RepairQueries},
+    standby,
     state::{Entry, EntryResponse, State},
     status,
     steps::Step,
@@ -146,10 +148,15 @@ fn full_status(control: &dyn UpgradeControl, state: &State, keys: Keys) -> FullS
     control.add_reported(&mut status.nodes);
     status.nodes = keys.apply(status.nodes);
     let main = UpgradeStatus { managers: control.managers(), ..status };
+    let rollback = state.running().and_then(Transaction::assess_rollback);
     let status = FullStatus {
+        standbys: state
+            .running()
+            .map(|running| standby::status(running, rollback.as_ref()))
+            .unwrap_or_default(),
         facts: state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned()),
         journal_types: journal::newest_types(state, main.journal.len()),
-        rollback: state.running().and_then(Transaction::assess_rollback),
+        rollback,
         is_assessing: state.running().is_some_and(Transaction::is_assessing),
         settings: control.node_settings(),
         ..FullStatus::from(main)
@@ -192,15 +199,15 @@ pub(super) async fn run_action(
     };
     answer(match action {
         UpgradeAction::Plan | UpgradeAction::Start => {
-            let (request, StartTerms { waive, restart_master }) = read_request(body)?;
-            let waivers = waivers(&waive)?;
+            let (request, terms) = read_request(body)?;
+            let wanted = terms.options()?;
             check_target(&request, &sidecar.status().node.protocol)?;
             if action == UpgradeAction::Plan {
-                let transaction = commands.plan(&request, restart_master).await?;
-                return Ok(json(StatusCode::OK, &plan(control, &transaction, &waivers).await));
+                let transaction = commands.plan(&request, &wanted).await?;
+                return Ok(json(StatusCode::OK, &plan(control, &transaction, &wanted.waivers).await));
             }
             let who = of_start(author(request.who.clone(), client), request.force);
-            commands.start(who, &request, restart_master, waivers).await?
+            commands.start(who, &request, wanted).await?
         }
         UpgradeAction::Pause => simple(Command::Pause).await?,
         UpgradeAction::Resume => simple(Command::Resume).await?,
@@ -243,6 +250,11 @@ async fn plan(
         ..status::plan(transaction, &control.state())
     };
     let mut remarked = super::remarks::on_plan(plan, transaction, &control.manager_processes().await);
+    let standbys = transaction.facts().into_iter().flat_map(|facts| facts.standbys.keys());
+    remarked.remarks.standbys = standbys.map(ToString::to_string).collect();
+    let any_standby = StandbyChoice::Among(BTreeSet::new());
+    remarked.remarks.allows_standby =
+        remarked.remarks.standbys.is_empty() && control.standbys(transaction, Some(&any_standby)).is_ok();
     remarked.remarks.checks = control.failing_checks(transaction, waivers).await;
     control.add_routes(transaction, waivers, &mut remarked.remarks).await;
     let is_exception = |route: &Route| {
@@ -266,12 +278,34 @@ struct StartTerms {
     waive: Vec<String>,
     /// Restarts the master in place, instead of moving its role.
     restart_master: bool,
+    /// Whether one replica of each shard stays on the old release until `finalize`. If absent, the config decides.
+    standby: Option<bool>,
+    /// The replicas that are to be those standbys. Implies `standby`.
+    standby_nodes: Vec<String>,
+}
+
+impl StartTerms {
+    const FIELDS: [&str; 4] = ["waive", "restart_master", "standby", "standby_nodes"];
+
+    fn options(self) -> Result<StartOptions, ApiError> {
+        let named: BTreeSet<_> = self.standby_nodes.into_iter().map(Into::into).collect();
+        let standby = match (self.standby, named.is_empty()) {
+            (None, true) => None,
+            (Some(false), true) => Some(StandbyChoice::None),
+            (Some(false), false) => {
+                let message = "standby is false, but standby_nodes lists nodes; omit one of them";
+                return Err(ApiError(StatusCode::BAD_REQUEST, message.to_owned()));
+            }
+            (Some(true), _) | (None, false) => Some(StandbyChoice::Among(named)),
+        };
+        Ok(StartOptions { restarts_master: self.restart_master, waivers: waivers(&self.waive)?, standby })
+    }
 }
 
 fn read_request(body: &[u8]) -> Result<(UpgradeRequest, StartTerms), ApiError> {
     let what = "an upgrade request";
     let mut fields: Value = parse(body, what)?;
-    let removed = ["waive", "restart_master"].map(|name| fields.as_object_mut()?.remove(name));
+    let removed = StartTerms::FIELDS.map(|name| fields.as_object_mut()?.remove(name));
     if removed.iter().all(Option::is_none) {
         return Ok((parse(body, what)?, StartTerms::default()));
     }

@@ -16,6 +16,7 @@
 //! | [`checks`] | the checks before an upgrade, and the preconditions of a stop or a promotion |
 //! | [`evidence`] | keeps this node's evidence on a rollback up to date, and watches the new release for harm |
 //! | `failures` | reports that the server has failed, and describes its copy of the data |
+//! | `standby` | reports that a standby is outdated, or that this server shouldn't be promoted |
 //! | [`steps`] | claims and runs this node's steps |
 //! | [`reports`] | polls the server, and publishes this node's report and the upgrade's events |
 //! | [`control`] | the operator's commands |
@@ -39,6 +40,7 @@ mod node;
 pub mod reports;
 mod roles;
 pub mod routes;
+mod standby;
 pub mod steps;
 mod translation;
 
@@ -142,6 +144,7 @@ pub fn tasks(agent: &Arc<Agent>) -> Vec<(&'static str, BoxFuture<'static, ()>)> 
         "evidence" => agent.evidence.run(),
         "health" => agent.evidence.health.run(),
         "failures" => agent.steps.failures.run(),
+        "standby" => standby::run(&agent.node, &agent.mesh),
         "steps" => agent.steps.run(),
         "absences" => agent.steps.watch_absences(),
         "upkeep" => steps::upkeep::run(&agent.node, &agent.mesh),

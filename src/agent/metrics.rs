@@ -5,11 +5,11 @@ use prometheus::{
     Gauge, HistogramOpts, HistogramVec, IntCounter, IntGauge, IntGaugeVec, Opts, Registry, core::Collector,
     proto::MetricFamily,
 };
-use segue_api::{assessment::Answer, health::Harm};
+use segue_api::{assessment::Answer, health::Harm, standby::StandbyState};
 use segue_core::PeerName;
 use segue_store::driver::Manager;
 use segue_upgrade::{
-    health::holding_harm, plan::Command, state::State, status::operator_commands, steps::Generation,
+    health::holding_harm, plan::Command, standby, state::State, status::operator_commands, steps::Generation,
     strategy::OnFailure, transaction::Phase,
 };
 
@@ -167,6 +167,7 @@ pub struct UpgradeMetrics {
     broken_routes: IntGauge,
     harm: IntGaugeVec,
     lost_writes: IntGauge,
+    standby_ready: IntGaugeVec,
     step_seconds: HistogramVec,
     /// Sequence number of the latest step recorded in the histogram, or `None` before the first scrape.
     counted: Mutex<Option<u64>>,
@@ -225,6 +226,11 @@ impl UpgradeMetrics {
                 "segue_upgrade_probe_lost_writes",
                 "Acknowledged writes of the probes that have disappeared in the newest upgrade",
             )?,
+            standby_ready: gauges(
+                "segue_upgrade_standby_ready",
+                "1 for a standby that is in sync and fit for promotion, 0 for one that isn't or has been given up",
+                &["node"],
+            )?,
             step_seconds: HistogramVec::new(steps.buckets(STEP_SECONDS.into()), &["step"])?,
             counted: Mutex::default(),
         };
@@ -248,6 +254,7 @@ impl UpgradeMetrics {
             Box::new(self.broken_routes.clone()),
             Box::new(self.harm.clone()),
             Box::new(self.lost_writes.clone()),
+            Box::new(self.standby_ready.clone()),
             Box::new(self.step_seconds.clone()),
         ]
     }
@@ -264,9 +271,17 @@ impl UpgradeMetrics {
         let would_be_lost =
             state.running().map_or(0, |running| running.topology.rollback_only.values().sum());
         self.rollback_losses.set(i64::try_from(would_be_lost).unwrap_or(i64::MAX));
-        let answer = state.running().and_then(|running| Some(running.assess_rollback()?.answer));
+        let assessment = state.running().and_then(|running| running.assess_rollback());
+        let answer = assessment.as_ref().map(|assessment| assessment.answer);
         for each in Answer::ALL {
             self.rollback_possible.with_label_values(&[each.label()]).set((answer == Some(each)).into());
+        }
+        self.standby_ready.reset();
+        for standby in
+            state.running().into_iter().flat_map(|running| standby::status(running, assessment.as_ref()))
+        {
+            let is_ready = standby.state == StandbyState::Ready;
+            self.standby_ready.with_label_values(&[&standby.node]).set(is_ready.into());
         }
         self.observe_routes(state);
         for code in Harm::CODES {

@@ -69,6 +69,8 @@ added! {
         => "Read the server's log. Roll back, or if the new release isn't the cause, run `segue upgrade waive server-crashed`.",
     SERVER_ERROR = "server-error": "A query to a server failed, or its answer doesn't allow the step." => "Check the server in the message, and the sidecar's login and rights there.",
     SIDECAR_SLOW = "sidecar-slow": "An observation of the servers was outdated before the sidecar could act on it." => "If it lasts, check the load of that host and the response times of the servers.",
+    STANDBY_PROMOTED = "standby-promoted": "A failover has made the standby master, so the old release accepts the writes again."
+        => "Find out why the master failed. If the new release is the cause, run `segue upgrade rollback`. Otherwise, `segue upgrade resume` moves the role back to it.",
     STEP_TIMEOUT = "step-timeout": "A step didn't finish in time, and its sidecar reported no cause." => "Check that the node's sidecar is running, and read its log.",
     STRANDED_CLIENTS = "stranded-clients": "Some clients can reach only this server, and couldn't write while it is a replica."
         => "Start the upgrade with `--restart-master`, or give them another route. To accept their outage, waive `stranded-clients`.",

@@ -15,6 +15,7 @@ use crate::{
     health::{Harm, Health},
     routes::{Route, RouteKind},
     settings::NodeSettings,
+    standby::{Standby, StandbyStatus},
     upgrade::UpgradeStatus,
 };
 
@@ -42,6 +43,12 @@ pub struct Facts {
     /// How the servers fare on the new release. Absent if the upgrade began with sidecars that don't watch that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<Health>,
+    /// The replicas that were chosen to stay on the old release.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub standbys: BTreeMap<PeerName, Standby>,
+    /// The time from the request for the rollback until all masters ran the old release again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relief_ms: Option<u64>,
 }
 
 impl Facts {
@@ -210,6 +217,9 @@ pub struct FullStatus {
     /// What the rollback has done to the data, once it has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<DataResult>,
+    /// The standbys, until a rollback begins or is no longer possible.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<StandbyStatus>,
 }
 
 impl From<UpgradeStatus> for FullStatus {
@@ -222,6 +232,7 @@ impl From<UpgradeStatus> for FullStatus {
             is_assessing: false,
             settings: BTreeMap::new(),
             data: None,
+            standbys: Vec::new(),
         }
     }
 }

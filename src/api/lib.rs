@@ -24,6 +24,7 @@ pub mod remarks;
 pub mod report;
 pub mod routes;
 pub mod settings;
+pub mod standby;
 pub mod strategy;
 pub mod tap;
 pub mod upgrade;

@@ -23,6 +23,12 @@ pub struct Remarks {
     /// The expected downtime for restarting the master, estimated from its data size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub downtime_ms: Option<u64>,
+    /// The replicas that stay on the old release until `finalize`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<String>,
+    /// Whether a plan without standbys could have them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub allows_standby: bool,
     /// Notes about components that the upgrade doesn't cover, such as Sentinels on separate hosts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

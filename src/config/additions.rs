@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use segue_api::standby::StandbyChoice;
+
 use super::{Config, ConfigError, KnownProtocol, check, problem::Problems, raw, text_of};
 
 /// All settings from a config file.
@@ -21,6 +23,8 @@ pub struct Additions {
     pub hide_keys: bool,
     /// `[upgrade] save_roles`.
     pub save_roles: SaveRoles,
+    /// `[upgrade] standby`.
+    pub standby: StandbyChoice,
 }
 
 /// How a server's new role gets into its config files.
@@ -72,6 +76,7 @@ impl Additions {
         Self {
             hide_keys: raw.admin.hide_keys.as_ref().is_some_and(|flag| flag.value),
             save_roles: raw.upgrade.as_ref().map(|upgrade| upgrade.save_roles).unwrap_or_default(),
+            standby: raw.upgrade.as_ref().map(|upgrade| upgrade.standby.clone()).unwrap_or_default(),
         }
     }
 }

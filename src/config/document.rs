@@ -65,6 +65,10 @@ impl<'i> Section<'i> {
         self.line
     }
 
+    pub(super) fn has_array(&self, key: &str) -> bool {
+        self.entries.get(key).is_some_and(|(_, value)| value.get_ref().is_array())
+    }
+
     pub(super) fn has(&self, key: &str) -> bool {
         self.entries.contains_key(key)
     }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use segue_api::standby::StandbyChoice;
 use segue_core::PeerName;
 
 use super::{
@@ -119,6 +120,7 @@ pub(super) struct RawUpgrade {
     ignore_settings: Vec<String>,
     return_master: bool,
     pub save_roles: SaveRoles,
+    pub standby: StandbyChoice,
     fixed_limits: FixedLimits,
     losses_max: u64,
     lag_bytes_max: u64,
@@ -175,6 +177,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
     let ignore_settings =
         section.texts("ignore_settings", "names of settings", super::value::non_empty, problems);
     let return_master = section.flag("return_master", problems).is_some_and(|flag| flag.value);
+    let standby = standby(&mut section, problems);
     let has_host = section.has("host");
     let host = section.inner_table("host", problems).and_then(|host| host::read(host, problems));
     if has_host && is_exec {
@@ -225,6 +228,7 @@ pub(super) fn read(mut section: Section<'_>, problems: &mut Problems) -> RawUpgr
         ignore_settings: ignore_settings.unwrap_or_default(),
         return_master,
         save_roles,
+        standby,
         fixed_limits,
         losses_max,
         lag_bytes_max,
@@ -449,6 +453,16 @@ fn is_exec(text: &str) -> Result<bool, String> {
         "exec" => Ok(true),
         _ => Err(format!("expected {DRIVER_EXPECTED}")),
     }
+}
+
+/// Reads `standby`, which is either a flag or a list of nodes.
+fn standby(section: &mut Section<'_>, problems: &mut Problems) -> StandbyChoice {
+    let named = if section.has_array("standby") {
+        section.texts("standby", "ids of nodes", |id| Ok::<_, String>(id.into()), problems)
+    } else {
+        section.flag("standby", problems).filter(|flag| flag.value).map(|_| Vec::new())
+    };
+    named.map_or(StandbyChoice::None, |named| StandbyChoice::Among(named.into_iter().collect()))
 }
 
 fn save_roles(text: &str) -> Result<SaveRoles, String> {

@@ -14,6 +14,7 @@ pub mod outcome;
 pub mod problems;
 pub mod service;
 pub mod settings;
+pub mod standby;
 pub mod toggle;
 
 use segue_api::facts::FullStatus;
@@ -32,6 +33,9 @@ pub struct Diagnosed {
     outcome: Option<String>,
     /// What speaks for and against a rollback, line by line.
     rollback_evidence: Vec<String>,
+    /// Whether the standbys are in sync and fit for promotion, line by line.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    standby_summary: Vec<String>,
     /// The longest pause of writes, and how it was measured.
     interruption: Option<String>,
     /// How the servers fare on the new release, beside the old one.
@@ -44,6 +48,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
         causes: obstacles::obstacles(&status),
         outcome: awaited.or_else(|| outcome::end(&status)),
         rollback_evidence: assessment::evidence(&status),
+        standby_summary: standby::lines(&status),
         interruption: service::interruption(&status),
         before_and_after: health::before_and_after(&status),
         status,

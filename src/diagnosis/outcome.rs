@@ -1,6 +1,6 @@
 //! States what an upgrade has achieved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use segue_api::{
     assessment::{Answer, Topic},
@@ -13,7 +13,7 @@ use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, status::phase_kind::PhaseKind};
 
-use super::{assessment, data, health, line::latest_lines, service};
+use super::{assessment, data, health, line::latest_lines, service, standby};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -24,21 +24,27 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
         .filter(|transaction| PhaseKind::of(&transaction.phase) == PhaseKind::Upgraded)?;
     let from = escape_control(&transaction.from);
     let to = escape_control(&transaction.to);
+    let standbys = standby::kept(status);
+    let all_nodes = if standbys.is_empty() {
+        "all nodes".to_owned()
+    } else {
+        format!("all nodes except the {}", standby::label(standbys))
+    };
     let state = if let Some(running) = other_releases(status, &transaction.to) {
         format!("the nodes were upgraded, but now {running}")
     } else if let Some(assessment) = &status.rollback {
-        let subject = if status.nodes.len() == 1 { "the server runs" } else { "all nodes run" };
+        let subject = if status.nodes.len() == 1 { "the server runs" } else { &format!("{all_nodes} run") };
         format!("{subject} {to}, and {}", assessment::verdict(assessment))
     } else if status.nodes.len() == 1 {
         format!("the server runs {to}, and a rollback is possible as long as {from} can hold its data")
     } else if transaction.rollback_only > 0 {
         format!(
-            "all nodes run {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \
+            "{all_nodes} run {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \
              (segue losses lists it)"
         )
     } else {
         format!(
-            "all nodes run {to}, and a rollback is possible if translation is on and {from} has room for the data"
+            "{all_nodes} run {to}, and a rollback is possible if translation is on and {from} has room for the data"
         )
     };
     let state = state + &missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();
@@ -140,13 +146,14 @@ fn rolled_back(status: &FullStatus, from: &str, other: Option<String>) -> Option
 }
 
 /// Describes which release each server runs, such as `redis-7.0 runs on n1, and redis-8.0 on n2`. Returns `None` if they all run
-/// `expected`.
+/// `expected`, apart from the standbys.
 fn other_releases(status: &FullStatus, expected: &str) -> Option<String> {
     let short = |name: &str| {
         name.parse::<Release>().map_or_else(|_| name.to_owned(), |release| release.short().to_string())
     };
     let mut nodes: BTreeMap<String, Vec<&String>> = BTreeMap::new();
-    for node in &status.nodes {
+    let standbys = BTreeSet::from_iter(standby::kept(status));
+    for node in status.nodes.iter().filter(|node| !standbys.contains(&node.id)) {
         if let Some(release) = &node.release {
             nodes.entry(short(release)).or_default().push(&node.id);
         }

@@ -114,6 +114,7 @@ const TABLES: &[Table] = &[
         ("canary", Is("0"), "Number of nodes after which the upgrade waits for `canary_soak`."),
         ("canary_soak", Like("`\"0s\"`"), "The length of that wait."),
         ("hold_before_master", Is("false"), "Pauses before the master is touched."),
+        ("standby", Is("false"), "Leaves [one replica of each shard](standby.md) on the old release until `finalize`: `true`, or a list with the IDs of those replicas."),
         ("restart_master_within", Unset, "Restarts [a master that can't hand over its role](driver.md#a-master-that-keeps-its-role) in place, with this deadline. For [a single server](supported.md#a-single-server) whose files `[upgrade.host]` adapts, it is one hour."),
         ("one_way_master", Like("`false`"), "With `restart_master_within`: rules out a rollback once the new master has served."),
         ("soak", Is("\"0s\""), "Time on the new release before `finalize` is allowed."),

@@ -9,7 +9,7 @@ use syn::{
 use super::{code, path, table};
 
 /// Headings for the types whose names would mean nothing to a client.
-const HEADINGS: [(&str, &str); 26] = [
+const HEADINGS: [(&str, &str); 27] = [
     ("Answer", "Assessment answer"),
     ("AuditStatus", "Audit log"),
     ("Codes", "Cause codes"),
@@ -30,6 +30,7 @@ const HEADINGS: [(&str, &str); 26] = [
     ("PendingStatus", "Pending step"),
     ("Probed", "Probe result"),
     ("Counters", "Server counters"),
+    ("Standby", "Standby record"),
     ("Status", "Sidecar status"),
     ("Tally", "Node statistics"),
     ("Toggles", "Mode and loss policy"),

@@ -11,7 +11,10 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use segue_api::assessment::{Counters, Reading, Usage};
+use segue_api::{
+    assessment::{Counters, Reading, Usage},
+    cause_code::CauseCode,
+};
 use segue_config::StoreAddress;
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
@@ -41,6 +44,15 @@ pub trait Upkeep: FailureControl + HealthControl {
 
     /// Checks that the server can replicate from each peer and can take over from its master.
     async fn readiness(&self, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError>;
+
+    /// Judges the server's settings and users as a rollback's switchover from `master` would. `ignored` are the entries of
+    /// `ignore_settings`.
+    async fn obstacle_to_relief(
+        &self,
+        master: &StoreAddress,
+        ignored: &[String],
+        waived: Vec<CauseCode>,
+    ) -> Result<Option<String>, DriverError>;
 
     /// Returns the progress of any save, load or sync that the server is running, or is waiting for its `master` to finish.
     async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity>;

@@ -8,6 +8,7 @@
 //! | [`plan`] | a pure function from a transaction, an event and the time to the next actions |
 //! | [`health`] | the harm that the new release does, and how that holds the upgrade |
 //! | [`rollback`] | the evidence on a rollback, the operator's consent, its order, and the repair of failed servers |
+//! | [`standby`] | the replicas that stay on the old release until `finalize` |
 //! | [`roles`] | a pure function from the agreed state, observations and the time to the next role change |
 //! | [`status`], [`journal`] | what operators see: status, forecast, report and journal |
 //! | [`compat`] | format levels, which let sidecars of different releases share the state |
@@ -30,6 +31,7 @@ pub mod plan;
 pub mod request;
 pub mod roles;
 pub mod rollback;
+pub mod standby;
 pub mod state;
 pub mod status;
 pub mod steps;

@@ -48,6 +48,7 @@ impl World {
         self.mesh.state = Arc::new(state);
         if let Some(before) = before.running() {
             self.note_late_start(before);
+            self.check_standbys(before);
         }
         if let Some(phase) = new_phase {
             self.check_claim(&phase);

@@ -92,10 +92,17 @@ pub enum Seen {
     /// A step has killed a server that had failed.
     Killed,
     FilesKept,
+    /// A rollback has reported that all masters run the old release again.
+    Relieved,
+    StandbyPromoted,
+    StandbyGivenUp,
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 37] = [
+    pub const REQUIRED: [Self; 40] = [
+        Self::Relieved,
+        Self::StandbyPromoted,
+        Self::StandbyGivenUp,
         Self::RevivedByRestart,
         Self::RevivedInPlace,
         Self::RevivedWithConsent,

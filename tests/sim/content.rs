@@ -8,10 +8,13 @@ use crate::{
 };
 
 impl World {
-    /// Makes the latest write one of newer content, if the setup has that, and once every server runs the new release.
+    /// Makes the latest write one of newer content, if the setup has that, and once every server but a standby runs the new release.
     pub fn note_write(&mut self, at: usize) {
-        let is_upgraded =
-            self.servers.iter().all(|server| server.is_running && server.runs == Generation::New);
+        let is_done = |other: usize| {
+            let server = &self.servers[other];
+            server.is_running && (server.runs == Generation::New || other != at && self.is_standby(other))
+        };
+        let is_upgraded = (0..self.servers.len()).all(is_done);
         if self.setup.writes_newer_content
             && self.newer_write.is_none()
             && is_upgraded
@@ -30,12 +33,17 @@ impl World {
         self.servers[at].runs == Generation::New && self.includes_newer_write(self.servers[at].data)
     }
 
-    /// Returns whether a source's sidecar lets its data through to a replica, and checks any loss that this causes.
-    pub fn translates(&mut self, source: usize, replica: usize) -> bool {
-        let is_lossy = self.servers[replica].is_running
+    /// Returns whether a source has content that a replica lacks, and can't hold.
+    pub fn is_lossy(&self, source: usize, replica: usize) -> bool {
+        self.servers[replica].is_running
             && self.servers[replica].runs == Generation::Old
             && self.has_newer_content(source)
-            && !self.includes_newer_write(self.servers[replica].data);
+            && !self.includes_newer_write(self.servers[replica].data)
+    }
+
+    /// Returns whether a source's sidecar lets its data through to a replica, and checks any loss that this causes.
+    pub fn translates(&mut self, source: usize, replica: usize) -> bool {
+        let is_lossy = self.is_lossy(source, replica);
         if is_lossy && self.sidecars[source].accepts_losses {
             self.lose_newer_content(replica);
         }

@@ -66,6 +66,10 @@ fn shards_with_a_thousand_nodes() {
 fn compare(has_shards: bool, sizes: &[u32]) {
     let (upgrades, rollbacks): (Vec<_>, Vec<_>) =
         sizes.iter().map(|nodes| measure(*nodes, has_shards)).unzip();
+    // How much the leader observes of a rollback depends on how its rounds fall among the switchovers, so the upgrade is its bound.
+    for (upgrade, rollback) in upgrades.iter().zip(&rollbacks).filter(|_| has_shards) {
+        assert!(rollback.observed_bytes <= upgrade.observed_bytes);
+    }
     for (way, costs) in [("upgrade", upgrades), ("rollback", rollbacks)] {
         let kind = if has_shards { "shards" } else { "one master" };
         let rows: Vec<_> = sizes.iter().zip(&costs).map(|(nodes, cost)| cost.row(*nodes)).collect();
@@ -73,8 +77,9 @@ fn compare(has_shards: bool, sizes: &[u32]) {
         for (sizes, costs) in sizes.windows(2).zip(costs.windows(2)) {
             let allowed = GROWTH_MAX * f64::from(sizes[1]) / f64::from(sizes[0]);
             for ((what, small), (_, large)) in costs[0].counts().into_iter().zip(costs[1].counts()) {
+                let is_bounded = has_shards && (way, what) == ("rollback", OBSERVATIONS);
                 assert!(
-                    large as f64 <= small as f64 * allowed,
+                    is_bounded || large as f64 <= small as f64 * allowed,
                     "{way}, {what}: {small} and {large} for {sizes:?} nodes"
                 );
             }
@@ -110,6 +115,8 @@ struct Cost {
     longest_status: Duration,
 }
 
+const OBSERVATIONS: &str = "bytes of observations";
+
 const HEADER: &str = "\
 | nodes | rounds | entries | steps, kB | observed, kB | state, kB | round, ms | entry, ms | status, ms | leader, s |
 |--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|";
@@ -122,7 +129,7 @@ impl Cost {
             ("rounds", self.rounds),
             ("entries", self.entries),
             ("bytes of entries", self.entry_bytes),
-            ("bytes of observations", self.observed_bytes),
+            (OBSERVATIONS, self.observed_bytes),
             ("bytes of the largest entry", self.largest_entry_bytes),
             ("bytes of the state", self.state_bytes),
         ]

@@ -1,17 +1,17 @@
 //! The operator, who gives commands to the leader's sidecar, one at a time.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use segue_agent::{
     Agent,
     control::{
         UpgradeControl,
-        commands::{CommandError, Commands},
+        commands::{CommandError, Commands, StartOptions},
     },
     mesh::report::NodeReport,
 };
-use segue_api::cause_code::CauseCode;
+use segue_api::{cause_code::CauseCode, standby::StandbyChoice};
 use segue_consensus::Consensus;
 use segue_upgrade::{
     compat::{Feature, FormatRules, wire},
@@ -169,11 +169,13 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
         return Next::Wait;
     }
     let waivers = if world.setup.waives_probe { vec![CauseCode::PROBE] } else { Vec::new() };
+    let standby = world.setup.has_standby.then(|| StandbyChoice::Among(BTreeSet::new()));
+    let wanted = StartOptions { waivers, standby, ..StartOptions::default() };
     let (leader, handle) = (leader.clone(), handle.clone());
     Next::Run(Box::pin(async move {
         let request = UpgradeRequest { to: NEW.to_owned(), ..UpgradeRequest::default() };
         let commands = Commands { control: &*leader, clock: &*handle };
-        let started = commands.start(WHO.to_owned(), &request, false, waivers).await;
+        let started = commands.start(WHO.to_owned(), &request, wanted).await;
         note!(handle.lock(), "the start is answered with {started:?}");
     }))
 }

@@ -196,6 +196,7 @@ impl World {
         for at in (0..self.servers.len()).filter(|at| !self.is_gone(*at)) {
             let server = &self.servers[at];
             let claimed = match phase {
+                Phase::Upgraded { .. } if self.is_standby(at) => Generation::Old,
                 Phase::Upgraded { .. } | Phase::Done => Generation::New,
                 // A rollback promises the original release, which a replacement doesn't have.
                 Phase::RolledBack { .. } if server.has_joined => continue,

@@ -81,7 +81,7 @@ fn runs_at(level: u32) -> Vec<Vec<Entry>> {
     let (mut runner, mut missing, mut logs) = (Runner::new(), SITUATIONS.to_vec(), Vec::new());
     for seed in (0..SEEDS_MAX).map(|seed| u64::from(level) * SEEDS_MAX + seed) {
         // The model's guarantees don't hold at the oldest levels.
-        let Ok(outcome) = runner.run(Setup { format: level, ..Setup::random(seed) }) else { continue };
+        let Ok(outcome) = runner.run(Setup::random(seed).at_level(level)) else { continue };
         let shown = missing.iter().rposition(|situation| outcome.seen.contains(situation));
         if let Some(shown) = shown.filter(|_| outcome.log.len() <= ENTRIES_MAX) {
             missing.remove(shown);

@@ -124,7 +124,7 @@ impl Relay for Handle {
     }
 
     fn refused_peers(&self, _: Duration) -> Vec<RefusalStatus> {
-        Vec::new()
+        Vec::from_iter(self.lock().refusal_by(self.node))
     }
 
     fn position_of(&self, _: &PeerName) -> Option<StreamPosition> {

@@ -523,3 +523,40 @@ fn a_switchover_that_the_exec_driver_only_reports_does_not_count() {
     let setup = Setup { has_exec_driver: true, pretends_until: 30_000, ..Setup::with(Vec::new()) };
     assert_never(&run(&setup, Seen::Done), Seen::ReplicaAgreed);
 }
+
+fn with_standby(setup: Setup) -> Setup {
+    let strategy = UpgradeStrategy { soak: Duration::from_secs(40), ..setup.strategy };
+    Setup { has_standby: true, strategy, ..setup }
+}
+
+#[test]
+fn a_standby_takes_over_in_a_rollback_and_is_upgraded_by_finalize() {
+    for (servers, shards) in [(2, 1), (3, 1), (4, 2)] {
+        let setup = Setup { shape: Shape { servers, shards }, has_standby: true, ..Setup::with(Vec::new()) };
+        assert_never(&run(&setup, Seen::Done), Seen::Paused);
+        assert_never(&run(&Setup { rolls_back: true, ..setup }, Seen::Relieved), Seen::Paused);
+    }
+}
+
+#[test]
+fn a_standby_that_cannot_hold_newer_content_is_upgraded() {
+    for servers in [2, 3] {
+        let shape = Shape { servers, shards: 1 };
+        let setup = with_standby(Setup { shape, writes_newer_content: true, ..Setup::with(Vec::new()) });
+        assert_never(&run(&setup, Seen::StandbyGivenUp), Seen::Paused);
+    }
+}
+
+#[test]
+fn a_standby_that_sentinel_promotes_pauses_the_upgrade() {
+    let setup = faults! { Soak => KillServer Node(0), 30; After(0) => KillServer Node(1), 30; };
+    run(&with_standby(Setup { down_after: Some(3000), ..setup }), Seen::StandbyPromoted);
+}
+
+#[test]
+fn a_rollback_needs_only_the_standby_or_a_newer_copy() {
+    for symptom in [Symptom::WontStart, Symptom::Hangs] {
+        let bad = BadRelease { symptom, scope: Scope::All, onset: Onset::Upgraded, delay: 0, reaction: 9000 };
+        run(&Setup { has_standby: true, ..Setup::with(Vec::new()) }.with_bad_release(bad), Seen::Relieved);
+    }
+}

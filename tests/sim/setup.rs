@@ -58,6 +58,7 @@ pub struct Setup {
     /// The servers' `min-replicas-to-write`. It is only checked at stops, and refuses no write.
     pub replicas_min: usize,
     pub rolls_back: bool,
+    pub has_standby: bool,
     pub bad_release: Option<BadRelease>,
     /// Whether `set_aside` converts the files like the sample hook, instead of discarding them.
     pub has_sample_hooks: bool,
@@ -99,6 +100,7 @@ impl Setup {
             config_writer: ConfigWriter::Sidecar,
             replicas_min: 0,
             rolls_back: false,
+            has_standby: false,
             bad_release: None,
             has_sample_hooks: false,
             writes_newer_content: false,
@@ -115,6 +117,14 @@ impl Setup {
     }
 
     pub fn random(seed: u64) -> Self {
+        let setup = Self::without_standby(seed);
+        let allows_standby = setup.has(Feature::Relief)
+            && setup.strategy.master_restart.is_none()
+            && setup.upgraded.is_empty();
+        Self { has_standby: allows_standby && seed.is_multiple_of(3), ..setup }
+    }
+
+    fn without_standby(seed: u64) -> Self {
         let mut rng = Rng::with_seed(!seed);
         let (servers, shards) = match rng.u8(..50) {
             0..12 => (2, 1),
@@ -151,6 +161,7 @@ impl Setup {
             },
             replicas_min: usize::from(shards == 1 && servers > strategy.batch + 1),
             rolls_back: rng.u8(..8) == 0,
+            has_standby: false,
             bad_release: None,
             has_sample_hooks: false,
             writes_newer_content: false,
@@ -175,6 +186,12 @@ impl Setup {
             return Self { faults, ..setup }.with_bad_release(BadRelease::random(&mut rng, shape));
         }
         setup
+    }
+
+    pub fn at_level(mut self, format: u32) -> Self {
+        self.format = format;
+        self.has_standby &= self.has(Feature::Relief);
+        self
     }
 
     pub fn with_bad_release(mut self, bad_release: BadRelease) -> Self {
@@ -233,7 +250,8 @@ impl Setup {
 
     /// Returns whether a fault may leave the upgrade paused until the operator resumes it.
     pub fn may_pause(&self) -> bool {
-        let is_sensitive = self.has_application || self.is_single() || self.writes_newer_content;
+        let is_sensitive =
+            self.has_application || self.is_single() || self.writes_newer_content || self.has_standby;
         self.is_troubled
             || self.has_outsider
             || self.bad_release.is_some()

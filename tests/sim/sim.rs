@@ -27,6 +27,7 @@ mod run;
 mod scenarios;
 mod server;
 mod setup;
+mod standby;
 mod store;
 mod upkeep;
 mod world;

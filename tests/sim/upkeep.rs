@@ -178,6 +178,15 @@ impl Upkeep for Handle {
         None
     }
 
+    async fn obstacle_to_relief(
+        &self,
+        _: &StoreAddress,
+        _: &[String],
+        _: Vec<CauseCode>,
+    ) -> Result<Option<String>, DriverError> {
+        Ok(None)
+    }
+
     async fn readiness(&self, _: &Roles<'_>) -> Result<Vec<Finding>, DriverError> {
         Ok(Vec::new())
     }

@@ -24,7 +24,7 @@ const VERBS = {
     main: true,
     fits: ({ phase }) => phase === "upgraded",
     says: ({ transaction }) =>
-      `All links switch to ${transaction.to}, and no rollback is possible afterwards.`,
+      `${known.mesh.standbys ? "Any standby is upgraded first. " : ""}All links switch to ${transaction.to}, and no rollback is possible afterwards.`,
   },
   pause: {
     label: "Pause…",
@@ -44,7 +44,7 @@ const VERBS = {
     confirm: "Assess a rollback",
     fits: () => known.mesh.rollback,
     says: ({ transaction }) =>
-      `One server of each shard makes a snapshot, which shows whether ${transaction.from} can hold the data. Nothing is changed.`,
+      `Each shard without a server of ${transaction.from} makes a snapshot, which shows whether that release can hold the data. Nothing is changed.`,
   },
   rollback: {
     label: "Roll back…",

@@ -106,6 +106,9 @@ function state(transaction, mesh) {
       h("progress", { max: Math.max(all, 1), value: transaction.steps_done, "aria-label": "Steps done" }),
     reason && h("p", { class: phase === "failed" && "bad" }, "Reason: ", prose(reason), "."),
     mesh.outcome && h("p", null, prose(mesh.outcome)),
+    (mesh.standby_summary ?? []).map((line) => h("p", { class: hasReadyStandbys(mesh) ? "note" : "warn" }, line)),
+    mesh.facts?.relief_ms !== undefined &&
+      h("p", null, `Applications were back on ${transaction.from} after ${(mesh.facts.relief_ms / 1000).toFixed(1)} s.`),
     mesh.is_assessing && h("p", { class: "note" }, "The nodes are assessing a rollback."),
     (mesh.rollback_evidence ?? []).map((line) => h("p", { class: "note" }, line)),
     phase === "upgraded" &&
@@ -113,6 +116,10 @@ function state(transaction, mesh) {
       transaction.until_ms &&
       h("p", null, `Without a command, it is finalized in ${duration(transaction.until_ms - mesh.at_ms)}.`),
   ];
+}
+
+function hasReadyStandbys({ standbys }) {
+  return standbys.every((standby) => standby.state === "ready");
 }
 
 function pause({ paused }) {
@@ -232,8 +239,9 @@ export function steps(known) {
     return null;
   }
   const nodes = new Map(known.mesh.nodes.map((node) => [node.id, node]));
+  const standbys = new Set((known.mesh.standbys ?? []).filter(({ state }) => state !== "gone").map(({ node }) => node));
   const batches = transaction.batches.map((batch, number) => {
-    const parts = batch.map((id) => part(id, nodes.get(id), transaction));
+    const parts = batch.map((id) => part(id, nodes.get(id), transaction, standbys.has(id)));
     return h(
       "li",
       { key: String(number), class: "batch" },
@@ -248,12 +256,13 @@ export function steps(known) {
   ];
 }
 
-function part(id, node, transaction) {
+function part(id, node, transaction, isStandby) {
   const { generation, heading, steps = [], finalized, blocked } = node?.part ?? {};
   const release = generation === "new" ? transaction.to : transaction.from;
   if (!heading) {
     const isFresh = generation === "new";
-    const ahead = transaction.over || isFresh ? "" : ", not upgraded yet";
+    const waiting = isStandby ? ", standby" : ", not upgraded yet";
+    const ahead = transaction.over || isFresh ? "" : waiting;
     return h(
       "li",
       { key: id, class: "rest", "data-release": isFresh ? "new" : "old" },

@@ -1,8 +1,8 @@
 //! The operator's commands that are more than one log entry, and the rules that can refuse them.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use segue_api::{TranslationChange, cause_code::CauseCode, upgrade::NodeProblem};
+use segue_api::{TranslationChange, cause_code::CauseCode, standby::StandbyChoice, upgrade::NodeProblem};
 use segue_consensus::ProposeError;
 use segue_core::{LossPolicy, Mode, PeerName, Protocol, Release};
 use segue_relay::ChangeError;
@@ -11,6 +11,7 @@ use segue_upgrade::{
     plan::{Command, options::Options},
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     rollback::consent::{Terms, Verdict},
+    standby,
     state::{Entry, EntryResponse, proposal::Proposal},
     status,
     transaction::{Phase, Transaction},
@@ -47,10 +48,21 @@ pub struct Commands<'a> {
     pub clock: &'a (dyn Clock + 'static),
 }
 
+/// What an operator can ask of an upgrade beyond the released [`UpgradeRequest`].
+#[derive(Default)]
+pub struct StartOptions {
+    /// Whether the master restarts in place, so that its role doesn't move.
+    pub restarts_master: bool,
+    pub waivers: Vec<CauseCode>,
+    /// `None` leaves this to the config.
+    pub standby: Option<StandbyChoice>,
+}
+
 /// An upgrade that could start now.
 struct Draft {
     request: ValidatedRequest,
     options: Option<Box<Options>>,
+    standbys: BTreeSet<PeerName>,
     transaction: Transaction,
 }
 
@@ -59,24 +71,18 @@ impl Commands<'_> {
     ///
     /// # Errors
     /// It couldn't begin.
-    pub async fn plan(&self, request: &UpgradeRequest, restarts_master: bool) -> Result<Transaction> {
-        Ok(self.draft(request, restarts_master).await?.transaction)
+    pub async fn plan(&self, request: &UpgradeRequest, wanted: &StartOptions) -> Result<Transaction> {
+        Ok(self.draft(request, wanted).await?.transaction)
     }
 
-    /// Starts an upgrade. If it `restarts_master`, the master's role doesn't move.
+    /// Starts an upgrade.
     ///
     /// # Errors
     /// It can't begin, or the mesh has not confirmed it.
-    pub async fn start(
-        &self,
-        who: String,
-        request: &UpgradeRequest,
-        restarts_master: bool,
-        waivers: Vec<CauseCode>,
-    ) -> Result {
+    pub async fn start(&self, who: String, request: &UpgradeRequest, wanted: StartOptions) -> Result {
         let began_at = self.clock.now();
-        let Draft { request, options, .. } = loop {
-            match self.draft(request, restarts_master).await {
+        let Draft { request, options, standbys, .. } = loop {
+            match self.draft(request, &wanted).await {
                 Err(CommandError::Request(RequestError::Rejected(_)))
                     if self.clock.since(began_at) < REPORTED_TIME_MAX =>
                 {
@@ -85,29 +91,42 @@ impl Commands<'_> {
                 draft => break draft?,
             }
         };
-        let entry = match (request.entry(who.clone(), self.control.now()), options) {
+        let mut entry = match (request.entry(who.clone(), self.control.now()), options) {
             (start, Some(options)) => Entry::StartWith { start: Box::new(start), options },
             (start, None) => start,
         };
-        if waivers.is_empty() {
+        if !standbys.is_empty() {
+            let proposal = Proposal::KeepStandbys { nodes: standbys, start: Box::new(entry) };
+            entry = match wire::encode(proposal, FormatRules::first_with(Feature::Relief), self.control.now())
+            {
+                Ok(entry) => entry,
+                Err(response) => return Ok(response),
+            };
+        }
+        if wanted.waivers.is_empty() {
             return self.propose(entry).await;
         }
-        self.control.waive(who, waivers, Some(entry)).await.map_err(CommandError::Unconfirmed)
+        self.control.waive(who, wanted.waivers, Some(entry)).await.map_err(CommandError::Unconfirmed)
     }
 
-    async fn draft(&self, request: &UpgradeRequest, restarts_master: bool) -> Result<Draft> {
+    async fn draft(&self, request: &UpgradeRequest, wanted: &StartOptions) -> Result<Draft> {
         let control = self.control;
         self.require_reports().await?;
-        let validated = self.validate(request, restarts_master)?;
+        let validated = self.validate(request, wanted.restarts_master)?;
         // The nodes of a cluster with shards choose their master's address themselves.
         if !validated.topology.has_shards() && !request.force {
             self.refuse_missing_dials()?;
         }
         let options = control.options(&request.rules, &validated.topology).await.map(Box::new);
-        let transaction = validated
+        let mut transaction = validated
             .begin_in(&control.state(), options.clone(), control.now())
             .map_err(CommandError::Request)?;
-        Ok(Draft { request: validated, options, transaction })
+        let standbys =
+            control.standbys(&transaction, wanted.standby.as_ref()).map_err(CommandError::Refused)?;
+        if !standbys.is_empty() {
+            standby::keep(&mut transaction, &standbys);
+        }
+        Ok(Draft { request: validated, options, standbys, transaction })
     }
 
     fn validate(&self, request: &UpgradeRequest, restarts_master: bool) -> Result<ValidatedRequest> {

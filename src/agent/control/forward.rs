@@ -12,6 +12,7 @@ use segue_api::{
     remarks::{PlannedCheck, Remarks},
     report::Tally,
     settings::NodeSettings,
+    standby::StandbyChoice,
     upgrade::UpgradeNode,
 };
 use segue_config::upgrade::with_restart;
@@ -130,6 +131,14 @@ impl UpgradeControl for Agent {
         self.node.config().upgrade.clone().and_then(|upgrade| with_restart(upgrade).strategy.master_restart)
     }
 
+    fn standbys(
+        &self,
+        plan: &Transaction,
+        choice: Option<&StandbyChoice>,
+    ) -> Result<BTreeSet<PeerName>, String> {
+        options::standbys(&self.mesh, plan, choice.unwrap_or(&self.node.additions().standby))
+    }
+
     fn modules_to_load(&self, release: &Release) -> Vec<String> {
         self.node.relay.modules_to_load(release)
     }
@@ -160,6 +169,9 @@ impl UpgradeControl for Agent {
     }
 
     async fn propose(&self, entry: Entry) -> Result<EntryResponse, ProposeError> {
+        if let Some((start @ Proposal::KeepStandbys { .. }, _)) = wire::decode(&entry) {
+            return self.submit(start, self.mesh.raise_format(None).await).await;
+        }
         let mut rules = self.mesh.rules();
         match &entry {
             Entry::Start { .. } | Entry::StartWith { .. } => rules = self.mesh.raise_format(None).await,

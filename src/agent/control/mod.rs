@@ -7,7 +7,10 @@ mod members;
 mod options;
 mod withdrawal;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use segue_api::{
@@ -15,6 +18,7 @@ use segue_api::{
     remarks::{PlannedCheck, Remarks},
     report::Tally,
     settings::NodeSettings,
+    standby::StandbyChoice,
     upgrade::UpgradeNode,
 };
 use segue_consensus::{ConsensusStatus, ProposeError};
@@ -120,6 +124,22 @@ pub trait UpgradeControl: Send + Sync + 'static {
     #[doc(hidden)]
     fn master_restart(&self) -> Option<MasterRestart> {
         None
+    }
+
+    /// Returns the standbys for a plan. Without a `choice`, this node's config decides.
+    ///
+    /// # Errors
+    /// The upgrade can't have them. The message explains why, worded for an operator.
+    #[doc(hidden)]
+    fn standbys(
+        &self,
+        _plan: &Transaction,
+        choice: Option<&StandbyChoice>,
+    ) -> Result<BTreeSet<PeerName>, String> {
+        match choice {
+            Some(StandbyChoice::Among(_)) => Err("this sidecar can't keep a standby".to_owned()),
+            Some(StandbyChoice::None) | None => Ok(BTreeSet::new()),
+        }
     }
 
     /// Lists the modules that the servers currently have loaded and that `release` does not bundle.

@@ -3,22 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use segue_api::standby::StandbyChoice;
 use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
 use segue_store::driver::{ClusterNode, JOIN_REMEDY};
 use segue_upgrade::{
-    compat::{Feature, FormatRules},
+    compat::{Feature, FormatRules, wire::TOO_OLD_FOR_STANDBYS},
     plan::options::Options,
     request::StrategyOverride,
     roles::TIMERS,
+    standby,
     state::{NodeRecord, State},
     steps::Timestamp,
     topology::{NodeView, Role, Topology},
+    transaction::Transaction,
 };
 
 use crate::{
     leader::{self, shards},
-    mesh::Mesh,
+    mesh::{Mesh, report::ReceivedReport},
     node::Node,
 };
 
@@ -96,6 +99,22 @@ pub async fn options(node: &Node, mesh: &Mesh, rules: &StrategyOverride, topolog
         absences_ms: absences_ms(node, topology).await,
         ..Options::default()
     }
+}
+
+pub fn standbys(
+    mesh: &Mesh,
+    plan: &Transaction,
+    choice: &StandbyChoice,
+) -> Result<BTreeSet<PeerName>, String> {
+    let StandbyChoice::Among(named) = choice else { return Ok(BTreeSet::new()) };
+    let state = mesh.state();
+    if !FormatRules::common(&state, &mesh.members(&state)).has(Feature::Relief) {
+        return Err(TOO_OLD_FOR_STANDBYS.to_owned());
+    }
+    let is_reserve =
+        |received: &ReceivedReport| received.report.store.as_ref().is_some_and(|store| store.is_reserve);
+    let reserves = mesh.idle_reports().into_iter().filter(is_reserve).map(|received| received.node);
+    standby::choice::choose(plan, named, &reserves.collect())
 }
 
 /// Returns the setting `return_master`, which a witness takes from the other nodes. If none reports it, the role returns: that

@@ -10,6 +10,8 @@ use segue_hosts::helper::{Event, Task};
 use segue_store::upkeep::Upkeep;
 use segue_upgrade::{
     compat::{Feature, FormatRules},
+    roles::TIMERS,
+    rollback::queries::RepairQueries,
     state::proposal::Proposal,
     steps::Generation,
     transaction::Transaction,
@@ -33,16 +35,7 @@ impl Assessor<'_> {
     /// Records the evidence of a node that has just been upgraded. Its old release has held the same data, which gives a first need.
     pub async fn begin(&self) {
         let Some(counters) = self.counters(Generation::Old).await else { return };
-        let now = counters.usage;
-        let comparable = self
-            .usage_before
-            .filter(|before| before.keys.abs_diff(now.keys) <= now.keys * MARGIN_PERCENT / 200);
-        let need = comparable.map(|before| MemoryEstimate {
-            at_ms: self.node.clock.time_of_day().0,
-            method: Method::Measured,
-            bytes: before.data_bytes,
-            present_bytes: now.data_bytes,
-        });
+        let need = self.usage_before.and_then(|before| self.measured_need(&before, &counters.usage));
         let may_have_newer_content = counters.newer_writes > 0;
         let untranslated = self.untranslated();
         self.propose(
@@ -52,8 +45,26 @@ impl Assessor<'_> {
         .await;
     }
 
+    /// Derives the need from the usage of a server of the old release, if that has about the same keys as this one.
+    fn measured_need(&self, old: &Usage, own: &Usage) -> Option<MemoryEstimate> {
+        let is_comparable = old.keys.abs_diff(own.keys) <= own.keys * MARGIN_PERCENT / 200;
+        is_comparable.then(|| MemoryEstimate {
+            at_ms: self.node.clock.time_of_day().0,
+            method: Method::Measured,
+            bytes: old.data_bytes,
+            present_bytes: own.data_bytes,
+        })
+    }
+
+    /// Measures the need on a replica that still runs the old release, which spares the assessment its snapshot.
+    async fn need_of_old_replica(&self, own: &Usage) -> Option<MemoryEstimate> {
+        let replica = self.node.store_of(self.transaction.old_replica_of(&self.node.name)?)?;
+        let old = self.node.clock.timeout(TIMERS.probe, self.upkeep.usage(Some(&replica))).await?;
+        self.measured_need(&old.ok()?, own)
+    }
+
     pub(super) async fn refresh(&self) {
-        let Some(evidence) = self.look().await else { return };
+        let Some(mut evidence) = self.look().await else { return };
         let is_news = |recorded: &Evidence| {
             let counters = Counters {
                 usage: recorded.signs.usage,
@@ -64,6 +75,7 @@ impl Assessor<'_> {
                 || Evidence { signs: counters, ..evidence.clone() } != *recorded
         };
         if self.recorded().is_none_or(is_news) {
+            evidence.need = self.need_of_old_replica(&evidence.signs.usage).await.or(evidence.need);
             self.propose(None, evidence).await;
         }
     }
@@ -78,6 +90,7 @@ impl Assessor<'_> {
         evidence.build_problem = self.obstacle_to_restart().await;
         evidence.content = None;
         evidence.unweighed = None;
+        evidence.need = self.need_of_old_replica(&evidence.signs.usage).await.or(evidence.need);
         if inquiry.readers.contains(&self.node.name) {
             let Reading { mut content, need } = self.read_data(Generation::Old).await;
             if topology.is_large()

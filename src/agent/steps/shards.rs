@@ -39,6 +39,19 @@ impl StepContext<'_> {
             self.repairs_servers() && is_changed && transaction.outage_of(name).is_some()
         };
         nodes.retain(|(name, _)| *name == self.node.name || !is_replaced(name));
+        // Only its upgrade can link such a replica again.
+        nodes.retain(|(name, _)| !transaction.is_stranded(name));
+        // A rollback's failover needs only the masters' votes, so it doesn't wait for the replicas of other shards to resync.
+        if step == Step::MoveMaster && self.repairs_servers() {
+            let is_successor =
+                |name| transaction.unfinished().any(|action| action.new_master.as_ref() == Some(name));
+            let needed: BTreeSet<_> = transaction
+                .nodes
+                .keys()
+                .filter(|name| transaction.topology.is_master(name) || is_successor(*name))
+                .collect();
+            nodes.retain(|(name, _)| needed.contains(name));
+        }
         let limits =
             ClusterLimits { nodes: all, away: all - nodes.len(), lag_bytes_max: upgrade.lag_bytes_max };
         let nodes = to_ask(nodes, &self.node.name, &transaction.topology);

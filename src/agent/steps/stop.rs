@@ -311,9 +311,10 @@ impl StepContext<'_> {
     fn expected_followers(&self, transaction: &Transaction, master: &PeerName) -> Option<usize> {
         let stays = |node: &&PeerName| transaction.topology.answers(node) && !transaction.is_changing(node);
         let staying = direct_replicas(transaction, master).filter(stays).count();
-        // The master's count includes this server.
-        let own = usize::from(transaction.upstream_of(&self.node.name) == Some(master));
-        (staying > 0).then_some(staying + own)
+        // The master's count includes this server, unless only its upgrade can link it again.
+        let own = &self.node.name;
+        let is_counted = transaction.upstream_of(own) == Some(master) && !transaction.is_stranded(own);
+        (staying > 0).then_some(staying + usize::from(is_counted))
     }
 
     /// Queries the master's quorum, and deducts the replicas of the current batch, which may all stop at the same moment. A

@@ -33,12 +33,34 @@ use crate::{
 /// The settings that decide how a server keeps its data.
 const PERSISTENCE: [&str; 2] = ["appendonly", "save"];
 
+/// How long a rollback's early switchover waits for its successor, if another replica could be restored instead.
+const RELIEF_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// Maximum number of unsuccessful cluster failover requests per step. Retries are needed because elections in two shards can
 /// collide once or twice.
 const FAILOVER_REQUESTS_MAX: u32 = 3;
 
 impl StepContext<'_> {
     pub(super) async fn move_master(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        match self.try_move(run).await {
+            Err(StepError::NotYet(cause)) if self.gives_up_relief(&cause, run.action) => {
+                Err(StepError::Failed(cause))
+            }
+            moved => moved,
+        }
+    }
+
+    /// Returns whether a rollback had better restore another replica than keep waiting for this successor.
+    fn gives_up_relief(&self, cause: &Cause, action: &Action) -> bool {
+        let passes_soon =
+            [CauseCode::SAVING, CauseCode::ROLES_UNSETTLED].map(Some).contains(&cause.any_code());
+        !passes_soon
+            && self.time_waited(action) >= RELIEF_WAIT_MAX
+            && self.transaction.topology.is_master(&self.node.name)
+            && self.transaction.may_postpone_relief(&self.node.name)
+    }
+
+    async fn try_move(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let (Self { driver, upgrade, transaction, .. }, action) = (self, run.action);
         let Some(target) = &action.new_master else {
             return Err(StepError::failed(format!("action {} names no new master", action.id)));

@@ -116,6 +116,13 @@ pub struct StartTerms {
     /// Restart the master in place instead of moving its role, for clients that can reach no other server. This means downtime.
     #[arg(long)]
     pub restart_master: bool,
+    /// Leave one replica of each shard on the old release until finalize, so that a rollback is only a switchover. Segue chooses
+    /// those that you don't list.
+    #[arg(long, value_name = "NODE,…", num_args = 0..=1, value_delimiter = ',', conflicts_with = "restart_master")]
+    pub standby: Option<Vec<String>>,
+    /// Upgrade every node, even if the config sets standby.
+    #[arg(long, conflicts_with = "standby")]
+    pub no_standby: bool,
     /// Checks to skip in this upgrade and its rollback, such as min-replicas. The report records them.
     #[arg(long, value_name = "CODE,…", value_parser = checks::waiver, value_delimiter = ',')]
     pub waive: Vec<CauseCode>,
@@ -191,8 +198,9 @@ impl Action {
         match self {
             Self::Finalize { args, manner } => args.waiting.wait = !manner.watch,
             Self::Rollback { args, manner, .. } => args.waiting.wait = !manner.watch,
-            Self::Plan { args: request, .. } | Self::Start(Start { args: StartArgs { request, .. }, .. }) => {
-                for node in request.first.iter_mut().flatten() {
+            Self::Plan { args: request, terms }
+            | Self::Start(Start { args: StartArgs { request, .. }, terms, .. }) => {
+                for node in request.first.iter_mut().chain(&mut terms.standby).flatten() {
                     *node = cluster.id_of(node).to_owned();
                 }
             }

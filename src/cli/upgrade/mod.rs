@@ -138,6 +138,12 @@ fn request_body(args: &RequestArgs, who: Option<String>, terms: &StartTerms) -> 
     if terms.restart_master {
         body["restart_master"] = json!(true);
     }
+    if let Some(nodes) = &terms.standby {
+        body["standby"] = json!(true);
+        body["standby_nodes"] = json!(nodes);
+    } else if terms.no_standby {
+        body["standby"] = json!(false);
+    }
     body
 }
 
@@ -152,6 +158,7 @@ async fn show_plan(args: &RequestArgs, terms: &StartTerms) -> Result<(), Failure
     let Remarked::<PlanStatus> { main: plan, remarks } = typed(response)?;
     let mut text = confirm::remarks_text(&remarks)
         + &plan::routes(&remarks.routes)
+        + &plan::standbys(&remarks, &plan)
         + &view.plan(&plan)
         + &view.rehearsal(&status);
     if remarks.checks.iter().any(|check| !check.waived) {

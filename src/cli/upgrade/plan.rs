@@ -1,14 +1,19 @@
 //! Renders an upgrade plan as text.
 
 use segue_api::{
+    remarks::Remarks,
     routes::{Outlook, Route},
     upgrade::{PlanStatus, PlannedShard, PlannedStep},
 };
 use segue_upgrade::steps::Step;
 
-use crate::cli::output::{
-    render::seconds,
-    table::{Align, escape_control, table},
+use crate::{
+    cli::output::{
+        brief::fit,
+        render::seconds,
+        table::{Align, escape_control, table},
+    },
+    diagnosis::standby,
 };
 
 /// Renders the plan with a row for each node, and for each point at which the upgrade waits.
@@ -73,6 +78,20 @@ pub(super) fn routes(routes: &[Route]) -> String {
         );
     }
     text
+}
+
+/// Lists the standbys, or points to that option.
+pub(super) fn standbys(remarks: &Remarks, plan: &PlanStatus) -> String {
+    let from = escape_control(&plan.from);
+    let text = if !remarks.standbys.is_empty() {
+        let standbys = standby::label(remarks.standbys.iter().collect());
+        format!("{standbys}: on {from} until finalize, so that a rollback is only a switchover\n")
+    } else if remarks.allows_standby {
+        format!("with --standby, a replica stays on {from} for a quick rollback\n")
+    } else {
+        return String::new();
+    };
+    fit(&text) + "\n"
 }
 
 /// Renders the plan with a row for each step.

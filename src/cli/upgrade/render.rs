@@ -24,7 +24,7 @@ use crate::{
         health::{self, BeforeAndAfter},
         obstacles::{blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer},
         outcome::{decision, end, rollback_command},
-        problems, service,
+        problems, service, standby,
     },
     wording::{NAMED_MAX, seconds, since},
 };
@@ -205,6 +205,7 @@ pub(super) fn notes(status: &FullStatus) -> Vec<String> {
     }
     lines.extend(notices(status));
     lines.extend(impact(status, transaction));
+    lines.extend(standby::lines(status));
     lines.extend(assessment::evidence(status));
     for snapshot in &transaction.snapshots {
         lines.push(format!("saved on {}", escape_control(snapshot)));
@@ -279,6 +280,7 @@ pub(super) fn arrival(status: &FullStatus, transaction: &TransactionStatus) -> V
     if let Some((state, remedy)) = decision(status) {
         return [
             impact(status, transaction),
+            standby::lines(status),
             assessment::concerns(status),
             vec![state, format!("what to do: {remedy}")],
         ]

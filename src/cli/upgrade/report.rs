@@ -116,6 +116,10 @@ impl Record {
         ];
         let result = data::of(&self.status);
         rows.extend(result.as_ref().map(|result| ("Data", data_loss(result))));
+        let relief_ms = self.status.facts.as_ref().and_then(|facts| facts.relief_ms);
+        rows.extend(
+            relief_ms.map(|ms| ("Back on the old release after", format!("{:.1} s", ms as f64 / 1000.0))),
+        );
         let kept = result.iter().flat_map(data::kept_places);
         rows.extend(kept.map(|place| ("Files that may have newer writes", place)));
         let journalled = events.iter().filter(|event| event.topic == Topic::Failover).count();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use segue_api::{
     assessment::Answer,
     facts::{FullStatus, Inquiry},
+    standby::StandbyState,
 };
 use segue_ops::client::Sidecar;
 use segue_upgrade::status::phase_kind::PhaseKind;
@@ -24,7 +25,7 @@ use crate::{
     wording::capitalized,
 };
 
-const POLL_PERIOD: Duration = Duration::from_millis(250);
+const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// How long an assessment waits for a node that has stopped answering, which may only be busy.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 
@@ -62,7 +63,9 @@ pub(super) async fn run(
     if overrides.force && before.facts.is_some() {
         body["force"] = json!(true);
     } else if before.rollback.is_some() {
-        if !args.action.json {
+        let has_standbys = !before.standbys.is_empty()
+            && before.standbys.iter().all(|standby| standby.state == StandbyState::Ready);
+        if !args.action.json && !has_standbys {
             progress::notify(
                 "assessing the data first; if you can't wait for a snapshot, interrupt this and add --force",
             );

@@ -18,7 +18,7 @@
 //! | 10 | 0.4.0 (`595baa7e`) | a plan that tracks the servers' actual releases and can start from a mixed cluster; adding and dropping nodes; wall-clock time ([`Proposal`]) |
 //! | 11 | 0.5.0 (`843f6dcc`) | the facts of a transaction ([`Facts`](segue_api::facts::Facts)); the types of the journal's lines; waived checks; repeating a gate for any reason |
 //! | 12 | 0.6.0 (`39676a02`) | a stop that counts as begun only once its node has announced the first change ([`Proposal::Touch`], [`Proposal::Untouch`]); a rollback's verdict in its entry ([`Proposal::RollBack`]); several attempts to return a role; measured absences; hand-overs ([`Proposal::HandOver`]); corrected roles ([`Proposal::Promoted`], [`Proposal::Demoted`]) |
-//! | 13 | 0.7.0 | failed servers, and a rollback that restores a master from the newest copy ([`Proposal::Server`]); crashes and failing commands ([`Proposal::Health`]) |
+//! | 13 | 0.7.0 | failed servers, and a rollback that restores a master from the newest copy ([`Proposal::Server`]); crashes and failing commands ([`Proposal::Health`]); a rollback that moves the master roles first; standbys ([`Proposal::KeepStandbys`]) |
 //!
 //! A release adds at most one level.
 //!

@@ -90,6 +90,8 @@ pub enum Feature {
     Health,
     /// The delayed registration of a dropped node is ignored.
     ForgottenNodes,
+    /// A rollback moves the master roles first, and a transaction can have standbys.
+    Relief,
 }
 
 impl Feature {
@@ -122,7 +124,7 @@ impl Feature {
             | Self::RoleCorrections
             | Self::LightProbes
             | Self::Messages => 12,
-            Self::Repairs | Self::Health | Self::ForgottenNodes => 13,
+            Self::Repairs | Self::Health | Self::ForgottenNodes | Self::Relief => 13,
         }
     }
 }

@@ -28,6 +28,8 @@ pub const TOO_OLD_FOR_OPTIONS: &str = "a sidecar of the mesh is too old to retur
      install this release of Segue on all nodes first";
 pub const TOO_OLD_FOR_WAIVERS: &str =
     "a check can be waived only if all sidecars run Segue 0.5 or later when the upgrade starts";
+pub const TOO_OLD_FOR_STANDBYS: &str =
+    "a standby needs Segue 0.7 or later on all nodes: update them, or start with --no-standby";
 const TOO_OLD_TO_FORGET: &str =
     "a sidecar of the mesh is too old to drop a node: install this release of Segue on the others first";
 
@@ -116,6 +118,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Waive { .. } | Proposal::RollBack { .. } => {
             return Some((Feature::Waivers, Some(TOO_OLD_FOR_WAIVERS)));
         }
+        Proposal::KeepStandbys { .. } => return Some((Feature::Relief, Some(TOO_OLD_FOR_STANDBYS))),
         Proposal::Released(entry) => return requirement_of_released(entry),
         Proposal::Clock { .. } | Proposal::RepeatGate { .. } => Feature::ObservedReleases,
         Proposal::Measured { measurement: Measurement::Absent { .. }, .. } => Feature::Absences,
@@ -128,6 +131,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
         Proposal::Server { .. } => Feature::Repairs,
         Proposal::Health { .. } => Feature::Health,
+        Proposal::StandbyOutdated { .. } => Feature::Relief,
         Proposal::Rejoin { .. } => Feature::ForgottenNodes,
     };
     Some((feature, None))

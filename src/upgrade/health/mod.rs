@@ -45,24 +45,16 @@ pub fn supersedes(offered: &Comparison, recorded: Option<&Comparison>) -> bool {
     recorded.is_none_or(|recorded| recorded.node == offered.node || rank(offered) > rank(recorded))
 }
 
-/// Returns whether the new release is still on trial, so that its harm is watched.
-const fn is_on_trial(transaction: &Transaction) -> bool {
-    matches!(
-        transaction.phase,
-        Phase::Rolling { .. } | Phase::Resting { .. } | Phase::Soaking { .. } | Phase::Upgraded { .. }
-    )
-}
-
 /// Returns whether a node's server runs the new release on trial, and no step would restart it.
 #[must_use]
 pub fn runs_on_trial(transaction: &Transaction, node: &PeerName) -> bool {
     let is_settled = matches!(transaction.next_step_of(node), None | Some(Step::GateAfter));
-    is_settled && transaction.generation(node) == Generation::New && is_on_trial(transaction)
+    is_settled && transaction.generation(node) == Generation::New && transaction.is_on_trial()
 }
 
 /// Returns the findings that hold an upgrade.
 pub fn holding_harm(transaction: &Transaction) -> impl Iterator<Item = Harm<'_>> {
-    let facts = transaction.facts().filter(|_| is_on_trial(transaction));
+    let facts = transaction.facts().filter(|_| transaction.is_on_trial());
     facts.into_iter().flat_map(|facts| facts.unwaived_harm())
 }
 
@@ -92,7 +84,7 @@ impl Transaction {
         report: HealthReport,
         now: Timestamp,
     ) -> EntryResponse {
-        let is_due = self.nodes.contains_key(&node) && is_on_trial(self);
+        let is_due = self.nodes.contains_key(&node) && self.is_on_trial();
         let Some(health) = self.health_mut().filter(|_| is_due) else { return EntryResponse::Stale };
         match report {
             HealthReport::Ended { run, end } => self.note_process_end(&node, run, end, now),

@@ -14,10 +14,12 @@ use crate::{topology::Topology, transaction::Transaction};
 
 #[derive(Default)]
 pub(crate) struct Index {
-    /// The nodes of the current batch, sorted by name. A node that has finished stays in the list until the next batch begins.
+    /// The nodes of the current batch, sorted by name. A node that has finished may stay in the list until the next batch begins.
     pub batch: Vec<PeerName>,
     /// The nodes waiting to be finalized or rolled back, in order. When empty, the queue is refilled from the transaction.
     pub queue: VecDeque<PeerName>,
+    /// The masters that a rollback has yet to examine for an early switchover. `None` stands for all of them.
+    pub unrelieved: Option<VecDeque<PeerName>>,
     shards: OnceCell<BTreeMap<Option<u32>, Vec<PeerName>>>,
     /// Cumulative node counts: for each batch, the number of nodes up to and including it.
     totals: OnceCell<Vec<usize>>,

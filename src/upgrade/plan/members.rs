@@ -79,6 +79,7 @@ impl Transaction {
         self.note_code(name, None);
         self.forget_repairs(name);
         self.forget_health(name);
+        self.give_up_standby(name, "it has been dropped");
         if let Some(authority) = &mut self.authority {
             authority.target.take_if(|target| target == name);
             if authority.held.remove(name).is_some() {

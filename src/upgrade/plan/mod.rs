@@ -23,6 +23,7 @@ pub mod members;
 pub(crate) mod observed;
 pub mod options;
 pub mod order;
+mod role_moves;
 pub mod routes;
 pub(crate) mod schedule;
 pub(crate) mod shards;
@@ -265,7 +266,8 @@ impl Transaction {
                 }
             }
             Command::Finalize => match self.phase {
-                Phase::Upgraded { .. } => self.phase = Phase::Finalizing,
+                Phase::Upgraded { .. } => self.begin_finalize(),
+                _ if self.is_releasing_standbys() => {}
                 _ => return Err(Rejected::NotUpgraded(self.phase.label())),
             },
         }
@@ -354,14 +356,13 @@ impl Transaction {
             topology.members.retain(|name, _| self.nodes.contains_key(name));
         }
         let is_moved = topology.masters() != self.topology.masters();
-        if is_moved {
-            self.note_failovers(&topology);
-        }
+        let unplanned = if is_moved { self.note_failovers(&topology) } else { Vec::new() };
         topology.master_moves = self.topology.master_moves + u64::from(is_moved);
         self.topology = topology;
         if is_moved {
             self.next_term();
         }
+        unplanned.iter().for_each(|master| self.pause_for_promoted_standby(master));
         let Self { pending, topology, authority, .. } = self;
         let is_committed = |to: &PeerName| authority.is_some() && topology.is_master(to);
         pending.retain(|Pending { action, .. }| {
@@ -390,8 +391,10 @@ impl Transaction {
         }
         self.drop_checkpoint(action.step);
         self.note_fence(action);
-        if action.step == Step::Start {
-            self.clear_outage(&action.node);
+        match action.step {
+            Step::Start => self.clear_outage(&action.node),
+            Step::Notify => self.note_restored(&action.node),
+            _ => {}
         }
         let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
@@ -422,7 +425,7 @@ impl Transaction {
 
     fn on_action_failed(&mut self, action: &Action, why: String) {
         let why = format!("{} of {} failed: {why}", action.step.label(), action.node);
-        if self.work_around_failure(action, &why) {
+        if self.work_around_failure(action, &why) || self.postpone_relief(action) {
             return;
         }
         match self.phase {
@@ -585,8 +588,10 @@ impl Transaction {
     }
 
     fn transition(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) {
+        self.end_finished_role_move();
         self.follow_releases(index);
         self.hold_for_harm(now);
+        self.watch_standbys(index, now, actions);
         match self.phase.clone() {
             Phase::Preflight if self.pending.is_empty() => self.phase = Phase::Rolling { batch: 0 },
             Phase::Rolling { batch } => self.continue_upgrade(batch, index, now, actions),
@@ -606,7 +611,7 @@ impl Transaction {
                     && !self.awaits_rollback(now)
                     && self.await_answers(now) =>
             {
-                self.phase = Phase::Finalizing;
+                self.begin_finalize();
             }
             Phase::Finalizing => self.finalize(index, now, actions),
             Phase::RollingBack { reason } => self.continue_rollback(reason, index, now, actions),
@@ -630,8 +635,7 @@ impl Transaction {
         if self.paused.is_some() || self.is_any_in_progress(index) || is_moving || self.awaits_rollback(now) {
             return;
         }
-        let mut waiting: Vec<_> =
-            nodes.iter().filter(|node| self.generation(node) == Generation::Old).cloned().collect();
+        let mut waiting: Vec<_> = nodes.iter().filter(|node| self.awaits_upgrade(node)).cloned().collect();
         // A part of a manager may have been found on a host since the batches were made. The others of these nodes follow
         // afterwards.
         let mut has_one = false;
@@ -651,11 +655,32 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Runs the work that follows the last batch: upgrades any node still on the old release, waits for unreachable nodes, and
-    /// moves master roles back to their original nodes if requested. Returns whether all of that is done, and every route works.
+    pub(crate) fn awaits_upgrade(&self, node: &PeerName) -> bool {
+        self.generation(node) == Generation::Old && !self.is_standby(node)
+    }
+
+    /// Returns whether the new release is still on trial: nodes may run it, and neither a rollback nor its end has begun.
+    pub(crate) const fn is_on_trial(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Rolling { .. } | Phase::Resting { .. } | Phase::Soaking { .. } | Phase::Upgraded { .. }
+        )
+    }
+
+    /// Returns to the last batch if the rollout has ended, so that it finishes again. The soak then starts anew.
+    pub(crate) fn return_to_rollout(&mut self) {
+        if matches!(self.phase, Phase::Soaking { .. } | Phase::Upgraded { .. }) {
+            self.phase = Phase::Rolling { batch: self.batches.len().saturating_sub(1) };
+        }
+    }
+
+    /// Runs the work that follows the last batch: upgrades any node still on the old release, waits for unreachable nodes,
+    /// and moves master roles away from standbys, and back to their original nodes if requested. Returns whether all of that is done,
+    /// and every route works.
     fn finish_rolling(&mut self, index: &mut Index, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         !self.upgrade_straggler(index, now, actions)
             && self.await_answers(now)
+            && !self.demote_standby(index, now, actions)
             && self.return_roles(index, now, actions)
             && self.broken_routes().next().is_none()
     }
@@ -669,9 +694,11 @@ impl Transaction {
         let upgraded = index.nodes_in(batch + 1, &self.batches);
         let before = index.nodes_in(batch, &self.batches);
         if upgraded == self.nodes.len() {
-            return Phase::Soaking { until: now.after(self.strategy.soak) };
+            let soak = Phase::Soaking { until: now.after(self.strategy.soak) };
+            return if self.is_releasing_standbys() { Phase::Finalizing } else { soak };
         }
-        if before < self.strategy.canary && self.strategy.canary <= upgraded {
+        if before < self.strategy.canary && !self.is_releasing_standbys() && self.strategy.canary <= upgraded
+        {
             return Phase::Resting { until: now.after(self.strategy.canary_soak), batch: batch + 1 };
         }
         Phase::Rolling { batch: batch + 1 }

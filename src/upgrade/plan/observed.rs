@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use segue_api::{cause_code::CauseCode, code::Code, facts::Facts, message::Message, upgrade::JournalLine};
+use segue_api::{
+    cause_code::CauseCode, code::Code, facts::Facts, message::Message, standby::Standby, upgrade::JournalLine,
+};
 use segue_core::{PeerName, Release};
 use serde::{Deserialize, Serialize};
 
@@ -26,9 +28,9 @@ use crate::{
 pub(crate) struct Observed {
     /// Nodes that were already on the new release when the transaction began. A rollback doesn't downgrade them.
     began_upgraded: BTreeSet<PeerName>,
-    /// Replicas that were out of sync with an already upgraded master when the transaction began. Upgrading them may be the only
-    /// way to get them in sync.
-    stranded: BTreeSet<PeerName>,
+    /// Replicas that were out of sync with an already upgraded master when the transaction began, and outdated standbys. Upgrading
+    /// them may be the only way to get them in sync.
+    pub stranded: BTreeSet<PeerName>,
     /// Newly registered releases that the plan has not processed yet.
     reported: BTreeMap<PeerName, NamedRelease>,
     /// The nodes whose release was changed outside Segue, each with the release that the latest such change installed.
@@ -52,6 +54,9 @@ pub(crate) struct Observed {
     pub retries_returns: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hand_over: Option<HandOver>,
+    /// The master that is giving up its role without being restarted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub yielding: Option<PeerName>,
     #[serde(rename = "turn", skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<Checkpoint>,
     /// The typed parts of recent messages, newest first.
@@ -190,7 +195,7 @@ impl Transaction {
         self.observed.as_ref()?.changed_outside.get(node).map(|NamedRelease(release)| release)
     }
 
-    /// Returns whether a replica has been unable to sync with its already upgraded master since before the transaction began.
+    /// Returns whether a replica can't sync with its upgraded master, since before the transaction began or as a standby.
     /// Gates don't wait for such a replica.
     #[doc(hidden)]
     #[must_use]
@@ -254,12 +259,14 @@ impl Transaction {
         }
     }
 
-    /// Adds a journal line for each master change in the `new` topology that neither a step nor a revival requested.
-    pub(crate) fn note_failovers(&mut self, new: &Topology) {
+    /// Adds a journal line for each master change in the `new` topology that neither a step nor a revival requested. Returns
+    /// those masters.
+    pub(crate) fn note_failovers(&mut self, new: &Topology) -> Vec<PeerName> {
+        let mut unplanned = Vec::new();
         let revivals = self.repairs().into_iter().flat_map(|repairs| &repairs.revivals);
         let revived: BTreeSet<_> =
             revivals.filter_map(|revival| Some(revival.chosen.as_ref()?.node.clone())).collect();
-        let Some(observed) = &mut self.observed else { return };
+        let Some(observed) = &mut self.observed else { return unplanned };
         let before = self.topology.masters();
         for (shard, master) in new.masters() {
             let (Some(master), Some(Some(old))) = (master, before.get(&shard)) else { continue };
@@ -268,12 +275,19 @@ impl Transaction {
             if master == *old || is_planned || revived.contains(master) {
                 continue;
             }
+            unplanned.push(master.clone());
             let hand_over = observed.hand_over.take_if(|hand_over| hand_over.from == **old);
             if hand_over.is_some_and(|hand_over| hand_over.explains(new)) {
                 let text = format!("it has taken the master role from {old} in a hand-over");
                 observed.news.push((master.clone(), News::HandedOver(text)));
-                // The operator has chosen another home for the role.
+                let is_standby = observed
+                    .facts
+                    .as_ref()
+                    .and_then(|facts| facts.standbys.get(master))
+                    .is_some_and(Standby::is_kept);
+                // The operator has chosen another home for the role, which a standby can't be.
                 if let Some(options) = &mut self.options
+                    && !is_standby
                     && options.return_to.remove(*old)
                 {
                     options.return_to.insert(master.clone());
@@ -286,6 +300,7 @@ impl Transaction {
                 }
             }
         }
+        unplanned
     }
 
     /// Prepares a copy of the transaction for a forecast, by assuming that every step succeeds and every node is reachable.
@@ -298,6 +313,9 @@ impl Transaction {
             facts.inquiry = None;
             facts.routes.clear();
             facts.health = None;
+        }
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.relief.skip_timing();
         }
     }
 
@@ -337,6 +355,7 @@ impl Transaction {
             .news
             .push((name.clone(), News::Notice(format!("somebody else has changed the server to {release}"))));
         observed.changed_outside.insert(name.clone(), NamedRelease(release.clone()));
+        self.give_up_standby(name, &format!("somebody else has changed it to {release}"));
         if runs == Runs::Other || before == Generation::New {
             self.reopen(name, format!("somebody else has changed {name} to {release}"));
         }
@@ -358,13 +377,10 @@ impl Transaction {
     /// Handles a node that has to be upgraded again because its release was changed outside Segue. The transaction is paused
     /// first, because whatever changed the release might do so again. A rollback continues without pausing.
     fn reopen(&mut self, name: &PeerName, why: String) {
-        match self.phase {
-            Phase::Preflight | Phase::RollingBack { .. } => return,
-            Phase::Soaking { .. } | Phase::Upgraded { .. } => {
-                self.phase = Phase::Rolling { batch: self.batches.len().saturating_sub(1) };
-            }
-            _ => {}
+        if matches!(self.phase, Phase::Preflight | Phase::RollingBack { .. }) {
+            return;
         }
+        self.return_to_rollout();
         self.note_code(name, Some(Code::WrongRelease.into()));
         self.pause(Some(name.clone()), PauseCause::Failed, why);
     }
@@ -377,8 +393,8 @@ impl Transaction {
         now: Timestamp,
         actions: &mut Vec<Action>,
     ) -> bool {
-        let stragglers = self.nodes.iter().filter(|(_, node)| node.generation == Generation::Old);
-        let next = stragglers.map(|(name, _)| name).min_by_key(|name| self.topology.is_master(name));
+        let stragglers = self.nodes.keys().filter(|name| self.awaits_upgrade(name));
+        let next = stragglers.min_by_key(|name| self.topology.is_master(name));
         let Some(next) = next.filter(|_| self.follows_servers()).cloned() else { return false };
         if self.paused.is_none() && !self.is_any_in_progress(index) && self.pending.is_empty() {
             self.begin_batch(vec![next], |_, _| Generation::New, index);

@@ -165,7 +165,7 @@ fn a_rollback_returns_what_somebody_else_has_changed_and_skips_what_they_have_re
     cluster.register("n1", "valkey-8.1");
     cluster.register("n3", OLD);
     cluster.command(ROLLBACK);
-    assert_eq!(cluster.restarted_nodes(), ["n2", "n1"]);
+    assert_eq!(cluster.restarted_nodes(), ["n1", "n2"]);
     assert_eq!(cluster.phase(), ("rolled-back", None));
     let journal = report(&cluster.state, &[].into()).unwrap().journal;
     let outside = journal.iter().filter(|line| line.text.starts_with("somebody else"));
@@ -501,7 +501,7 @@ fn an_election_ends_the_wait_for_the_return_of_the_master_role() {
 }
 
 #[test]
-fn a_node_that_has_just_joined_a_shard_is_rolled_back_alone() {
+fn nodes_are_rolled_back_one_at_a_time_while_one_has_just_joined() {
     let mut cluster = Cluster::running(&[OLD; 4]);
     cluster.topology = Topology::of_shards(2, 2);
     cluster.start(NEW, UpgradeStrategy { batch: 3, ..UpgradeStrategy::default() }).unwrap();
@@ -509,7 +509,7 @@ fn a_node_that_has_just_joined_a_shard_is_rolled_back_alone() {
     cluster.register("n5", NEW);
     assert_eq!(cluster.command(ROLLBACK), EntryResponse::Done);
     let stopped: Vec<_> = cluster.transaction().unfinished().map(|action| &*action.node).collect();
-    assert_eq!(stopped, ["n5"]);
+    assert_eq!(stopped, ["n2"], "n5 may be in any shard");
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Batch {
 }
 
 /// Divides nodes into batches of up to `size`, placing each node in the first batch that can take it.
-fn divide(nodes: &[&PeerName], size: usize, topology: &Topology) -> Vec<Vec<PeerName>> {
+pub(crate) fn divide(nodes: &[&PeerName], size: usize, topology: &Topology) -> Vec<Vec<PeerName>> {
     let mut batches: Vec<Batch> = Vec::new();
     // A batch that has refused a kind of node refuses it for good, and every stricter kind too. So no search begins anew.
     let mut searched: BTreeMap<Kind, usize> = BTreeMap::new();

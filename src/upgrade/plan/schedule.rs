@@ -247,26 +247,38 @@ impl Transaction {
     }
 
     /// Chooses the replica that takes over as master from `node`. Nodes that are being changed themselves are ineligible. A
-    /// replica that is already on the target release is preferred, because it won't have to hand over the role again. A retry
-    /// keeps the same successor.
+    /// replica that is already on the target release is preferred, because it won't have to hand over the role again. A standby
+    /// is the last choice in an upgrade. A retry keeps the same successor.
     fn successor(&self, node: &PeerName, index: &Index) -> Option<&PeerName> {
         let progress = self.nodes.get(node)?.progress?;
         let kept = self
             .authority()
             .and_then(|authority| authority.target.as_ref())
             .filter(|_| progress.attempts > 0);
+        let is_done = |name: &PeerName| self.generation(name) == progress.to;
+        let is_suitable = |name: &PeerName| match progress.to {
+            _ if self.yielding_master() != Some(node) => true,
+            Generation::New => is_done(name),
+            Generation::Old => self.is_fit_for_relief(name),
+        };
         let is_free = |name: &PeerName| {
             let is_idle = self.nodes.get(name).is_some_and(|node| node.progress.is_none());
             let is_direct = self.source_of(name).is_none_or(|source| source == node);
-            name != node && is_idle && is_direct && kept.is_none_or(|kept| kept == name)
+            name != node && is_idle && is_direct && is_suitable(name) && kept.is_none_or(|kept| kept == name)
         };
         let shard = index.shard_of(node, &self.topology);
-        let is_done = |name: &PeerName| self.generation(name) == progress.to;
         let returns = |name: &PeerName| {
             is_done(name) && self.options().is_some_and(|options| options.return_to.contains(name))
         };
-        let original = self.topology.elect(shard, |name| is_free(name) && returns(name), |_| false);
-        original.or_else(|| self.topology.elect(shard, is_free, is_done))
+        let is_last_choice = |name: &PeerName| match progress.to {
+            Generation::New => self.is_standby(name),
+            Generation::Old => self.is_doubtful_successor(name),
+        };
+        let is_first_choice = |name: &PeerName| is_free(name) && !is_last_choice(name);
+        let original = self.topology.elect(shard, |name| is_first_choice(name) && returns(name), |_| false);
+        original
+            .or_else(|| self.topology.elect(shard, is_first_choice, is_done))
+            .or_else(|| self.topology.elect(shard, is_free, is_done))
     }
 
     /// Creates an action for a node's next step, and adds it both to the transaction's pending list and to `actions`.

@@ -27,6 +27,7 @@ impl Transaction {
         }
         let release = self.from.to_string();
         let proven = self.shards_with_old_master();
+        let old_replicas = self.old_replicas();
         let mut findings = Vec::new();
         let mut commands = BTreeSet::new();
         for (shard, nodes) in shards {
@@ -57,12 +58,21 @@ impl Transaction {
                 findings.extend(nodes.first().map(|node| finding.on(node)));
                 continue;
             }
-            findings.push(self.judge_content(&release, &nodes, &answering));
+            findings.push(match old_replicas.get(&shard) {
+                Some(replica) => {
+                    let text = format!("this replica holds the same data with {release}");
+                    Finding::new(Topic::Content, Answer::Yes, text).on(replica)
+                }
+                None => self.judge_content(&release, &nodes, &answering),
+            });
             // If no node answers, the evidence that they last recorded still counts.
             if answering.is_empty() {
                 answering.extend(nodes.iter().filter_map(|node| evidence.get_key_value(*node)));
             }
             findings.extend(judge_memory(&release, &answering));
+        }
+        for (standby, why) in self.outdated_standbys() {
+            findings.push(Finding::new(Topic::Content, Answer::No, why.clone()).on(standby));
         }
         findings.extend(Finding::of_commands(&release, &commands));
         findings.extend(evidence.values().find_map(|own| Finding::of_caveat(&own.signs)));

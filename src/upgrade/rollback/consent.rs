@@ -7,7 +7,7 @@ use segue_api::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::queries::RepairQueries;
+use super::{queries::RepairQueries, relief::Relief};
 use crate::{
     plan::Command,
     steps::{Step, Timestamp},
@@ -165,6 +165,7 @@ impl Transaction {
             return;
         };
         self.pending.clear();
+        self.end_role_move();
         for node in self.nodes.values_mut() {
             node.progress = None;
             node.blocked = None;
@@ -174,6 +175,7 @@ impl Transaction {
         }
         if let Some(facts) = self.facts_mut() {
             facts.consent = None;
+            facts.relief_ms = None;
             facts.waived.remove(&CauseCode::ROLLBACK_MEMORY);
         }
         if let Some(repairs) = self.repairs_mut() {
@@ -181,6 +183,7 @@ impl Transaction {
             repairs.revivals.clear();
             repairs.restarting.clear();
             repairs.stopping.clear();
+            repairs.relief = Relief::default();
         }
         self.paused = paused;
         // An automatic finalize may have become due meanwhile.

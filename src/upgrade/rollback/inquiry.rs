@@ -10,10 +10,11 @@ use segue_core::PeerName;
 
 use super::repairs::ServerOutage;
 use crate::{
+    compat::Feature,
     rollback::queries::RepairQueries,
     state::EntryResponse,
     steps::{Generation, Timestamp},
-    transaction::{Phase, Transaction},
+    transaction::Transaction,
 };
 
 /// How long the upgrade stands still after an inquiry, so that the rollback that has waited for it isn't too late.
@@ -24,13 +25,9 @@ impl Transaction {
     #[doc(hidden)]
     #[must_use]
     pub fn would_return(&self, name: &PeerName) -> bool {
-        let is_open = matches!(
-            self.phase,
-            Phase::Rolling { .. } | Phase::Resting { .. } | Phase::Soaking { .. } | Phase::Upgraded { .. }
-        );
         let Some(node) = self.nodes.get(name) else { return false };
         let stays_new = node.progress.is_none_or(|progress| progress.to == Generation::New);
-        is_open && node.touched && node.generation == Generation::New && stays_new
+        self.is_on_trial() && node.touched && node.generation == Generation::New && stays_new
     }
 
     /// Returns the inquiry that this node still has to answer.
@@ -76,8 +73,31 @@ impl Transaction {
         masters.into_keys().collect()
     }
 
+    /// Returns a replica for each shard that proves the same: it runs the old release, is in sync, and has missed nothing.
+    pub(crate) fn old_replicas(&self) -> BTreeMap<Option<u32>, &PeerName> {
+        if !self.has(Feature::Relief) {
+            return BTreeMap::new();
+        }
+        let topology = &self.topology;
+        let replicas = self.nodes.keys().filter(|node| self.is_old_replica_in_sync(node));
+        let mut by_shard: BTreeMap<_, _> = replicas.map(|node| (topology.shard_of(node), node)).collect();
+        let lossy = topology.losses.iter().filter(|(_, losses)| **losses > 0).map(|(node, _)| node);
+        // A replica counts as in sync for as long as its master is down.
+        let silent = self.nodes.keys().filter(|node| topology.is_master(node) && !topology.answers(node));
+        let outdated = self.outdated_standbys().map(|(node, _)| node);
+        for node in lossy.chain(silent).chain(outdated) {
+            by_shard.remove(&topology.shard_of(node));
+        }
+        by_shard
+    }
+
     pub(crate) fn inquire(&mut self, precedes_rollback: bool, now: Timestamp) -> EntryResponse {
-        let proven = self.shards_with_old_master();
+        if precedes_rollback {
+            self.note_assessment(now);
+        }
+        let mut proven = self.shards_with_old_master();
+        let old_replicas = self.old_replicas();
+        proven.extend(old_replicas.keys());
         let holds = precedes_rollback || self.awaits_rollback(now);
         let mut inquiry = Inquiry {
             number: self.inquiry().map_or(1, |last| last.number.saturating_add(1)),
@@ -89,6 +109,10 @@ impl Transaction {
             let is_out =
                 |node: &&PeerName| self.outage_of(node).is_some_and(|outage| outage != ServerOutage::Failing);
             if precedes_rollback && nodes.iter().any(|node| is_out(node) && self.topology.is_master(node)) {
+                continue;
+            }
+            // A switchover needs no old build, and each node tries its own before it is stopped.
+            if precedes_rollback && old_replicas.contains_key(&shard) {
                 continue;
             }
             nodes.retain(|node| !is_out(node));

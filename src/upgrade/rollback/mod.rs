@@ -1,6 +1,6 @@
 //! Rolls back an upgrade. Every node that has changed, whether through Segue or not, returns to its original release, with at
 //! most one node per shard at a time. Shards without a master are [revived](revival) first, and failed replicas are
-//! [restarted out of turn](outages).
+//! [restarted out of turn](outages). The master roles return to the old release [as early as possible](relief).
 
 pub(crate) mod assessment;
 #[doc(hidden)]
@@ -11,6 +11,8 @@ pub(crate) mod inquiry;
 pub mod outages;
 #[doc(hidden)]
 pub mod queries;
+#[doc(hidden)]
+pub mod relief;
 #[doc(hidden)]
 pub mod repairs;
 #[doc(hidden)]
@@ -49,6 +51,8 @@ impl Transaction {
             options.returning = None;
         }
         self.phase = Phase::RollingBack { reason };
+        self.end_role_move();
+        self.spare_standbys();
         self.pending.retain(|pending| pending.action.step == Step::MoveMaster);
         for (name, node) in &mut self.nodes {
             node.blocked = None;
@@ -71,8 +75,13 @@ impl Transaction {
         self.advance(index, now, actions);
         if self.has(Feature::Repairs) {
             self.revive_shards(index, now);
-            self.restart_failed_replicas(index);
+            self.relieve_next_master(index);
+            // A sharded cluster has no failover while a node restarts.
+            if self.yielding_master().is_none() || !index.has_shards(&self.topology) {
+                self.restart_failed_replicas(index);
+            }
             self.advance(index, now, actions);
+            self.time_relief(now);
         }
         self.follow_releases(index);
         let is_reviving = self.repairs().is_some_and(|repairs| !repairs.revivals.is_empty());
@@ -91,14 +100,19 @@ impl Transaction {
         self.advance(index, now, actions);
     }
 
-    /// Returns the next node to roll back, in reverse upgrade order. The current master goes last, so that a node that is back on
-    /// the old release can take over from it. In a sharded cluster, returns up to `batch` nodes, each from a different shard.
+    /// Returns the next node to roll back, in reverse upgrade order. A replica that could relieve its master goes first. A node that
+    /// is still master goes last. In a sharded cluster, returns up to `batch` nodes, each from a different shard.
     fn next_to_roll_back(&self, index: &mut Index) -> Vec<PeerName> {
         if index.queue.is_empty() {
             let touched = |name: &&PeerName| self.nodes.get(*name).is_some_and(|node| node.touched);
             let order = self.batches.iter().flatten().rev().filter(touched).cloned();
             let (masters, others): (Vec<_>, Vec<_>) = order.partition(|name| self.topology.is_master(name));
-            index.queue = if others.is_empty() { masters } else { others }.into();
+            let urgent = if self.has(Feature::Relief) { self.first_to_restore(&others) } else { Vec::new() };
+            index.queue = [urgent, others, masters]
+                .into_iter()
+                .find(|nodes| !nodes.is_empty())
+                .unwrap_or_default()
+                .into();
         }
         // A node that has just joined may be in any shard, until the leader has observed it.
         let may_share_shard =

@@ -3,7 +3,7 @@
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::repairs::{DataCopy, Repairs, ServerOutage};
+use super::repairs::{DataCopy, PromotionBar, Repairs, ServerOutage};
 use crate::{
     plan::{Event, index::Index},
     rollback::queries::RepairQueries,
@@ -20,7 +20,7 @@ pub enum ServerReport {
     Outage(Option<ServerOutage>),
     /// Answers the revival with that number.
     Copy { revival: u64, copy: Box<DataCopy> },
-    /// The chosen copy of the revival with that number has lost data since it was described.
+    /// Since the revival with that number has made its choice, that copy has lost data, or the failed master has got some.
     CopyChanged { revival: u64 },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
@@ -30,6 +30,8 @@ pub enum ServerReport {
     CannotKeep(String),
     /// A conversion has omitted content, and the originals are kept at this path.
     Omitted(String),
+    /// The server shouldn't be promoted, or may be again if this is `None`.
+    Barred(Option<PromotionBar>),
 }
 
 impl Transaction {
@@ -50,6 +52,8 @@ impl Transaction {
             ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
             ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
             ServerReport::CopyChanged { revival } => self.discard_choice(&node, revival),
+            ServerReport::Barred(Some(bar)) => drop(repairs.promotion_bars.insert(node, bar)),
+            ServerReport::Barred(None) => drop(repairs.promotion_bars.remove(&node)),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());

@@ -38,6 +38,12 @@ pub trait RepairQueries {
 
     /// Returns which release, old or new, the node ran when the transaction began. A rollback restores that release.
     fn original(&self, node: &PeerName) -> Generation;
+
+    /// Returns a replica in a node's shard that holds all of its data with the old release.
+    fn old_replica_of(&self, node: &PeerName) -> Option<&PeerName>;
+
+    /// Returns whether a master that is making a rollback's early switchover could be relieved by another replica instead.
+    fn may_postpone_relief(&self, master: &PeerName) -> bool;
 }
 
 impl RepairQueries for Transaction {
@@ -94,5 +100,13 @@ impl RepairQueries for Transaction {
 
     fn original(&self, node: &PeerName) -> Generation {
         self.observed.as_ref().map_or(Generation::Old, |observed| observed.original(node))
+    }
+
+    fn may_postpone_relief(&self, master: &PeerName) -> bool {
+        self.has_other_relief(master)
+    }
+
+    fn old_replica_of(&self, node: &PeerName) -> Option<&PeerName> {
+        self.old_replicas().remove(&self.topology.shard_of(node))
     }
 }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
+use super::relief::Relief;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Repairs {
@@ -46,6 +48,21 @@ pub struct Repairs {
     /// The directories in which each node keeps such files. Segue never deletes them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub kept_files: BTreeMap<PeerName, BTreeSet<String>>,
+    /// The servers that shouldn't be promoted, according to their own sidecars.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub promotion_bars: BTreeMap<PeerName, PromotionBar>,
+    /// How far the rollback is in returning the master roles to the old release.
+    #[serde(skip_serializing_if = "Relief::is_unused")]
+    pub relief: Relief,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PromotionBar {
+    /// The server's own settings exclude it from failovers.
+    Excluded,
+    /// A switchover to it would wait, for this reason.
+    Unfit(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

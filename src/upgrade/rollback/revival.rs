@@ -290,10 +290,10 @@ impl Transaction {
         }
     }
 
-    /// Ends a revival whose chosen copy no longer exists, so that the next one compares the copies anew.
+    /// Ends a revival whose choice is outdated, so that the next one compares the copies anew.
     pub(super) fn discard_choice(&mut self, node: &PeerName, number: u64) {
         let Some(revival) = self.revival_mut(number).cloned() else { return };
-        self.notice(node, "its copy has lost data since it was chosen".to_owned());
+        self.notice(node, "its copy has changed since the choice, so that is made again".to_owned());
         self.end_revival(revival, &Progress::Obsolete);
     }
 
@@ -370,6 +370,9 @@ impl Transaction {
 
     /// Has a node's next step be the stop, on its way to the release that it had before the upgrade.
     pub(super) fn begin_restart(&mut self, name: &PeerName) {
+        if self.yielding_master() == Some(name) {
+            self.end_role_move();
+        }
         let progress = NodeProgress::at(self.original(name), Step::Stop);
         if let Some(node) = self.nodes.get_mut(name) {
             node.progress = Some(progress);

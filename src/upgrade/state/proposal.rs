@@ -1,5 +1,7 @@
 //! What a sidecar proposes to the mesh. [`wire`](crate::compat::wire) encodes it for the mesh's format level.
 
+use std::collections::BTreeSet;
+
 use segue_api::{
     agreement::StateMachine,
     cause_code::CauseCode,
@@ -12,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, EntryResponse, State};
 use crate::{
+    compat::{Feature, FormatRules, wire},
     health::HealthReport,
     journal::{Line, Measurement},
     plan::hand_over::Stage,
@@ -19,6 +22,7 @@ use crate::{
         consent::{Terms, Verdict},
         outages::ServerReport,
     },
+    standby,
     steps::{ActionId, Outcome, Timestamp},
 };
 
@@ -75,6 +79,10 @@ pub enum Proposal {
     Health { transaction: u64, node: PeerName, report: HealthReport },
     /// Lets a dropped node register again. Only a running sidecar proposes it, in response to a rejected registration.
     Rejoin { node: PeerName },
+    /// Begins a transaction with `start`, and leaves these replicas on the old release.
+    KeepStandbys { nodes: BTreeSet<PeerName>, start: Box<Entry> },
+    /// Reports that a standby can't hold some content that its master has.
+    StandbyOutdated { transaction: u64, node: PeerName, why: String },
 }
 
 impl From<Entry> for Proposal {
@@ -104,6 +112,7 @@ impl Proposal {
             Self::Evidence { transaction, .. }
             | Self::Server { transaction, .. }
             | Self::Health { transaction, .. }
+            | Self::StandbyOutdated { transaction, .. }
                 if state.running().is_none_or(|running| running.id != transaction) =>
             {
                 EntryResponse::Stale
@@ -116,6 +125,10 @@ impl Proposal {
             }
             Self::Health { node, report, .. } => {
                 state.change(at, |running| running.note_health(node, report, at))
+            }
+            Self::KeepStandbys { nodes, start } => state.start_with_standbys(*start, &nodes),
+            Self::StandbyOutdated { node, why, .. } => {
+                state.change(at, |running| running.note_outdated_standby(&node, why, at))
             }
             Self::RollBack { who, terms, verdict } => state.roll_back(&who, &terms, verdict, at),
             Self::Routes { transaction, node, routes } => state.add_routes(transaction, node, routes),
@@ -146,6 +159,17 @@ impl Proposal {
 }
 
 impl State {
+    fn start_with_standbys(&mut self, start: Entry, standbys: &BTreeSet<PeerName>) -> EntryResponse {
+        if !FormatRules::of_mesh(self).has(Feature::Relief) {
+            return EntryResponse::Rejected(wire::TOO_OLD_FOR_STANDBYS.to_owned());
+        }
+        let response = self.apply(start);
+        if let (EntryResponse::Done, Some(transaction)) = (&response, &mut self.transaction) {
+            standby::keep(transaction, standbys);
+        }
+        response
+    }
+
     fn journal_demotion(&mut self, node: PeerName, writes: Option<u64>, at: Timestamp) {
         // The count is no upper bound, because the server's statistics can be reset.
         let counted =

@@ -344,6 +344,19 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
     if transaction.awaits_choice_of_copy() {
         return advice_on_copies(pause, transaction);
     }
+    if transaction.facts().is_some_and(|facts| facts.halt == Some(CauseCode::STANDBY_PROMOTED)) {
+        return format!(
+            "find out why the master was replaced; if {} is the cause, run segue upgrade rollback, and otherwise segue upgrade \
+             resume, which moves the role back to it",
+            transaction.to
+        );
+    }
+    if pause.node.as_ref().is_some_and(|node| transaction.is_standby(node))
+        && transaction.facts().is_some_and(|facts| facts.halt == Some(CauseCode::CONTENT))
+    {
+        return "delete that content and run segue upgrade resume, or give it up with segue upgrade rollback --accept-losses"
+            .to_owned();
+    }
     let code = transaction.codes.as_ref().and_then(|codes| codes.halt);
     let silent = transaction.silent_node().filter(|_| code == Some(Code::GateNode));
     let is_dropped = |node: &PeerName| !transaction.nodes.contains_key(node);

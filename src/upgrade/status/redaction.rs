@@ -8,6 +8,7 @@ use segue_api::{
     facts::Facts,
     legacy,
     message::{HIDDEN, Message},
+    standby::Standby,
 };
 
 use crate::{
@@ -89,6 +90,11 @@ impl Redactor {
         for Finding { text, lost, .. } in facts.consent.iter_mut().flat_map(|consent| &mut consent.concerns) {
             self.text(text);
             hide_examples(lost);
+        }
+        for standby in facts.standbys.values_mut() {
+            if let Standby::Outdated(why) | Standby::GivenUp(why) = standby {
+                self.text(why);
+            }
         }
         let failures = facts.routes.values_mut().flatten().filter_map(|route| route.probed.failure.as_mut());
         failures.for_each(|why| self.text(why));

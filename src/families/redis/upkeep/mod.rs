@@ -17,7 +17,10 @@ use std::{
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use segue_api::assessment::{Counters, Reading, Usage};
+use segue_api::{
+    assessment::{Counters, Reading, Usage},
+    cause_code::CauseCode,
+};
 use segue_base::{atomic_file, procfs::available_bytes};
 use segue_config::StoreAddress;
 use segue_core::Release;
@@ -172,6 +175,15 @@ impl Upkeep for RedisDriver {
 
     async fn readiness(&self, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError> {
         readiness::check(self, roles).await
+    }
+
+    async fn obstacle_to_relief(
+        &self,
+        master: &StoreAddress,
+        ignored: &[String],
+        waived: Vec<CauseCode>,
+    ) -> Result<Option<String>, DriverError> {
+        readiness::obstacle_to_relief(self, master, ignored, waived).await
     }
 
     async fn activity(&self, master: Option<&StoreAddress>, data_dir: Option<&Path>) -> Option<Activity> {

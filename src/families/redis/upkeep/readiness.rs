@@ -2,12 +2,13 @@
 
 use std::fmt::Display;
 
-use segue_api::code::Code;
+use segue_api::{cause_code::CauseCode, code::Code};
+use segue_config::StoreAddress;
 use segue_core::Release;
 use segue_redis::{JSON_CAVEAT, releases};
 use segue_store::{
     driver::{ConnectOptions, DriverError},
-    finding::Finding,
+    finding::{Finding, Occasion},
     upkeep::{Roles, Source},
 };
 
@@ -77,6 +78,22 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
         found.extend(promotion.judge_successor());
     }
     Ok(found)
+}
+
+pub async fn obstacle_to_relief(
+    driver: &RedisDriver,
+    master: &StoreAddress,
+    ignored: &[String],
+    waived: Vec<CauseCode>,
+) -> Result<Option<String>, DriverError> {
+    let promotion = Promotion {
+        master: observe(&driver.directory.connect_options(master).await).await?,
+        successor: observe(&driver.directory.own_options().await?).await?,
+        name: "it".to_owned(),
+        ignored: ignored.to_vec(),
+        waived: Some(waived),
+    };
+    Ok(promotion.permit(Occasion::Rollback, false).err().map(|objection| objection.into_cause().to_string()))
 }
 
 fn may_lead(server: &Observed) -> bool {
