@@ -18,6 +18,7 @@ mod newer_content;
 mod samples;
 mod shards;
 mod stale;
+mod standby;
 mod takeover;
 
 use std::{

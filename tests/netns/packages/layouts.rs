@@ -14,7 +14,7 @@ use super::{
 };
 
 const OLD: &str = "redis-7.0";
-const CLUSTER_PORTS: [u16; 2] = [7001, 7002];
+pub const CLUSTER_PORTS: [u16; 2] = [7001, 7002];
 const OTHER_PORT: u16 = 6380;
 const OTHER_KEYS: u32 = 100;
 /// Interval between restarts in the other group. systemd allows each unit five starts in ten seconds.
@@ -33,7 +33,7 @@ impl Machine {
         .map(drop)
     }
 
-    fn restart(&self, unit: &str, port: u16, release: &str) -> Result<()> {
+    pub fn restart(&self, unit: &str, port: u16, release: &str) -> Result<()> {
         // Redis ignores SIGTERM while it writes the append-only file that follows a full sync, and Debian's unit waits forever.
         let busy = ["master_link_status:down", "aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1"];
         let can_stop = || {
@@ -51,6 +51,27 @@ impl Machine {
             self.run("find /etc /var/lib /var/cache /opt /usr/bin -xdev -name '*segue*'; nft list tables")?;
         ensure!(left.is_empty(), "{}: {left}", self.host.ipv4());
         Ok(())
+    }
+}
+
+impl Site {
+    /// Starts a Redis Cluster with a master and another shard's replica on each host, and returns their addresses.
+    pub fn form_cluster(&self) -> Result<Vec<SocketAddr>> {
+        let mut addresses = Vec::new();
+        for port in CLUSTER_PORTS {
+            for machine in &self.machines {
+                machine.start_instance(
+                    port,
+                    &format!("cluster-enabled yes\\ncluster-config-file nodes-{port}.conf"),
+                )?;
+                addresses.push(machine.host.address(port));
+            }
+        }
+        let listed: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
+        let create =
+            format!("redis-cli --cluster create {} --cluster-replicas 1 --cluster-yes", listed.join(" "));
+        self.machines[0].run(&create)?;
+        Ok(addresses)
     }
 }
 
@@ -80,17 +101,9 @@ fn six_cluster_nodes_on_three_hosts_are_upgraded() -> Result<()> {
 fn cluster_journey(release: &str) -> Result<()> {
     let site = Site::without_servers()?;
     let nodes = || CLUSTER_PORTS.into_iter().flat_map(|port| site.machines.iter().map(move |on| (on, port)));
-    for (machine, port) in nodes() {
-        machine
-            .start_instance(port, &format!("cluster-enabled yes\\ncluster-config-file nodes-{port}.conf"))?;
-    }
-    let addresses: Vec<_> = nodes().map(|(machine, port)| machine.host.address(port)).collect();
+    let addresses = site.form_cluster()?;
     let listed: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
     let first = &site.machines[0];
-    first.run(&format!(
-        "redis-cli --cluster create {} --cluster-replicas 1 --cluster-yes",
-        listed.join(" ")
-    ))?;
     let writers = site.clients.enter(|| Ok(shard_writes::Writers::start(addresses)))?;
 
     site.expect(DEPLOY, 0, &["db1-7001", "db3-7002", "ready:"])?;

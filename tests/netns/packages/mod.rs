@@ -12,6 +12,7 @@ mod moved;
 mod previous;
 mod rescue;
 mod routes;
+mod standby;
 mod supervisors;
 mod volume;
 

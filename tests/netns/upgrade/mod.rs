@@ -14,6 +14,7 @@ mod predictions;
 mod restarts;
 mod sentinels;
 mod shards;
+mod standby;
 mod switchover;
 
 use std::{process::Command, sync::Arc, time::Duration};

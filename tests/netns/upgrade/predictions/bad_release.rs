@@ -94,7 +94,7 @@ impl BadRelease {
         let mut working: Vec<_> = self.order.clone();
         for at in early {
             deployment.save_one(&site.nodes[at])?;
-            if self.affects(at, shards) && !masters.contains(&at) {
+            if self.affects(at, case) && !masters.contains(&at) {
                 self.fail(&site.nodes[at], deployment)?;
                 working.retain(|other| *other != at);
             }
@@ -108,7 +108,7 @@ impl BadRelease {
             deployment.save_one(&site.nodes[at])?;
         }
 
-        working.retain(|at| self.affects(*at, shards));
+        working.retain(|at| self.affects(*at, case));
         for _ in 0..if restarts { RESTARTS } else { 0 } {
             for node in working.iter().map(|at| &site.nodes[*at]) {
                 node.crash()?;
@@ -120,10 +120,11 @@ impl BadRelease {
         Ok(history)
     }
 
-    const fn affects(&self, node: usize, shards: usize) -> bool {
+    const fn affects(&self, node: usize, case: &Case) -> bool {
         match self.scope {
+            _ if case.is_standby(node) => false,
             Scope::Node(affected) => node == affected,
-            Scope::Shard(shard) => node % shards == shard,
+            Scope::Shard(shard) => node % case.layout.shards() == shard,
             Scope::All => true,
         }
     }

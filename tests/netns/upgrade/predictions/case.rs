@@ -130,6 +130,7 @@ pub struct Case {
     pub include: Include,
     pub settings: Vec<Setting>,
     pub bad_release: Option<BadRelease>,
+    pub has_standby: bool,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -171,12 +172,19 @@ impl Case {
             include,
             settings: Vec::new(),
             bad_release: None,
+            has_standby: false,
         };
         case.settings = settings::draw(&case, rng)?;
         // Larger batches are likelier, because they shorten a case.
         case.batch = pick(rng, &[1, 2, 2, 2]);
         case.bad_release = BadRelease::draw(&case);
+        case.has_standby = layout != Layout::Single && means != Means::HandOver && seed.is_multiple_of(3);
         Ok(case)
+    }
+
+    /// Returns whether a node stays on the old release. The last node of each shard does.
+    pub const fn is_standby(&self, node: usize) -> bool {
+        self.has_standby && node + self.layout.shards() >= self.layout.servers()
     }
 
     /// Returns whether every server has append-only files.

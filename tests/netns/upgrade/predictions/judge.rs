@@ -91,8 +91,11 @@ impl<'a> Judge<'a> {
 
     /// Checks the releases, the roles and the settings after a command.
     pub fn assert_serves(&self, release: &str) -> Result<()> {
-        let (found, expected) = (self.deployment.site.releases()?, Store::want(release)?.name());
-        ensure!(found.iter().all(|own| *own == expected), "not all run {expected}: {found:?}");
+        let Deployment { case, site, .. } = self.deployment;
+        for (node, found) in site.releases()?.into_iter().enumerate() {
+            let expected = Store::want(if case.is_standby(node) { case.old } else { release })?.name();
+            ensure!(found == expected, "node {node} runs {found} instead of {expected}");
+        }
         let masters = self.await_roles()?;
         if self.deployment.case.path == Path::FixedAddress {
             ensure!(masters == [0], "the role has not returned to the fixed address");

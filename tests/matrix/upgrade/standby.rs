@@ -1,0 +1,199 @@
+//! Tests upgrades that leave a replica of each shard on the old release.
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    cluster::{Cluster, Plan, Site},
+    command, shard_writes,
+};
+use serde_json::Value;
+
+use super::await_condition;
+
+fn upgrade_with_standby(lab: &Cluster) -> Result<()> {
+    lab.command(&["start", "--to", lab.plan.to, "--standby"])?;
+    lab.await_phase("upgraded")?;
+    lab.await_status("the standbys are ready", |status| {
+        let standbys = status["standbys"].as_array().map_or(&[][..], Vec::as_slice);
+        standbys.len() == lab.plan.masters() && standbys.iter().all(|standby| standby["state"] == "ready")
+    })
+    .map(drop)
+}
+
+fn run_id(server: &Site) -> Result<String> {
+    Ok(server.info("server")?.get("run_id").context("no run ID")?.to_owned())
+}
+
+/// Rolls back, and checks that the standbys, which are the last nodes, took over before any server was stopped.
+fn roll_back_to_standbys(lab: &Cluster) -> Result<()> {
+    let standbys = || lab.sites().skip(lab.stores.len() - lab.plan.masters());
+    let runs = || standbys().map(|server| run_id(server)).collect::<Result<Vec<_>>>();
+    let before = runs()?;
+    let output = lab.command(&["rollback", "--wait"])?;
+    println!("{output}");
+    let status = lab.await_phase("rolled-back")?;
+    ensure!(
+        status["facts"]["inquiry"]["readers"] == Value::Array(Vec::new()),
+        "a snapshot was read: {status:#}"
+    );
+    ensure!(runs()? == before, "a standby was restarted");
+    ensure!(lab.masters().map(|master| master.port).eq(standbys().map(|standby| standby.port)));
+
+    let journal = status["journal"].as_array().context("no journal")?;
+    let texts = journal.iter().filter_map(|line| line["text"].as_str());
+    let since_relief = texts.take_while(|text| !text.starts_with("applications are back on"));
+    let stops = since_relief.filter(|text| *text == "stop is done").count();
+    ensure!(stops == lab.stores.len() - lab.plan.masters(), "{stops} stops follow the relief: {status:#}");
+    ensure!(output.contains(&format!("applications are back on {}", lab.plan.from)), "{output}");
+    Ok(())
+}
+
+fn finalize(lab: &Cluster) -> Result<()> {
+    lab.command(&["finalize"])?;
+    lab.await_phase("done")?;
+    lab.assert_all_run("8.0.")
+}
+
+fn go_back_and_then_finalize(lab: &Cluster) -> Result<()> {
+    upgrade_with_standby(lab)?;
+    roll_back_to_standbys(lab)?;
+    upgrade_with_standby(lab)?;
+    finalize(lab)
+}
+
+#[test]
+fn a_standby_takes_over_first_and_is_upgraded_last() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-6.0", "redis-8.0"))?;
+    let writers = lab.write()?;
+    let plan = |more: &[&str]| lab.nodes[0].command(&[&["plan", "--to", "redis-8.0"], more].concat());
+    ensure!(plan(&[])?.contains("with --standby, a replica stays on redis-6.0"));
+    ensure!(plan(&["--standby", "n2"])?.contains("standby n2: on redis-6.0 until finalize"));
+    let refusal = plan(&["--standby", "n1"]).err().context("the master can be the standby")?;
+    ensure!(format!("{refusal:#}").contains("it is a master"), "{refusal:#}");
+
+    upgrade_with_standby(&lab)?;
+    let shown = lab.command(&["status"])?.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in
+        ["standby n3: in sync, and fit for promotion", "all nodes except the standby n3 run redis-8.0"]
+    {
+        ensure!(shown.contains(part), "{shown}");
+    }
+    let is_ready = || lab.nodes[0].sidecar.metric(r#"segue_upgrade_standby_ready{node="n3"}"#);
+    await_condition("the metric shows the standby", || Ok(is_ready()? == Some(1.0)))?;
+    let (standby, master) = (&lab.stores[2], lab.master()?);
+    standby.run("stop", "redis-6.0", None)?;
+    await_condition("the metric shows that it is down", || Ok(is_ready()? == Some(0.0)))?;
+    standby.run("start", "redis-6.0", Some(master.dial_address()))?;
+    lab.await_status("it is ready again", |status| status["standbys"][0]["state"] == "ready")?;
+
+    roll_back_to_standbys(&lab)?;
+    upgrade_with_standby(&lab)?;
+    finalize(&lab)?;
+    lab.assert_nothing_lost(&writers.stop()?)
+}
+
+#[test]
+fn one_of_two_servers_is_the_standby() -> Result<()> {
+    let lab = Cluster::start(Plan { nodes: 2, witness: true, ..Plan::new("redis-7.0", "redis-8.0") })?;
+    let writers = lab.write()?;
+    go_back_and_then_finalize(&lab)?;
+    lab.assert_nothing_lost(&writers.stop()?)
+}
+
+#[test]
+fn a_rollback_restores_another_replica_if_the_standby_is_unfit() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
+    upgrade_with_standby(&lab)?;
+    let (standby, master) = (&lab.stores[2], lab.master()?);
+    command!("ACL", "SETUSER", "late", "on", ">secret", "+ping").exec(&mut master.connect()?)?;
+    let other = &lab.stores[0];
+    other.add_options("--user late on >secret +ping")?;
+
+    // The standby's sidecar hasn't noticed yet, so the switchover to it is tried first.
+    lab.command(&["rollback"])?;
+    lab.await_phase("rolled-back")?;
+    ensure!(lab.master()?.port == other.port && standby.version()?.starts_with("7.0."));
+    Ok(())
+}
+
+fn with_shards() -> Plan {
+    Plan {
+        nodes: 6,
+        cluster: true,
+        upgrade: "start_as_secondary = true\nbatch = 3",
+        ..Plan::new("redis-7.0", "redis-8.0")
+    }
+}
+
+#[test]
+fn all_shards_return_to_their_standbys_before_a_server_is_stopped() -> Result<()> {
+    let lab = Cluster::start(with_shards())?;
+    let writers = shard_writes::Writers::start(lab.sites().map(|site| site.address()).collect());
+    go_back_and_then_finalize(&lab)?;
+    writers.assert_nothing_lost().map(drop)
+}
+
+/// Stores a field with a TTL, which 7.0 can't hold, on whichever master accepts the key.
+fn store_newer_content(lab: &Cluster, key: &str) -> Result<()> {
+    let store = |master: &Site| {
+        command!("HSETEX", key, "EX", 3600, "FIELDS", 1, "token", "x").exec(&mut master.connect()?)?;
+        anyhow::Ok(())
+    };
+    ensure!(lab.masters().any(|master| store(master).is_ok()), "no master accepts {key}");
+    Ok(())
+}
+
+fn await_given_up(lab: &Cluster, count: usize) -> Result<Value> {
+    lab.await_status("the standbys are upgraded", |status| {
+        let standbys = status["standbys"].as_array().into_iter().flatten();
+        standbys.filter(|standby| standby["state"] == "gone").count() == count
+            && status["transaction"]["phase"] == "upgraded"
+    })
+}
+
+#[test]
+fn a_standby_that_cannot_hold_the_data_is_upgraded() -> Result<()> {
+    let degrading = Plan {
+        upgrade: "losses_max = 100",
+        tables: "[translation]\nloss = \"degrade\"\n",
+        ..Plan::new("redis-7.0", "redis-8.0")
+    };
+    for plan in [Plan::new("redis-7.0", "redis-8.0"), degrading] {
+        let lab = Cluster::start(Plan { options: "--min-replicas-to-write 1", ..plan })?;
+        let writers = lab.write()?;
+        upgrade_with_standby(&lab)?;
+        store_newer_content(&lab, "session")?;
+        await_given_up(&lab, 1)?;
+        lab.assert_all_run("8.0.")?;
+        let shown = lab.command(&["status"])?;
+        ensure!(shown.contains("standby n3: the quick rollback is gone: "), "{shown}");
+        lab.assert_nothing_lost(&writers.stop()?)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn only_the_shards_with_newer_content_lose_their_standbys() -> Result<()> {
+    let lab = Cluster::start(with_shards())?;
+    upgrade_with_standby(&lab)?;
+    // These keys are in the first two shards.
+    ["b", "c"].into_iter().try_for_each(|key| store_newer_content(&lab, key))?;
+    let status = await_given_up(&lab, 2)?;
+    ensure!(status["standbys"][2]["state"] != "gone", "{status:#}");
+    ensure!(lab.stores[5].version()?.starts_with("7.0."));
+    finalize(&lab)
+}
+
+#[test]
+fn the_standby_serves_once_every_upgraded_server_is_dead() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
+    let writers = lab.write()?;
+    upgrade_with_standby(&lab)?;
+    let history = writers.stop()?;
+    lab.await_in_sync()?;
+    ensure!(lab.stores[..2].iter().all(|server| server.kill()));
+
+    println!("{}", lab.nodes[2].command(&["rollback", "--wait", "--timeout", "3m"])?);
+    ensure!(lab.master()?.port == lab.stores[2].port, "the standby is not the master");
+    lab.assert_all_run("7.0.")?;
+    lab.assert_nothing_lost(&history)
+}
