@@ -1,5 +1,5 @@
-//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0, rolls it back and upgrades it again, while three Sentinels monitor it
-//! and clients write to it.
+//! `cargo demo`: upgrades a cluster from Redis 6.0 to 8.0 with a standby, lets the new release fail, rolls back and upgrades again,
+//! while three Sentinels monitor the cluster and clients write to it.
 //!
 //! Nothing is mocked: the demo uses real servers, sidecars built from this tree, loopback connections, and clients that write
 //! continuously and record every acknowledged write. The last line on stdout is
@@ -10,6 +10,7 @@ mod cluster;
 mod interruption;
 mod operator;
 mod refused;
+mod script;
 mod shards;
 
 use std::path::PathBuf;
@@ -27,6 +28,7 @@ use segue_lab::{build, compare, data};
 
 use cluster::Cluster;
 use operator::Operator;
+use script::Application;
 
 const FROM: &str = "redis-6.0";
 const TO: &str = "redis-8.0";
@@ -34,8 +36,8 @@ const TO: &str = "redis-8.0";
 const DATA_SCALE: u32 = 3;
 const LOST_SHOWN_MAX: usize = 10;
 
-/// Upgrades three nodes from Redis 6.0 to 8.0 one by one, rolls them back and upgrades them again, while clients
-/// write
+/// Upgrades three nodes from Redis 6.0 to 8.0 with a standby, lets the new release fail, rolls back and upgrades again,
+/// while clients write
 #[derive(Parser)]
 #[command(name = "cargo demo")]
 struct Arguments {
@@ -159,15 +161,23 @@ fn upgrade_and_roll_back(
     writers: &Writers,
     soak: &str,
 ) -> Result<()> {
-    let start = ["start", "--to", TO, "--soak", soak];
+    let start = ["start", "--to", TO, "--standby", "--soak", soak];
+    let application = Application { link: cluster.client_links[0] };
+    application.run_script()?;
     operator.wait_for_release(FROM)?;
-    operator.run_and_show(&["plan", "--to", TO])?;
+    operator.run_and_show(&["plan", "--to", TO, "--standby"])?;
     operator.run_and_show(&start)?;
     operator.wait_for_phase("upgraded", writers)?;
-    cluster.check("8.0.")?;
+    application.fail_until_noticed(operator)?;
+
+    let asked_at = Instant::now();
     operator.run_and_show(&["rollback"])?;
+    let relief = application.wait_until_it_works()? - asked_at;
+    show(&format!("  the script works again, {:.2} s after that command", relief.as_secs_f64()));
     operator.wait_for_phase("rolled-back", writers)?;
     cluster.check("6.0.")?;
+
+    show("the application no longer needs that script, so the second attempt is finalized");
     operator.wait_for_release(FROM)?;
     operator.run_and_show(&start)?;
     operator.wait_for_phase("upgraded", writers)?;

@@ -102,6 +102,20 @@ impl Operator {
         reached.with_context(|| format!("not all nodes run {release} and are in sync: {}", nodes(&last)))
     }
 
+    /// Calls `meanwhile` repeatedly until the upgrade pauses.
+    pub fn wait_for_pause(&self, meanwhile: impl Fn() -> Result<()>) -> Result<()> {
+        let started = Instant::now();
+        let paused = wait_for(UPGRADE_TIME_MAX, || {
+            meanwhile()?;
+            thread::sleep(INTERVAL);
+            let status: Value = serde_json::from_str(&self.run(&["status", "--json"])?)?;
+            Ok(status.pointer("/transaction/paused").filter(|pause| !pause.is_null()).map(drop))
+        })?;
+        paused.context("the upgrade does not pause")?;
+        show(&format!("  Segue holds the upgrade after {:.0} s", started.elapsed().as_secs_f64()));
+        Ok(())
+    }
+
     /// Displays progress until the upgrade reaches the phase `until`.
     pub fn wait_for_phase(&self, until: &str, writers: &impl Load) -> Result<()> {
         let bar = ProgressBar::new_spinner();
