@@ -2,6 +2,7 @@
 //! restart.
 
 mod packages;
+mod relief;
 mod single;
 
 use std::{
@@ -48,6 +49,9 @@ struct Arguments {
     #[arg(long, value_name = "SERVERS", value_parser = clap::value_parser!(u8).range(1..=2))]
     #[arg(conflicts_with_all = ["single", "from", "to"])]
     packages: Option<u8>,
+    /// Measure only the time from a rollback's command until the old release accepts a write, with and without a standby.
+    #[arg(long, conflicts_with_all = ["single", "packages"])]
+    relief: bool,
     /// The binary to measure, instead of the one built from this tree.
     #[arg(long)]
     segue: Option<PathBuf>,
@@ -84,7 +88,7 @@ struct Observed {
 }
 
 fn main() -> Result<()> {
-    let Arguments { keys, from, to, writes, single, packages, segue } = Arguments::parse();
+    let Arguments { keys, from, to, writes, single, packages, relief, segue } = Arguments::parse();
     let segue = std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?;
     if let Some(servers) = packages {
         return packages::measure(&segue, servers, keys, writes);
@@ -105,7 +109,11 @@ fn main() -> Result<()> {
         site.nodes.iter().map(|node| SocketAddr::from(([127, 0, 0, 1], node.port))).collect(),
         writes,
     );
-    during(|is_over| write_bulk(&site, is_over), || measure(&site, &from, &to))?;
+    if relief {
+        relief::measure(&site, &from, &to)?;
+    } else {
+        during(|is_over| write_bulk(&site, is_over), || measure(&site, &from, &to))?;
+    }
     let history = writers.stop()?;
     let lost = history.lost(site.nodes[*site.masters().first().context("no master")?].port)?;
     ensure!(lost.is_empty(), "{} acknowledged writes are lost", lost.len());
