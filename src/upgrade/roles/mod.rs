@@ -149,6 +149,8 @@ type Finding = (Situation, Option<(Action, Duration)>);
 enum Origin {
     #[default]
     Unknown,
+    /// The agreed state has recorded this process as master, and it has answered as one in every poll since.
+    Agreed,
     /// The server was promoted while running: the same process has been seen as a replica since the agreed state last recorded it
     /// as master.
     Promoted,
@@ -270,6 +272,8 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
             (Origin::Started, _) => follow(agreed),
             // This server may be the rightful master, promoted by an unfenced switchover or by a failover in progress.
             _ if is_successor && !view.is_fenced || is_busy => None,
+            // The manager has replaced this server, so every write that it accepts from now on is lost.
+            (Origin::Agreed, _) if view.decided() == Some(agreed) => follow(agreed),
             (_, Some(_)) if !is_behind => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
             // If the step of an unfenced switchover was given up, only the old master's sidecar knows, and demotes its own server.
             _ if !view.is_fenced && memory.was_successor(view) => {
@@ -584,7 +588,7 @@ impl Memory {
         if let Some(own) = view.own() {
             self.origin = match self.own_run.replace(own.run.clone()) {
                 _ if !own.is_master => Origin::Promoted,
-                _ if topology.is_master(&view.node) => Origin::Unknown,
+                _ if topology.is_master(&view.node) => Origin::Agreed,
                 Some(run) if run == own.run => self.origin,
                 Some(_) => Origin::Started,
                 None => Origin::Unknown,
@@ -600,6 +604,9 @@ impl Memory {
         } else if self.own_run == Some(None) {
             // A server without a run ID may have restarted.
             self.own_run = None;
+        } else if self.origin == Origin::Agreed {
+            // It may be demoted and promoted again unnoticed.
+            self.origin = Origin::Unknown;
         }
         let has_progressed =
             !phase.is_over() && self.seen_at.replace(topology.seen_at) != Some(topology.seen_at);

@@ -213,6 +213,17 @@ fn a_second_master_is_demoted_unless_a_manager_may_have_promoted_it() {
 }
 
 #[test]
+fn a_master_that_its_manager_has_replaced_is_demoted_at_once_if_it_has_answered_throughout() {
+    for (servers, wait) in [("M M 2", 0), ("- M 2", 5)] {
+        let mut sidecar = Sidecar::of(1, 3).managed(2, 1);
+        sidecar.poll("M M 2");
+        sidecar.poll(servers);
+        let mut sidecar = sidecar.changed(RoleChange::Appoint(n(2)));
+        assert_eq!(sidecar.outcome("M M 2"), (TwoMasters, Some((Follow(n(2)), wait))), "{servers}");
+    }
+}
+
+#[test]
 fn a_former_successor_is_not_demoted_before_its_manager_could_be_heard() {
     let mut sidecar = Sidecar::of(2, 3).switching().changed(RoleChange::Appoint(n(1)));
     sidecar.manager = Some(Manager { is_busy: true, ..Manager::default() });
