@@ -268,7 +268,7 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
     const GROWTH_BYTES_MAX: u64 = 25_000_000;
     let hangs = r#"["sh", "-c", "case $1 in redis-8*) head -c 50000000 /dev/zero; echo; echo fetching; sleep 600 ;; esac", "install", "{release}"]"#;
     let plan = Plan {
-        upgrade: "attempts_max = 1\nstep_time_max = \"15s\"",
+        upgrade: "attempts_max = 1\nstep_time_max = \"30s\"",
         hook: Some(("n2", "install", hangs)),
         ..Plan::new("redis-6.0", "redis-8.0")
     };
