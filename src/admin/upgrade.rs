@@ -149,11 +149,11 @@ fn full_status(control: &dyn UpgradeControl, state: &State, keys: Keys) -> FullS
     status.nodes = keys.apply(status.nodes);
     let main = UpgradeStatus { managers: control.managers(), ..status };
     let rollback = state.running().and_then(Transaction::assess_rollback);
+    let mut standbys =
+        state.running().map(|running| standby::status(running, rollback.as_ref())).unwrap_or_default();
+    standbys.iter_mut().for_each(|standby| standby::refresh(standby, &main));
     let status = FullStatus {
-        standbys: state
-            .running()
-            .map(|running| standby::status(running, rollback.as_ref()))
-            .unwrap_or_default(),
+        standbys,
         facts: state.transaction.as_ref().and_then(|transaction| transaction.facts().cloned()),
         journal_types: journal::newest_types(state, main.journal.len()),
         rollback,

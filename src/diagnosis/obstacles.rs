@@ -53,6 +53,7 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
     }
     found.extend(service::obstacle(status));
     found.extend(silent_servers(status));
+    found.extend(unconfirmed_rollback(status));
     found.extend(problems::reported(&status.nodes));
     if let Some((problem, remedy)) = problems::loop_of_stores(&status.nodes) {
         // The ring is why there is no master, and two remedies could contradict each other.
@@ -217,6 +218,31 @@ fn replicas_to_repair(code: &CauseCode, status: &FullStatus) -> String {
         "Not in sync: {}; the server's log there may show why, such as a wrong masterauth. ",
         names(behind)
     )
+}
+
+/// Returns the cause if a rollback has restored every node, and only waits for some that don't answer.
+pub fn unconfirmed_rollback(status: &FullStatus) -> Option<Cause> {
+    let transaction = running(status).filter(|transaction| {
+        PhaseKind::of(&transaction.phase) == PhaseKind::RollingBack
+            && transaction.pending.is_empty()
+            && transaction.paused.is_none()
+    })?;
+    let mut silent = Vec::new();
+    for node in &status.nodes {
+        let Some(part) = &node.part else { continue };
+        if part.generation != Generation::Old.label() || part.heading.is_some() {
+            return None;
+        }
+        silent.extend((!node.reachable).then_some(&node.id));
+    }
+    if silent.is_empty() {
+        return None;
+    }
+    let from = escape_control(&transaction.from);
+    let problem =
+        format!("The other nodes run {from}, and the rollback waits for an answer from {}", names(silent));
+    let remedy = "start the server and its sidecar, or drop a node that is gone for good with segue upgrade forget NODE";
+    Some(Cause::new(Code::GateNode.label(), problem, remedy))
 }
 
 /// Lists the servers that don't answer, except those that the upgrade is restarting.

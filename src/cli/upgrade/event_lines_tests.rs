@@ -43,6 +43,22 @@ fn the_loss_and_the_return_of_the_master_are_printed_once() {
 }
 
 #[test]
+fn a_rollback_that_only_waits_for_a_silent_node_says_so() {
+    let mut status = upgrading();
+    let transaction = status.transaction.as_mut().unwrap();
+    transaction.phase = "rolling-back".to_owned();
+    transaction.pending.clear();
+    for part in status.nodes.iter_mut().filter_map(|node| node.part.as_mut()) {
+        (part.generation, part.heading) = ("old".to_owned(), None);
+    }
+    let mut events = EventLines::default().after(&status);
+    status.nodes[1].reachable = false;
+    let lines = events.update(&status);
+    assert!(lines.contains("waits for an answer from n2") && lines.contains("forget"), "{lines}");
+    assert_eq!(events.update(&status), "");
+}
+
+#[test]
 fn a_wait_is_reported_once_and_only_when_it_is_long() {
     let mut status = upgrading();
     let mut events = EventLines::default().after(&status);

@@ -44,7 +44,7 @@ use serde_json::{Value, json};
 
 pub use super::released::upgrade::{UpgradeArgs, UpgradeCommand, run};
 use super::{Exit, Failure, output::progress, print, print_prose};
-use crate::diagnosis::{obstacles, problems};
+use crate::diagnosis::{obstacles, problems, standby};
 pub(super) use actions::{Action, Arguments, Request};
 use actions::{Manner, Start, StartTerms};
 pub use arguments::{ActionArgs, LongActionArgs, RequestArgs, RollbackArgs, ShowArgs, StartArgs, WaitArgs};
@@ -119,12 +119,17 @@ async fn finalize(args: &LongActionArgs, manner: Manner, caller: Caller) -> Resu
         confirm::warn_of_little_evidence(&before);
     }
     let phase = before.transaction.as_ref().map(|transaction| PhaseKind::of(&transaction.phase));
+    let begun = if standby::kept(&before).is_empty() {
+        "finalizing: all links switch to the new release; see segue upgrade status --watch"
+    } else {
+        "finalizing: each standby is upgraded first, and you can roll back until that is done; see segue upgrade status --watch"
+    };
     let action = LongAction {
         name: "finalize",
         body: json!({ "who": caller.user }),
         is_under_way: phase == Some(PhaseKind::Finalizing),
         goal: Goal::DONE,
-        begun: "finalizing: all links switch to the new release; see segue upgrade status --watch",
+        begun,
     };
     action.run(args, manner, &before, Caller { until: Until::Over, ..caller }).await
 }

@@ -22,7 +22,9 @@ use crate::{
         assessment,
         causes::Cause,
         health::{self, BeforeAndAfter},
-        obstacles::{blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer},
+        obstacles::{
+            blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer, unconfirmed_rollback,
+        },
         outcome::{decision, end, rollback_command},
         problems, service, standby,
     },
@@ -253,6 +255,7 @@ pub(super) fn lasting_problems(status: &FullStatus) -> Vec<Cause> {
     let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
     let mut problems = problems::reported(&status.nodes);
     problems.retain(|problem| lasting.contains(&&*problem.code));
+    problems.extend(unconfirmed_rollback(status));
     problems
 }
 

@@ -116,6 +116,9 @@ impl Record {
         ];
         let result = data::of(&self.status);
         rows.extend(result.as_ref().map(|result| ("Data", data_loss(result))));
+        let standbys: Vec<_> =
+            self.status.facts.iter().flat_map(|facts| facts.standbys.keys()).map(|node| &**node).collect();
+        rows.extend((!standbys.is_empty()).then(|| ("Standbys", standbys.join(", "))));
         let relief_ms = self.status.facts.as_ref().and_then(|facts| facts.relief_ms);
         rows.extend(
             relief_ms.map(|ms| ("Back on the old release after", format!("{:.1} s", ms as f64 / 1000.0))),

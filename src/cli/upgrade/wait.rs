@@ -4,6 +4,7 @@ use std::{io, time::Duration};
 
 use segue_api::{
     facts::FullStatus,
+    standby::StandbyState,
     upgrade::{PauseStatus, TransactionStatus},
 };
 use segue_ops::client::Sidecar;
@@ -22,7 +23,7 @@ use crate::{
     diagnosis::{outcome, service},
 };
 
-/// How long a route may take to recover after the last step of a rollback, which doesn't wait for that.
+/// How long a route or a standby may take to recover after the last step, which doesn't wait for that.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The set of phases that count as success for a command run with `--wait`.
@@ -109,9 +110,7 @@ impl Waiting {
     ) -> Result<(), Failure> {
         let mut ended_at = None;
         let mut may_recover = |status: &FullStatus| {
-            let is_over = status.transaction.as_ref().is_some_and(|transaction| transaction.over);
-            is_over
-                && service::broken(status).is_some()
+            is_recovering(status, goal)
                 && ended_at.get_or_insert_with(Instant::now).elapsed() < RECOVERY_TIME_MAX
         };
         loop {
@@ -163,6 +162,16 @@ impl Waiting {
         }
         Some(Err(pause_failure(paused.as_ref()?)))
     }
+}
+
+/// Returns whether the steps are done, but a route is broken, or a standby that may just have been the master is unfit.
+fn is_recovering(status: &FullStatus, goal: Goal) -> bool {
+    let Some(transaction) = &status.transaction else { return false };
+    if transaction.over {
+        return service::broken(status).is_some();
+    }
+    goal.0.contains(&PhaseKind::of(&transaction.phase))
+        && status.standbys.iter().any(|standby| standby.state == StandbyState::Unfit)
 }
 
 pub(super) fn pause_failure(PauseStatus { why, advice, .. }: &PauseStatus) -> Failure {

@@ -62,6 +62,9 @@ fn named_by_shard<'a>(
         if let Some(why) = obstacle(plan, node) {
             return Err(format!("{node} can't be the standby, because it {why}"));
         }
+        if plan.strategy.first.contains(node) {
+            return Err(format!("{node} can't be the standby, because it is to be upgraded first"));
+        }
         if let Some(other) = by_shard.insert(plan.topology.shard_of(node), node) {
             return Err(format!("{other} and {node} have the same master, which gets only one standby"));
         }
@@ -72,7 +75,7 @@ fn named_by_shard<'a>(
 /// Completes a sentence on why a node can't be a standby.
 fn obstacle(plan: &Transaction, node: &PeerName) -> Option<String> {
     let Some(member) = plan.topology.members.get(node) else {
-        return Some("is not a node with a server".to_owned());
+        return Some("is not a node with a server; segue status lists them".to_owned());
     };
     if plan.topology.is_master(node) {
         Some("is a master".to_owned())

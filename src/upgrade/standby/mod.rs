@@ -14,6 +14,7 @@ use segue_api::{
     assessment::{Answer, Assessment, Topic},
     cause_code::CauseCode,
     standby::{Standby, StandbyState, StandbyStatus},
+    upgrade::UpgradeStatus,
 };
 use segue_core::PeerName;
 
@@ -24,6 +25,9 @@ use crate::{
     steps::{Action, Generation, Step, Timestamp},
     transaction::{NodeProgress, PauseCause, Phase, Transaction},
 };
+
+const SILENT: &str = "its server or its sidecar does not answer";
+const OUT_OF_SYNC: &str = "it is not in sync";
 
 /// Makes these nodes the standbys of an upgrade that has yet to change a node.
 pub fn keep(transaction: &mut Transaction, standbys: &BTreeSet<PeerName>) {
@@ -61,11 +65,28 @@ pub fn status(transaction: &Transaction, assessment: Option<&Assessment>) -> Vec
                 obstacle => (StandbyState::Unfit, obstacle),
             },
             Standby::Outdated(why) | Standby::GivenUp(why) => (StandbyState::Gone, Some(why.clone())),
-            Standby::Released => (StandbyState::Gone, Some("finalize is upgrading it".to_owned())),
+            Standby::Released => {
+                (StandbyState::Gone, Some("finalize has been requested, and upgrades it first".to_owned()))
+            }
         };
         StandbyStatus { node: node.to_string(), state, reason }
     };
     transaction.standbys().map(describe).collect()
+}
+
+/// Corrects a ready standby by what this sidecar sees now, which reaches the agreed state only some seconds later.
+pub fn refresh(standby: &mut StandbyStatus, seen: &UpgradeStatus) {
+    let node = seen.nodes.iter().find(|node| node.id == standby.node);
+    let Some(node) = node.filter(|_| standby.state == StandbyState::Ready) else { return };
+    let is_sidecar_silent = seen.mesh.members.iter().any(|member| member.id == node.id && !member.reachable);
+    let reason = if is_sidecar_silent || !node.reachable {
+        SILENT
+    } else if !node.in_sync {
+        OUT_OF_SYNC
+    } else {
+        return;
+    };
+    (standby.state, standby.reason) = (StandbyState::Unfit, Some(reason.to_owned()));
 }
 
 fn obstacle_to_promotion(
@@ -76,10 +97,10 @@ fn obstacle_to_promotion(
     let topology = &transaction.topology;
     let member = topology.members.get(node)?;
     if !member.reachable {
-        return Some("its server or its sidecar does not answer".to_owned());
+        return Some(SILENT.to_owned());
     }
     if !member.in_sync {
-        return Some("it is not in sync".to_owned());
+        return Some(OUT_OF_SYNC.to_owned());
     }
     if let Some(PromotionBar::Unfit(why)) = transaction.promotion_bar(node) {
         return Some(why.clone());
@@ -175,11 +196,20 @@ impl Transaction {
             return EntryResponse::Stale;
         }
         self.set_standby(node, Standby::Outdated(why));
+        self.note_newer_content(node);
         if let Some(observed) = &mut self.observed {
             observed.stranded.insert(node.clone());
         }
         self.handle(Event::Tick, now);
         EntryResponse::Done
+    }
+
+    /// Marks the evidence of a standby's shard, whose servers' counters would show that content only at their next reading.
+    fn note_newer_content(&mut self, standby: &PeerName) {
+        let Some(master) = self.topology.master_of(standby).cloned() else { return };
+        if let Some(evidence) = self.facts_mut().and_then(|facts| facts.evidence.get_mut(&master)) {
+            evidence.may_have_newer_content = true;
+        }
     }
 
     /// Pauses a rollback that newer content has overtaken. The switchover would wait for the standby's link until it times out.

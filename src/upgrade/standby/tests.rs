@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use segue_api::facts::Evidence;
+
 use super::{choice::choose, *};
 use crate::{
     compat::FormatRules,
@@ -74,6 +76,14 @@ fn the_last_replica_of_each_shard_is_chosen_unless_another_is_named_or_it_is_a_r
 }
 
 #[test]
+fn a_node_that_is_to_go_first_is_refused_as_a_standby() {
+    let strategy = UpgradeStrategy { first: vec!["n3".into()], ..UpgradeStrategy::default() };
+    let plan = begin(Topology::of_nodes(3), strategy, &[]);
+    assert!(choose(&plan, &names(&["n3"]), &names(&[])).unwrap_err().contains("upgraded first"));
+    assert_eq!(choose(&plan, &names(&[]), &names(&[])), Ok(names(&["n2"])));
+}
+
+#[test]
 fn a_master_that_restarts_in_place_gets_no_standby() {
     let restart = MasterRestart { time_max: Duration::from_secs(60), is_one_way: false };
     let strategy = UpgradeStrategy { master_restart: Some(restart), ..UpgradeStrategy::default() };
@@ -131,6 +141,17 @@ fn an_outdated_standby_is_upgraded_even_during_a_pause() {
     assert_eq!(status(&upgrade, None)[0].reason.as_deref(), Some("an array"));
     upgrade.command(Command::Resume, NOW).unwrap();
     assert_eq!(upgrade.phase, Phase::Upgraded { finalize_at: None });
+}
+
+#[test]
+fn the_content_that_has_outdated_a_standby_is_still_in_doubt_after_its_upgrade() {
+    let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
+    upgrade.facts_mut().unwrap().evidence =
+        ["n1", "n2", "n3"].map(|node| (node.into(), Evidence::default())).into();
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    finish_steps(&mut upgrade);
+    let assessment = upgrade.assess_rollback().unwrap();
+    assert!(assessment.concerns().any(|finding| finding.topic == Topic::Content), "{assessment:?}");
 }
 
 #[test]
