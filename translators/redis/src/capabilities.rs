@@ -7,6 +7,7 @@ use crate::{configuration::Configuration, rules::databases::DATABASE};
 pub const CLUSTER: &str = "cluster";
 pub const DATABASES: &str = "databases";
 pub const MODULES: &str = "modules";
+pub(crate) const DISKLESS_LOAD: &str = "diskless-load";
 
 const ASK_CLUSTER: &[&str] = &["INFO", "cluster"];
 
@@ -20,8 +21,8 @@ pub struct Entry {
     losses: &'static [&'static str],
 }
 
-/// All capabilities. If a capability only rules out certain command forms, the rules for those commands check it with
-/// `configuration.replica.has(NAME)`.
+/// The capabilities that decide what a replica can hold. If a capability only rules out certain command forms, the rules for those
+/// commands check it with `configuration.replica.has(NAME)`.
 pub static CAPABILITIES: [Entry; 3] = [
     Entry {
         asked: Capability {
@@ -66,9 +67,18 @@ pub static CAPABILITIES: [Entry; 3] = [
     },
 ];
 
+/// Whether a replica loads every snapshot straight from the socket. This affects only the speed of a full sync.
+static LOADS_FROM_SOCKET: Capability = Capability {
+    name: DISKLESS_LOAD,
+    questions: &[&["CONFIG", "GET", "repl-diskless-load"]],
+    read: loads_from_socket,
+    untold: None,
+    lacking: None,
+};
+
 /// Returns the capabilities that the sidecar probes servers for.
 pub fn asked() -> Vec<&'static Capability> {
-    CAPABILITIES.iter().map(|entry| &entry.asked).collect()
+    CAPABILITIES.iter().map(|entry| &entry.asked).chain([&LOADS_FROM_SOCKET]).collect()
 }
 
 /// Returns whether the receiver is known to lack any of the sender's capabilities, such as a database or a module.
@@ -93,6 +103,12 @@ pub fn told(databases: impl Into<Option<u64>>, modules: Option<&[(&str, u64)]>) 
 fn is_in_cluster(answers: &[Option<Reply>]) -> Option<Fact> {
     let info = answers.first()?.as_ref()?.text()?;
     info.lines().any(|line| line.trim_end() == "cluster_enabled:1").then_some(Fact::Yes)
+}
+
+/// `on-empty-db` doesn't count, because such a replica writes the snapshot to its disk as soon as it has a key.
+fn loads_from_socket(answers: &[Option<Reply>]) -> Option<Fact> {
+    let mode = answers.first()?.as_ref()?.list()?.get(1)?.text()?;
+    matches!(mode, "swapdb" | "flushdb").then_some(Fact::Yes)
 }
 
 fn databases(answers: &[Option<Reply>]) -> Option<Fact> {
@@ -174,6 +190,15 @@ mod tests {
         assert_eq!(count("1", [&all, &more]), Some(Fact::Number(4)));
         assert_eq!(count("1", [&None, &None]), None);
         assert_eq!(count("0", [&None, &None]), None);
+    }
+
+    #[test]
+    fn a_load_is_diskless_only_if_it_never_goes_through_a_file() {
+        let mode = |value| loads_from_socket(&[Some(Reply::List(vec![text("repl-diskless-load"), text(value)]))]);
+        assert_eq!([mode("swapdb"), mode("flushdb")], [Some(Fact::Yes), Some(Fact::Yes)]);
+        assert_eq!([mode("disabled"), mode("on-empty-db")], [None, None]);
+        assert_eq!(loads_from_socket(&[Some(Reply::List(Vec::new()))]), None);
+        assert_eq!(loads_from_socket(&[None]), None);
     }
 
     #[test]

@@ -78,12 +78,7 @@ const SECOND_CONNECTIONS: [(&[u8], Since); 2] =
 
 impl Announced {
     pub fn learn(&mut self, replconf: &Command) {
-        let has = |name: &[u8]| {
-            options(replconf).any(|(option, value)| {
-                option.eq_ignore_ascii_case(b"capa") && value.eq_ignore_ascii_case(name)
-            })
-        };
-        self.is_store |= has(b"eof") && has(b"psync2");
+        self.is_store |= is_from_server(replconf);
         for (option, value) in options(replconf) {
             let text = || std::str::from_utf8(value).ok();
             match &*option.to_ascii_lowercase() {
@@ -114,6 +109,15 @@ impl Announced {
     pub fn joined_by_port(&self) -> String {
         format!("port {}", self.listening_port.unwrap_or(0))
     }
+}
+
+/// Returns whether this command announces both `eof` and `psync2`, as a server does on its main connection.
+fn is_from_server(replconf: &Command) -> bool {
+    let has = |name: &[u8]| {
+        options(replconf)
+            .any(|(option, value)| option.eq_ignore_ascii_case(b"capa") && value.eq_ignore_ascii_case(name))
+    };
+    has(b"eof") && has(b"psync2")
 }
 
 pub fn joined_by_client(client: u64) -> String {
@@ -168,9 +172,23 @@ fn is_in(names: &[&str], name: &[u8]) -> bool {
 const ANNOUNCE_VERSION: Since = since::valkey(8, 0);
 const NEWEST_VERSION: &[u8] = b"255.255.255";
 
+/// The options that a replica with diskless load sends to spare its master's CPU, with the releases that know them.
+const PLAIN_SNAPSHOT: [(&[u8], Since); 2] =
+    [(b"rdb-no-compress", since::redis(8, 6)), (b"rdb-no-checksum", since::redis(8, 10))];
+
+/// Returns the options of [`PLAIN_SNAPSHOT`] that the replica would send if it had its master's release. Without diskless load it
+/// gets none, because an uncompressed snapshot can be three times as large.
+fn plain_snapshot_options(replconf: &Command, pair: &Pair) -> impl Iterator<Item = &'static [u8]> {
+    // A snapshot's own connection inherits these options from the main one.
+    let is_wanted =
+        is_from_server(replconf) && pair.rdb.configuration.replica.has(capabilities::DISKLESS_LOAD);
+    let offered = PLAIN_SNAPSHOT.into_iter().filter(move |(_, since)| is_wanted && since.has(pair.from));
+    offered.map(|(option, _)| option)
+}
+
 /// Adapts a `REPLCONF` command for a rewritten link, or returns `None` if it needs no changes. Options and capabilities that
-/// could change the wire format are withheld, and the highest possible version is announced so that the master uses its native
-/// format.
+/// could change the wire format are withheld, the highest possible version is announced so that the master uses its native
+/// format, and an uncompressed snapshot is requested where a newer replica would do so.
 ///
 /// `pair` is `None` while the link's verdict is still unknown.
 pub fn for_rewriting(replconf: &Command, pair: Option<&Pair>, second: SecondConnection) -> Option<Bytes> {
@@ -198,6 +216,12 @@ pub fn for_rewriting(replconf: &Command, pair: Option<&Pair>, second: SecondConn
     }
     if announces_version && has(b"capa") && !has(b"version") {
         add(b"version", NEWEST_VERSION);
+    }
+    // These come last, so that the other options take effect even if the master rejects them.
+    for option in pair.into_iter().flat_map(|pair| plain_snapshot_options(replconf, pair)) {
+        if !has(option) {
+            add(option, b"1");
+        }
     }
     if rewritten.iter().eq(replconf.iter()) {
         return None;
@@ -326,7 +350,7 @@ pub fn decide(hints: &Hints, dialer: &End, listener: &End) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use segue_core::Capabilities;
+    use segue_core::{Capabilities, Fact};
 
     use super::*;
 
@@ -382,6 +406,26 @@ mod tests {
             assert_eq!(rewritten(&["REPLCONF", "rdb-no-compress", "1", "rdb-no-checksum", "1"]), None);
             assert_eq!(rewritten(&["REPLCONF", "capa", "eof", "rdb-only", "1", "rdb-channel", "1"]), None);
         }
+    }
+
+    #[test]
+    fn a_plain_snapshot_is_requested_only_for_a_replica_with_diskless_load() {
+        let (unknown, main) = (Capabilities::default(), "REPLCONF capa eof capa psync2");
+        let diskless = unknown.clone().with(capabilities::DISKLESS_LOAD, Fact::Yes);
+        let rewritten = |from, replica: &Capabilities, line: &str| {
+            let pair = pair(from, "redis-7.0").with_capabilities(&unknown, replica, false);
+            let replconf = command(&Vec::from_iter(line.split(' ')));
+            for_rewriting(&replconf, Some(&pair), SecondConnection::Strip)
+        };
+        let with = |added: &str| Some(written(&Vec::from_iter(main.split(' ').chain(added.split(' ')))));
+        let both = "rdb-no-compress 1 rdb-no-checksum 1";
+        assert_eq!(rewritten("redis-8.10", &diskless, main), with(both));
+        assert_eq!(rewritten("redis-8.6", &diskless, main), with("rdb-no-compress 1"));
+        assert_eq!(rewritten("redis-8.2", &diskless, main), None);
+        assert_eq!(rewritten("redis-8.10", &unknown, main), None);
+        // The replica's own sidecar has already asked.
+        assert_eq!(rewritten("redis-8.10", &diskless, &format!("{main} {both}")), None);
+        assert_eq!(rewritten("redis-8.10", &diskless, "REPLCONF capa eof rdb-only 1 rdb-channel 1"), None);
     }
 
     #[test]
