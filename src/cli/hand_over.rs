@@ -18,7 +18,7 @@ use segue_api::cause_code::CauseCode;
 use segue_base::poll::Poller;
 use segue_config::{Additions, Config, KnownProtocol, SaveRoles, time::time};
 use segue_container::{Environment, is_off};
-use segue_family_redis::hand_over::{self, Outcome};
+use segue_family_redis::hand_over::{self, HandOverOutcome};
 use segue_hosts::hooks;
 use segue_ops::{Event, Progress, client, deploy::SAVED_BY_CALLER};
 use segue_store::{directory::DriverOptions, finding::Occasion};
@@ -176,11 +176,11 @@ pub(crate) async fn move_role(
         }
         progress(Event::Step(match outcome {
             // Another process has paused them.
-            Outcome::Moved { to, pause } if pause.is_zero() => format!("{to} is master"),
-            Outcome::Moved { to, pause } => {
+            HandOverOutcome::Moved { to, pause } if pause.is_zero() => format!("{to} is master"),
+            HandOverOutcome::Moved { to, pause } => {
                 format!("{to} is master; writes were paused for {} ms", pause.as_millis())
             }
-            Outcome::Skipped(why) => format!("nothing to do: {why}"),
+            HandOverOutcome::Skipped(why) => format!("nothing to do: {why}"),
         }));
         Ok::<_, Failure>(())
     };
@@ -223,12 +223,12 @@ async fn note_hand_over(sidecar: Option<&client::Sidecar>, is_over: bool) {
     let _unrecorded = tokio::time::timeout(NOTE_TIME_MAX, request).await;
 }
 
-fn outcome_json(outcome: &Outcome) -> serde_json::Value {
+fn outcome_json(outcome: &HandOverOutcome) -> serde_json::Value {
     match outcome {
-        Outcome::Moved { to, pause } => {
+        HandOverOutcome::Moved { to, pause } => {
             json!({ "moved": true, "master": to.to_string(), "pause_ms": pause.as_millis() })
         }
-        Outcome::Skipped(reason) => json!({ "moved": false, "reason": reason }),
+        HandOverOutcome::Skipped(reason) => json!({ "moved": false, "reason": reason }),
     }
 }
 

@@ -11,7 +11,7 @@ use segue_config::StoreAddress;
 use segue_family_redis::{RedisFamily, init::inspect};
 use segue_ops::{
     Error,
-    check::Outcome,
+    check::CheckOutcome,
     deploy::{
         self, Change, Cluster, DeployOptions, Deployment, Host, Intent, Inventory, Planned, node, parse_name,
     },
@@ -179,7 +179,7 @@ pub(crate) async fn install(
         if deployment.upgrade.is_some() { "segue upgrade explain".to_owned() } else { next_step(&nodes) };
     let state = "the servers keep running, and some hosts may have a sidecar: run the command again, or undo it with segue remove";
     let findings = interruptible(move || Ok(deployment.apply(&progress::on_stderr())?), state).await?;
-    let is_ready = findings.iter().all(|finding| finding.result != Outcome::Failed);
+    let is_ready = findings.iter().all(|finding| finding.result != CheckOutcome::Failed);
     let checked = if args.json {
         print(&format!(
             "{:#}\n",

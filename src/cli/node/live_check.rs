@@ -4,7 +4,7 @@ use std::{ffi::OsStr, path::Path};
 
 use segue_config::{Config, KnownProtocol};
 use segue_core::Release;
-use segue_ops::check::{self, CheckResult, Outcome};
+use segue_ops::check::{self, CheckOutcome, CheckResult};
 
 use super::store_access;
 use crate::cli::{
@@ -39,7 +39,7 @@ pub async fn run_for(
 ) -> Result<(), Failure> {
     let config = Config::load(file, protocols)?;
     let findings = check::live(&config, &store_access::servers(&config), search_path, to).await?;
-    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
+    let failures = findings.iter().filter(|finding| finding.result == CheckOutcome::Failed).count();
     if json {
         let answer = serde_json::json!({ "ok": failures == 0, "checks": findings });
         print(&format!("{answer:#}\n"))?;
@@ -79,9 +79,9 @@ mod tests {
 
     #[test]
     fn each_finding_is_a_row_with_its_remedy() {
-        let failure = CheckResult::new("disk", "n1", Outcome::Failed, "no room");
+        let failure = CheckResult::new("disk", "n1", CheckOutcome::Failed, "no room");
         let findings = [
-            CheckResult::new("store", "n1", Outcome::Ok, "redis-8.0.6 at 10.0.0.1:6379"),
+            CheckResult::new("store", "n1", CheckOutcome::Ok, "redis-8.0.6 at 10.0.0.1:6379"),
             CheckResult { remedy: Some("make room".to_owned()), ..failure },
         ];
         assert_eq!(

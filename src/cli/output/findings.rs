@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use segue_ops::check::{CheckResult, NO_ACTION, Outcome};
+use segue_ops::check::{CheckOutcome, CheckResult, NO_ACTION};
 
 use super::{brief::fit, table::escape_control};
 use crate::cli::{Failure, print};
 
 /// Prints the deduplicated findings and a summary line, and returns an error if any check failed.
 pub(crate) fn print_findings(findings: &[CheckResult], nodes: usize, json: bool) -> Result<(), Failure> {
-    let failures = findings.iter().filter(|finding| finding.result == Outcome::Failed).count();
+    let failures = findings.iter().filter(|finding| finding.result == CheckOutcome::Failed).count();
     if json {
         print(&format!("{:#}\n", serde_json::json!({ "ok": failures == 0, "checks": findings })))?;
     } else {
@@ -35,7 +35,7 @@ pub(crate) fn print_findings(findings: &[CheckResult], nodes: usize, json: bool)
 fn problems(findings: &[CheckResult]) -> String {
     let mut text = String::new();
     let mut shown = BTreeSet::new();
-    for outcome in [Outcome::Note, Outcome::Failed] {
+    for outcome in [CheckOutcome::Note, CheckOutcome::Failed] {
         for finding in findings.iter().filter(|finding| {
             finding.result == outcome && shown.insert((outcome.label(finding.unchecked), &finding.text))
         }) {

@@ -71,7 +71,7 @@ pub struct HandOverOptions {
     pub dials: HashMap<StoreAddress, StoreAddress>,
 }
 
-pub enum Outcome {
+pub enum HandOverOutcome {
     Moved {
         to: StoreAddress,
         pause: Duration,
@@ -88,7 +88,7 @@ pub async fn run(
     driver: DriverOptions,
     options: &HandOverOptions,
     progress: &Progress,
-) -> Result<Outcome, Error> {
+) -> Result<HandOverOutcome, Error> {
     let mut driver = RedisDriver::new(driver);
     driver.tools.occasion = options.occasion;
     driver.tools.forces_rewrite = options.save_roles == SaveRoles::Rewrite;
@@ -104,7 +104,7 @@ pub async fn run(
     let is_interrupted =
         info.follows().is_some_and(|source| source == parking_address() || is_successor(&source));
     if !info.is_master() && !is_interrupted {
-        return Ok(Outcome::Skipped("the server is not a master"));
+        return Ok(HandOverOutcome::Skipped("the server is not a master"));
     }
     let hand_over = HandOver { driver: &driver, own: &own, options, progress, state: Mutex::default() };
     driver.sentinels.listen_during(hand_over.run(&info, until), &own).await
@@ -128,15 +128,15 @@ struct State {
 }
 
 impl HandOver<'_> {
-    async fn run(&self, info: &Info, until: Instant) -> Result<Outcome, Error> {
+    async fn run(&self, info: &Info, until: Instant) -> Result<HandOverOutcome, Error> {
         if self.options.to.is_none() && !info.is_of_cluster() && !self.has_sentinels().await? {
-            return Ok(Outcome::Skipped(
+            return Ok(HandOverOutcome::Skipped(
                 "no Sentinel would direct clients to a new master; to move the role anyway, use --to",
             ));
         }
         let mut replicas = self.replicas(info).await;
         if self.options.to.is_none() && info.is_master() && info.replicas().is_empty() {
-            return Ok(Outcome::Skipped("the master has no replica"));
+            return Ok(HandOverOutcome::Skipped("the master has no replica"));
         }
         self.warn_of_clients(info).await;
         if let Some(to) = &self.options.to {
@@ -145,7 +145,7 @@ impl HandOver<'_> {
         let mut reported = String::new();
         loop {
             let error = match self.attempt(info, &mut replicas).await {
-                Ok(to) => return Ok(Outcome::Moved { to, pause: self.state.lock().longest_pause }),
+                Ok(to) => return Ok(HandOverOutcome::Moved { to, pause: self.state.lock().longest_pause }),
                 Err(error) => error,
             };
             let why = error.to_string();

@@ -186,7 +186,7 @@ mod tests {
     use segue_lab::test_ca::{Certificate, TestCa};
 
     use super::{
-        super::{CheckResult, Outcome, list},
+        super::{CheckOutcome, CheckResult, list},
         *,
     };
 
@@ -226,13 +226,13 @@ mod tests {
         let (ours, others) = (TestCa::new("ours").unwrap(), TestCa::new("others").unwrap());
         let own = keys(ours.issue("n1").unwrap());
         let result = async |theirs| check_against(&own, theirs).await.result;
-        assert_eq!(result(keys(ours.issue("n2").unwrap())).await, Outcome::Ok);
-        assert_eq!(result(keys(ours.issue("n3").unwrap())).await, Outcome::Failed, "of another node");
-        assert_eq!(result(keys(others.issue("n2").unwrap())).await, Outcome::Failed, "of another CA");
+        assert_eq!(result(keys(ours.issue("n2").unwrap())).await, CheckOutcome::Ok);
+        assert_eq!(result(keys(ours.issue("n3").unwrap())).await, CheckOutcome::Failed, "of another node");
+        assert_eq!(result(keys(others.issue("n2").unwrap())).await, CheckOutcome::Failed, "of another CA");
         // The server accepts only clients of the other CA, which it tells after the handshake.
         let mixed = Certificate { ca: others.issue("n2").unwrap().ca, ..ours.issue("n2").unwrap() };
         let refused = check_against(&own, keys(mixed)).await;
-        assert_eq!(refused.result, Outcome::Failed, "{refused:?}");
+        assert_eq!(refused.result, CheckOutcome::Failed, "{refused:?}");
 
         let mut report = Report::of(list::MESH);
         check_own_certificate("[mesh]", &own, true, "n1", &mut report).await;
@@ -240,6 +240,6 @@ mod tests {
             .await;
         check_own_certificate("[mesh]", &own, true, "n9", &mut report).await;
         let results: Vec<_> = report.results.iter().map(|finding| finding.result).collect();
-        assert_eq!(results, [Outcome::Ok, Outcome::Failed, Outcome::Failed]);
+        assert_eq!(results, [CheckOutcome::Ok, CheckOutcome::Failed, CheckOutcome::Failed]);
     }
 }

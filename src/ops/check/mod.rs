@@ -38,7 +38,7 @@ use crate::{Error, Servers};
 use inspection::{Inspection, Observed};
 use list::Method;
 use report::Report;
-pub use report::{CheckResult, NO_ACTION, Outcome};
+pub use report::{CheckOutcome, CheckResult, NO_ACTION};
 
 /// Runs all `--live` checks. If `to` is set, this includes the checks for an upgrade to that release. Hook binaries are looked up
 /// in `search_path`.

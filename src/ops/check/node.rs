@@ -11,7 +11,7 @@ use segue_hosts::{
     hooks,
 };
 
-use super::{Inspection, NO_ACTION, Outcome, Report, report::CORRECT_IT};
+use super::{CheckOutcome, Inspection, NO_ACTION, Report, report::CORRECT_IT};
 use crate::Error;
 
 /// Checks that the running release and the target would start.
@@ -38,7 +38,7 @@ pub async fn start(Inspection { servers, subject, .. }: &Inspection<'_>, report:
             && upgrade.hooks.check_start.is_none()
         {
             let text = format!("{to} was not tried, because hooks install it");
-            report.unchecked(node, Outcome::Note, text, "add the hook check_start");
+            report.unchecked(node, CheckOutcome::Note, text, "add the hook check_start");
         }
         return;
     };
@@ -68,7 +68,7 @@ async fn try_start_hook(config: &Config, upgrade: &Upgrade, values: &ReleaseValu
     // In the state directory, this would stop a hook that the sidecar is running.
     let notes = match tempfile::tempdir().map_err(Error::cannot("write", &std::env::temp_dir())) {
         Ok(notes) => notes,
-        Err(error) => return report.unchecked(&config.node.id, Outcome::Failed, error, CORRECT_IT),
+        Err(error) => return report.unchecked(&config.node.id, CheckOutcome::Failed, error, CORRECT_IT),
     };
     let value =
         |placeholder| config.own_value(placeholder).or_else(|| values.get(placeholder)).unwrap_or_default();

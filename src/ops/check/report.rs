@@ -17,14 +17,14 @@ pub(super) const CORRECT_IT: &str = "correct that before the upgrade";
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum CheckOutcome {
     Ok,
     /// An informational finding that doesn't block an upgrade.
     Note,
     Failed,
 }
 
-impl Outcome {
+impl CheckOutcome {
     #[must_use]
     pub const fn label(self, is_unchecked: bool) -> &'static str {
         match self {
@@ -49,8 +49,8 @@ pub struct CheckResult {
     pub name: String,
     /// The node that the result is about.
     pub node: String,
-    pub result: Outcome,
-    /// Whether the check couldn't be made. This isn't a fourth [`Outcome`], because earlier releases could not read that.
+    pub result: CheckOutcome,
+    /// Whether the check couldn't be made. This isn't a fourth [`CheckOutcome`], because earlier releases could not read that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchecked: bool,
     pub text: String,
@@ -58,7 +58,7 @@ pub struct CheckResult {
 }
 
 impl CheckResult {
-    pub fn new(check: &str, node: &str, result: Outcome, text: impl Display) -> Self {
+    pub fn new(check: &str, node: &str, result: CheckOutcome, text: impl Display) -> Self {
         Self {
             from: String::new(),
             check: check.to_owned(),
@@ -74,7 +74,7 @@ impl CheckResult {
     /// Returns whether this failure explains why a server can't be queried.
     pub(super) fn makes_server_unusable(&self) -> bool {
         let checks = [list::STORE, list::RIGHTS, list::DIAL, preflight::CONTROL];
-        self.result == Outcome::Failed && checks.iter().any(|check| check.name == self.name)
+        self.result == CheckOutcome::Failed && checks.iter().any(|check| check.name == self.name)
     }
 }
 
@@ -90,19 +90,19 @@ impl Report {
     }
 
     pub(super) fn ok(&mut self, node: &str, text: impl Display) {
-        self.add(node, Outcome::Ok, false, text, None);
+        self.add(node, CheckOutcome::Ok, false, text, None);
     }
 
     pub(super) fn note(&mut self, node: &str, text: impl Display, remedy: &str) {
-        self.add(node, Outcome::Note, false, text, Some(remedy));
+        self.add(node, CheckOutcome::Note, false, text, Some(remedy));
     }
 
     pub(super) fn failed(&mut self, node: &str, text: impl Display, remedy: &str) {
-        self.add(node, Outcome::Failed, false, text, Some(remedy));
+        self.add(node, CheckOutcome::Failed, false, text, Some(remedy));
     }
 
     /// Records that the check couldn't be made. `result` determines whether that prevents an upgrade.
-    pub(super) fn unchecked(&mut self, node: &str, result: Outcome, text: impl Display, remedy: &str) {
+    pub(super) fn unchecked(&mut self, node: &str, result: CheckOutcome, text: impl Display, remedy: &str) {
         self.add(node, result, true, text, Some(remedy));
     }
 
@@ -114,9 +114,9 @@ impl Report {
             Response::Pass => self.ok(node, text),
             Response::Warn => self.note(node, text, remedy_or(NO_ACTION)),
             Response::Wait if is_explained => {
-                self.unchecked(node, Outcome::Note, text, "fix the failed checks, and check again");
+                self.unchecked(node, CheckOutcome::Note, text, "fix the failed checks, and check again");
             }
-            Response::Wait => self.unchecked(node, Outcome::Failed, text, remedy_or(CORRECT_IT)),
+            Response::Wait => self.unchecked(node, CheckOutcome::Failed, text, remedy_or(CORRECT_IT)),
             Response::Refuse => {
                 let waiver = how_to_accept(std::slice::from_ref(&finding), Occasion::Preflight);
                 let ways: Vec<_> = [remedy_or(CORRECT_IT)].into_iter().chain(waiver.as_deref()).collect();
@@ -157,7 +157,7 @@ impl Report {
     fn add(
         &mut self,
         node: &str,
-        result: Outcome,
+        result: CheckOutcome,
         unchecked: bool,
         text: impl Display,
         remedy: Option<&str>,

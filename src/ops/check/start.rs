@@ -7,13 +7,15 @@ use segue_upgrade::{
     request::{RequestError, source_release},
 };
 
-use super::{Inspection, Outcome, Report, report::CORRECT_IT};
+use super::{CheckOutcome, Inspection, Report, report::CORRECT_IT};
 
 pub fn shards(&Inspection { config, observed, .. }: &Inspection<'_>, report: &mut Report) {
     let node = &*config.node.id;
     match (&observed.cluster_problem, &observed.layout.shards) {
         (Some(why), _) if observed.is_complete() => report.failed(node, why, CORRECT_IT),
-        (Some(why), _) => report.unchecked(node, Outcome::Note, why, "check again once all servers answer"),
+        (Some(why), _) => {
+            report.unchecked(node, CheckOutcome::Note, why, "check again once all servers answer")
+        }
         (None, Some(shards)) => {
             report.ok(node, format_args!("the cluster is healthy; number of shards: {}", shards.len()))
         }

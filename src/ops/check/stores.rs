@@ -11,7 +11,7 @@ use segue_config::{Config, Peer, StoreAddress, intercept::InterceptMode};
 use segue_core::Verdict;
 use segue_store::driver::{StoreStatus, Survey};
 
-use super::{Inspection, Outcome, Report, inspection::Queried, layout::Seen, report::CORRECT_IT};
+use super::{CheckOutcome, Inspection, Report, inspection::Queried, layout::Seen, report::CORRECT_IT};
 
 /// Maximum clock skew between two hosts before it is reported. Skew makes logs hard to correlate, and makes the hosts disagree on
 /// when certificates are valid.
@@ -87,7 +87,7 @@ pub async fn rights(&Inspection { config, driver, observed, .. }: &Inspection<'_
         match survey {
             None => {}
             Some(Err(error)) => {
-                report.unchecked(node, Outcome::Failed, error, "try again; see the server's log")
+                report.unchecked(node, CheckOutcome::Failed, error, "try again; see the server's log")
             }
             Some(Ok(survey)) if survey.missing_rights.is_empty() => {
                 report.ok(node, format_args!("the user {user} has all rights that an upgrade needs"));
@@ -176,7 +176,7 @@ pub async fn dials(&Inspection { config, servers, observed, .. }: &Inspection<'_
     let driver = match (servers.driver)(&through_links) {
         Ok(Some(driver)) => driver,
         Ok(None) => return,
-        Err(error) => return report.unchecked(&config.node.id, Outcome::Failed, error, CORRECT_IT),
+        Err(error) => return report.unchecked(&config.node.id, CheckOutcome::Failed, error, CORRECT_IT),
     };
     for peer in &config.peers {
         let Some(dial) = peer.dial.as_ref().filter(|dial| **dial != peer.store) else { continue };
@@ -196,7 +196,7 @@ pub async fn dials(&Inspection { config, servers, observed, .. }: &Inspection<'_
         } else {
             match driver.status_of(dial).await {
                 Err(error) if direct.is_none() => {
-                    report.unchecked(id, Outcome::Note, error, "check again once its server answers");
+                    report.unchecked(id, CheckOutcome::Note, error, "check again once its server answers");
                     continue;
                 }
                 Err(error) => Some(format!("no server answers through the sidecar of {id}: {error}")),

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
+    check::CheckOutcome,
     check::CheckResult,
-    check::Outcome,
     init::{
         self, CA_DIRECTORY, CONFIG_FILE,
         keys::{self, Identity, MeshCa},
@@ -101,7 +101,7 @@ impl Deployment {
     fn check_and_intercept(&mut self) -> Result<Vec<CheckResult>, Error> {
         let situation = self.situation();
         let mut findings = rules::check_and_install(&mut self.fleet, situation)?;
-        if findings.iter().all(|finding| finding.result != Outcome::Failed) {
+        if findings.iter().all(|finding| finding.result != CheckOutcome::Failed) {
             findings.extend(self.fleet.await_mesh());
         }
         Ok(findings)

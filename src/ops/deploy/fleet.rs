@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Error, Event, Progress,
-    check::{CheckResult, Outcome, list::ACCESS},
+    check::{CheckOutcome, CheckResult, list::ACCESS},
     init::{Questions, set_up::PROGRAM},
 };
 
@@ -30,11 +30,11 @@ pub struct Fleet(pub(super) Vec<(String, Shell)>);
 
 impl CheckResult {
     pub(super) fn failure(node: &str, check: &str, text: String) -> Self {
-        Self { from: node.to_owned(), ..Self::new(check, node, Outcome::Failed, text) }
+        Self { from: node.to_owned(), ..Self::new(check, node, CheckOutcome::Failed, text) }
     }
 
     pub(super) fn note(node: &str, check: &str, text: &str) -> Self {
-        Self { result: Outcome::Note, ..Self::failure(node, check, text.to_owned()) }
+        Self { result: CheckOutcome::Note, ..Self::failure(node, check, text.to_owned()) }
     }
 
     fn open_admin(node: &str) -> Self {

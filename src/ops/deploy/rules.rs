@@ -11,7 +11,7 @@ use super::{Fleet, Shell, fleet::RECONNECT_TIME_MAX};
 use crate::{
     Error,
     check::{
-        CheckResult, Outcome,
+        CheckOutcome, CheckResult,
         list::{BUS, MESH, STORE},
     },
     init::set_up::{PROGRAM, WITHHELD},
@@ -63,7 +63,7 @@ impl Situation {
         let mut findings = fleet.check(None);
         restarting.extend(restarting_nodes(fleet));
         for finding in findings.iter_mut().filter(|finding| is_due_to_upgrade(finding, &restarting)) {
-            finding.result = Outcome::Note;
+            finding.result = CheckOutcome::Note;
             finding.remedy =
                 Some("probably none while the upgrade runs; see segue upgrade explain".to_owned());
         }
@@ -90,7 +90,7 @@ impl Situation {
 
     fn forbids_rules(self, finding: &CheckResult) -> bool {
         let counts = self == Self::Uniform || is_of_path(finding);
-        finding.result == Outcome::Failed && finding.check != RULES.json_name && counts
+        finding.result == CheckOutcome::Failed && finding.check != RULES.json_name && counts
     }
 }
 
@@ -110,7 +110,8 @@ fn restarting_nodes(fleet: &mut Fleet) -> BTreeSet<String> {
 /// Returns whether a failed check can be attributed to the running upgrade. A connectivity failure qualifies only if the upgrade
 /// is restarting the server in question.
 fn is_due_to_upgrade(finding: &CheckResult, restarting: &BTreeSet<String>) -> bool {
-    if finding.result != Outcome::Failed || [MESH.json_name, RULES.json_name].contains(&&*finding.check) {
+    if finding.result != CheckOutcome::Failed || [MESH.json_name, RULES.json_name].contains(&&*finding.check)
+    {
         return false;
     }
     !is_of_path(finding) || restarting.contains(&finding.node)
@@ -129,7 +130,7 @@ pub fn check_and_install(fleet: &mut Fleet, situation: Situation) -> Result<Vec<
     };
     let has_carried_links = new.len() < fleet.0.len();
     let may_be_reconnecting = |finding: &CheckResult| {
-        has_carried_links && finding.result == Outcome::Failed && finding.check == STORE.json_name
+        has_carried_links && finding.result == CheckOutcome::Failed && finding.check == STORE.json_name
     };
     let mut findings = situation.check_until_settled(fleet, may_be_reconnecting);
     if new.is_empty() {

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     context::RelayContext,
     fixed_address::{self, Entrance},
-    master_link::connection::{self, Outcome, Ticket},
+    master_link::connection::{self, ClientEnd, Ticket},
     replication::step_aside::UNKNOWN_TLS,
     transfer::{pump::Pump, session_host::SessionHost},
     translation::upgrade_pin::exceed_pin,
@@ -144,8 +144,8 @@ async fn handle_connection(
         }
         undecided = None;
         match Box::pin(connection::run(&context, &mut link, &mut route, &mut streams, ticket)).await {
-            Outcome::Foreign(bytes) => unread = bytes,
-            Outcome::Ended(reason) => return on_link_end(&context, &link, &route.configured, reason),
+            ClientEnd::Foreign(bytes) => unread = bytes,
+            ClientEnd::Ended(reason) => return on_link_end(&context, &link, &route.configured, reason),
         }
     }
     // The link has been admitted already.

@@ -55,7 +55,7 @@ impl Ticket {
 }
 
 /// How the handling of a client connection to the master finished.
-pub enum Outcome {
+pub enum ClientEnd {
     Ended(EndReason),
     /// The dialer turned out to be a replica or a tool whose traffic needs translation. Holds its unprocessed bytes.
     Foreign(BytesMut),
@@ -89,7 +89,7 @@ pub async fn run(
     route: &mut Route,
     streams: &mut [Stream; 2],
     Ticket { carrier, order }: Ticket,
-) -> Outcome {
+) -> ClientEnd {
     link.info().client = true;
     context.carried.memory.set_master(&node_of(context, link));
     let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
@@ -104,7 +104,7 @@ pub async fn run(
             Event::Foreign => {
                 context.carried.probes.fetch_sub(connection.is_probe.into(), Relaxed);
                 connection.link.info().client = false;
-                return Outcome::Foreign(connection.exchange.into_unread());
+                return ClientEnd::Foreign(connection.exchange.into_unread());
             }
             Event::Broken(why) => {
                 super::close(context, connection.link, &why);
@@ -119,7 +119,7 @@ pub async fn run(
         EndReason::Io(..) => copy::reset(streams[0].split().1.tcp()),
         _ => drop(Box::pin(timeout(FLUSH_TIME_MAX, streams[0].split().1.shutdown())).await),
     }
-    Outcome::Ended(reason)
+    ClientEnd::Ended(reason)
 }
 
 impl Connection<'_> {

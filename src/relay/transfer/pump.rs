@@ -93,8 +93,8 @@ impl<'a> Pump<'a> {
         let mut pump = SessionPump::new(link, host, session, undecided, &mut streams);
         pump.ends[0].input = unread;
         let unsent = match pump.run().await {
-            Outcome::Spliced(unsent) => unsent,
-            Outcome::Ended(reason) => return Err(reason),
+            SessionEnd::Spliced(unsent) => unsent,
+            SessionEnd::Ended(reason) => return Err(reason),
         };
         Ok(match *streams {
             [Stream::Plain(dialer), Stream::Plain(listener)] => {
@@ -108,7 +108,7 @@ impl<'a> Pump<'a> {
 type CopyFuture<'a> = Pin<Box<dyn Future<Output = EndReason> + Send + 'a>>;
 
 /// How a link's session finished.
-enum Outcome {
+enum SessionEnd {
     /// The session is done, and the remaining bytes are copied unchanged.
     Spliced([Unsent; 2]),
     /// The link closed along with the session.
@@ -187,7 +187,7 @@ impl<'a, 's> SessionPump<'a, 's> {
         }
     }
 
-    async fn run(mut self) -> Outcome {
+    async fn run(mut self) -> SessionEnd {
         let reason = loop {
             if let Err(fault) = self.feed_session().await {
                 break EndReason::Fault(fault);
@@ -196,7 +196,7 @@ impl<'a, 's> SessionPump<'a, 's> {
                 let [dialer, listener] = self.ends;
                 // The listener's queue holds the dialer's bytes, and the reverse.
                 let unsent = |queue, read_closed| Unsent { bytes: concat(queue), read_closed };
-                return Outcome::Spliced([
+                return SessionEnd::Spliced([
                     unsent(listener.queue, dialer.read_closed),
                     unsent(dialer.queue, listener.read_closed),
                 ]);
@@ -232,7 +232,7 @@ impl<'a, 's> SessionPump<'a, 's> {
             let _ = timeout(FLUSH_TIME_MAX, async { tokio::join!(dialer.flush(), listener.flush()) }).await;
         }
         self.link.set_buffered(0);
-        Outcome::Ended(reason)
+        SessionEnd::Ended(reason)
     }
 
     /// Returns whether the link is finished. A client that has half-closed may still be waiting for replies, whereas a

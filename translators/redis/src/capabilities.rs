@@ -194,7 +194,8 @@ mod tests {
 
     #[test]
     fn a_load_is_diskless_only_if_it_never_goes_through_a_file() {
-        let mode = |value| loads_from_socket(&[Some(Reply::List(vec![text("repl-diskless-load"), text(value)]))]);
+        let mode =
+            |value| loads_from_socket(&[Some(Reply::List(vec![text("repl-diskless-load"), text(value)]))]);
         assert_eq!([mode("swapdb"), mode("flushdb")], [Some(Fact::Yes), Some(Fact::Yes)]);
         assert_eq!([mode("disabled"), mode("on-empty-db")], [None, None]);
         assert_eq!(loads_from_socket(&[Some(Reply::List(Vec::new()))]), None);

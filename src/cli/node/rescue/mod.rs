@@ -7,7 +7,7 @@ use std::{ffi::OsString, path::PathBuf, sync::Arc};
 use clap::Args;
 use segue_container::Waiver;
 use segue_ops::{Error, deploy::quote};
-use segue_rescue::{Context, Interruption, Options, Outcome, Report, Selection};
+use segue_rescue::{Context, Interruption, Options, Report, RescueOutcome, Selection};
 
 use crate::cli::{
     Failure, LossChoice, container, init::questions::Prompts, output::progress, print, print_prose,
@@ -139,9 +139,9 @@ fn rescue(
     }
     match (report.outcome, report.problem) {
         (_, Some(problem)) => Err(Failure::failed(text::escaped(&problem))),
-        (Outcome::Planned, _) if args.dry_run => Ok(()),
-        (Outcome::Planned, _) if asks => Err(Failure::failed("cancelled; nothing was changed")),
-        (Outcome::Planned, _) => Err(Failure::failed(
+        (RescueOutcome::Planned, _) if args.dry_run => Ok(()),
+        (RescueOutcome::Planned, _) if asks => Err(Failure::failed("cancelled; nothing was changed")),
+        (RescueOutcome::Planned, _) => Err(Failure::failed(
             "a plan that may give up data needs your consent, so nothing was changed: add --yes",
         )),
         _ => Ok(()),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use segue_family_redis::files::decide::describe_age;
 use segue_ops::escape_control;
-use segue_rescue::{CopyReport, Kind, Outcome, Report, counted};
+use segue_rescue::{CopyReport, Kind, Report, RescueOutcome, counted};
 
 pub(super) fn plan(plan: &Report) -> String {
     let has = |is_kind: fn(&Kind) -> bool| plan.repairs.iter().any(|repair| is_kind(&repair.kind));
@@ -43,9 +43,9 @@ pub(super) fn result(report: &Report) -> String {
     let keys = report.keys.map(|keys| counted(keys, "key"));
     let with_keys = keys.as_ref().map(|keys| format!(" with {keys}")).unwrap_or_default();
     let mut text = match report.outcome {
-        Outcome::Planned => return String::new(),
-        Outcome::Running => format!("{name} is running{with_keys}, so nothing was changed.\n"),
-        Outcome::Startable => {
+        RescueOutcome::Planned => return String::new(),
+        RescueOutcome::Running => format!("{name} is running{with_keys}, so nothing was changed.\n"),
+        RescueOutcome::Startable => {
             let finding = match keys {
                 Some(keys) if !depends_on_options(report) => {
                     format!("A trial start of {name} has loaded {keys}")
@@ -57,15 +57,17 @@ pub(super) fn result(report: &Report) -> String {
             let start = start.map(|command| format!(" To start it, run: {command}")).unwrap_or_default();
             format!("{finding}, so nothing was changed.{start}\n")
         }
-        Outcome::Repaired => "The files are repaired. Start the server, and check its keys.\n".to_owned(),
-        Outcome::Started => {
+        RescueOutcome::Repaired => {
+            "The files are repaired. Start the server, and check its keys.\n".to_owned()
+        }
+        RescueOutcome::Started => {
             let saves = if report.can_save == Some(true) { ", and can save them" } else { "" };
             format!("{name} is running{with_keys}{saves}.\n")
         }
-        Outcome::Undone if report.supervisor().is_some() => {
+        RescueOutcome::Undone if report.supervisor().is_some() => {
             format!("The files are as they were before the rescue, and {name} is stopped.\n")
         }
-        Outcome::Undone => {
+        RescueOutcome::Undone => {
             "Segue has restored the originals. A server that is still running in another container will \
                             overwrite them, so they also stay where they were.\n"
                 .to_owned()
@@ -103,7 +105,7 @@ fn observations(report: &Report) -> String {
         text += "The directory has:\n";
         text.extend(report.copies.iter().map(copy_line));
     }
-    if !report.assumptions.is_empty() && report.outcome != Outcome::Running {
+    if !report.assumptions.is_empty() && report.outcome != RescueOutcome::Running {
         text += &format!("Segue has assumed that {}.", report.assumptions.join(", and that "));
         if !report.unchecked.is_empty() {
             text += &format!(" It couldn't check {}.", report.unchecked.join(", or "));

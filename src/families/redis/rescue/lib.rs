@@ -62,7 +62,7 @@ use segue_ops::Progress;
 use serde::{Deserialize, Serialize};
 
 pub use docker::serve_in_container;
-pub use report::{CopyReport, Kind, Outcome, Repair, Report, counted};
+pub use report::{CopyReport, Kind, Repair, Report, RescueOutcome, counted};
 use target::Target;
 pub use workspace::Interruption;
 
@@ -117,7 +117,7 @@ pub fn run(selection: &Selection, options: &Options, context: &Context<'_>) -> R
         // A failed Sentinel may be what the operator has come for.
         for diagnosis in target::failed_sentinels() {
             match report.outcome {
-                Outcome::Running if report.problem.is_none() => report.problem = Some(diagnosis),
+                RescueOutcome::Running if report.problem.is_none() => report.problem = Some(diagnosis),
                 _ => report.warnings.push(diagnosis),
             }
         }

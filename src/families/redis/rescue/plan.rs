@@ -16,7 +16,7 @@ use crate::{
     manifest::LogParts,
     offers::Offers,
     owners::FormerOwner,
-    report::{Kind, Outcome, Repair, Report, counted},
+    report::{Kind, Repair, Report, RescueOutcome, counted},
     service::Service,
     subject::{Fingerprint, Subject},
     trial::Loaded,
@@ -269,7 +269,7 @@ impl Plan {
             return Err(unchanged(error));
         }
         let installed = Installed::make(subject, &self.config, owners, workspace)?;
-        report.outcome = Outcome::Repaired;
+        report.outcome = RescueOutcome::Repaired;
         report.originals = Some(installed.originals.clone());
         if subject.supervisor.is_none() {
             return Ok(());

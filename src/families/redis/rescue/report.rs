@@ -8,7 +8,7 @@ use crate::subject::Subject;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Report {
-    pub outcome: Outcome,
+    pub outcome: RescueOutcome,
     pub unit: Option<String>,
     pub container: Option<String>,
     /// The installed server, such as `redis-7.0.15`.
@@ -63,7 +63,7 @@ pub struct CopyReport {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum RescueOutcome {
     /// The server was running already.
     Running,
     /// The server is stopped, and a trial start has found nothing to repair.
@@ -131,7 +131,7 @@ pub enum Kind {
 impl Report {
     pub(crate) fn about(subject: &Subject) -> Self {
         Self {
-            outcome: Outcome::Planned,
+            outcome: RescueOutcome::Planned,
             unit: subject.unit().map(|unit| unit.0.clone()),
             container: subject.container().map(|host| host.name.clone()),
             release: subject.build.name(),

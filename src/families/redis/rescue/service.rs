@@ -14,7 +14,7 @@ use segue_ops::Progress;
 use crate::{
     docker::Call,
     query::{Answer, Client, ServerState},
-    report::{Outcome, Report, counted},
+    report::{Report, RescueOutcome, counted},
     subject::{Subject, Supervisor},
     trial::Loaded,
 };
@@ -145,7 +145,7 @@ impl<'a> Service<'a> {
         has_save_points: bool,
         report: &mut Report,
     ) {
-        report.outcome = Outcome::Started;
+        report.outcome = RescueOutcome::Started;
         report.keys = answer.keys();
         let Answer::State(state) = answer else { return report.warnings.extend(answer.warning()) };
         if let Some(expected) = expected {

@@ -19,7 +19,7 @@ use crate::{
     owner_of,
     owners::{self, FormerOwner},
     plan::Planner,
-    report::{Kind, Outcome, Repair, Report},
+    report::{Kind, Repair, Report, RescueOutcome},
     service::Service,
     subject::Subject,
     unchanged,
@@ -140,7 +140,7 @@ impl Rescue<'_> {
             Ok(())
         })?;
         let Some(chosen) = chosen else {
-            report.outcome = Outcome::Running;
+            report.outcome = RescueOutcome::Running;
             return Ok(());
         };
 
@@ -170,7 +170,7 @@ impl Rescue<'_> {
             self.service.stop()?;
             self.subject.check_unused()?;
             report.set_aside = Some(installed.undo(self.subject, self.context.progress)?);
-            report.outcome = Outcome::Undone;
+            report.outcome = RescueOutcome::Undone;
             Ok(())
         })
     }
@@ -207,7 +207,7 @@ impl Rescue<'_> {
             );
             bail!("{} has no snapshot and no append-only file. {hint}", dir.display());
         }
-        report.outcome = Outcome::Startable;
+        report.outcome = RescueOutcome::Startable;
         Ok(())
     }
 
