@@ -1,21 +1,22 @@
 //! Generates `docs/checks.md` from the list of checks.
 
-use segue_agent::checks::{Stage, list, waivers};
+use segue_agent::checks::{CheckStage, list, waivers};
 use segue_ops::check::list as live;
 
 use super::{code, table};
 
 #[test]
 fn the_page_is_current() {
-    let only_live = live::ALL.iter().map(|(check, _)| check).filter(|check| check.stages == [Stage::Live]);
+    let only_live =
+        live::ALL.iter().map(|(check, _)| check).filter(|check| check.stages == [CheckStage::Live]);
     let checks = list::ALL.iter().map(|(check, _)| check).chain(only_live).map(|check| {
         let mark = |stage| if check.stages.contains(&stage) { "yes" } else { "" }.to_owned();
         let advisory = if check.is_advisory_without_target { " Without `--to`, only warns." } else { "" };
         [
             code([check.name]),
             format!("{}{advisory}", check.verifies),
-            mark(Stage::Plan),
-            mark(Stage::Preflight),
+            mark(CheckStage::Plan),
+            mark(CheckStage::Preflight),
             code((check.json_name != check.name).then_some(check.json_name)),
         ]
     });

@@ -74,7 +74,7 @@ pub trait Session: Send {
 
 /// The stage that a switchover has reached, as inferred from the two servers' state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum SwitchoverStage {
     /// The old master is still master.
     Serving,
     /// Both servers are replicas, and the successor may be missing writes.
@@ -99,7 +99,7 @@ pub trait Pair: Send {
 
     fn successor(&mut self) -> &mut dyn Session;
 
-    async fn stage(&mut self) -> Result<Stage, StepError>;
+    async fn stage(&mut self) -> Result<SwitchoverStage, StepError>;
 
     /// Performs all the preparation that is possible before writes are paused. Returns the successor's [`StoreStatus::run_id`].
     async fn prepare(&mut self) -> Result<Option<String>, StepError>;
@@ -192,24 +192,28 @@ impl Phases {
 pub async fn run(pair: &mut dyn Pair, control: Control<'_>) -> Result<Moved, StepError> {
     let stage = pair.stage().await?;
     let moved = match stage {
-        Stage::Serving => move_role(pair, control).await,
-        Stage::Parked | Stage::Following if control.agreement().is_some() => Err(left_to_sidecars()),
-        Stage::Parked => Err(restore(pair.old_master(), control, "the sidecar was interrupted").await),
-        Stage::Following if !control.still_wanted().await => Err(not_wanted()),
-        Stage::Following => promote_unfenced(pair, control).await,
-        Stage::Moved => tell(pair, control).await,
+        SwitchoverStage::Serving => move_role(pair, control).await,
+        SwitchoverStage::Parked | SwitchoverStage::Following if control.agreement().is_some() => {
+            Err(left_to_sidecars())
+        }
+        SwitchoverStage::Parked => {
+            Err(restore(pair.old_master(), control, "the sidecar was interrupted").await)
+        }
+        SwitchoverStage::Following if !control.still_wanted().await => Err(not_wanted()),
+        SwitchoverStage::Following => promote_unfenced(pair, control).await,
+        SwitchoverStage::Moved => tell(pair, control).await,
     };
     // An operator's own pause is left alone.
-    if stage != Stage::Serving || pair.paused_for().is_some() {
+    if stage != SwitchoverStage::Serving || pair.paused_for().is_some() {
         pair.resume().await;
         save_outcome(pair, control, moved.is_ok()).await;
     }
     moved?;
-    if stage == Stage::Moved {
+    if stage == SwitchoverStage::Moved {
         let _reported = save_role(pair, control, Party::Successor).await;
     }
     permit(control).await?;
-    Ok(Moved { had_moved: stage != Stage::Serving, ..pair.confirm().await? })
+    Ok(Moved { had_moved: stage != SwitchoverStage::Serving, ..pair.confirm().await? })
 }
 
 async fn move_role(pair: &mut dyn Pair, control: Control<'_>) -> Result<(), StepError> {

@@ -14,7 +14,7 @@ use segue_store::{
     },
     origin::Origin,
     position::{Position, Progress},
-    switchover::{self, Fencing, Pair, Party, Session, Stage, Verdict, parking_address},
+    switchover::{self, Fencing, Pair, Party, Session, SwitchoverStage, Verdict, parking_address},
 };
 use tokio::sync::oneshot;
 
@@ -209,14 +209,14 @@ impl Pair for Sockets<'_> {
         &mut self.new
     }
 
-    async fn stage(&mut self) -> Result<Stage, StepError> {
+    async fn stage(&mut self) -> Result<SwitchoverStage, StepError> {
         let (old, new) = (self.old.status().await?, self.new.status().await?);
         match (old.is_master, new.is_master) {
-            (true, false) => Ok(Stage::Serving),
+            (true, false) => Ok(SwitchoverStage::Serving),
             _ if old.follows != Some(address(self.new.server)) => Err(StepError::failed("unexpected roles")),
-            (_, true) => Ok(Stage::Moved),
-            _ if new.offset < old.offset => Ok(Stage::Parked),
-            _ => Ok(Stage::Following),
+            (_, true) => Ok(SwitchoverStage::Moved),
+            _ if new.offset < old.offset => Ok(SwitchoverStage::Parked),
+            _ => Ok(SwitchoverStage::Following),
         }
     }
 

@@ -2,11 +2,11 @@
 
 use segue_api::{cause_code::CauseCode, code::Code};
 
-use super::{Check, Method, SidecarCheck, Stage, host, server};
+use super::{Check, CheckStage, Method, SidecarCheck, host, server};
 
-const EVERY_STAGE: &[Stage] = &[Stage::Live, Stage::Plan, Stage::Preflight];
+const EVERY_STAGE: &[CheckStage] = &[CheckStage::Live, CheckStage::Plan, CheckStage::Preflight];
 /// For checks that take too long for `plan`.
-const THOROUGH: &[Stage] = &[Stage::Live, Stage::Preflight];
+const THOROUGH: &[CheckStage] = &[CheckStage::Live, CheckStage::Preflight];
 
 macro_rules! on_server {
     ($check:ident) => {

@@ -21,7 +21,7 @@ pub use subject::{Outline, Server, Subject};
 
 /// An occasion on which checks are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum CheckStage {
     /// `segue check --live`, which `deploy` runs too.
     Live,
     Plan,
@@ -36,7 +36,7 @@ pub struct Check {
     pub json_name: &'static str,
     /// What holds if the check passes, in Markdown.
     pub verifies: &'static str,
-    pub stages: &'static [Stage],
+    pub stages: &'static [CheckStage],
     /// Whether it only warns unless a target release is given, because Segue can be deployed regardless.
     pub is_advisory_without_target: bool,
     /// What the operator accepts by waiving it, if that is possible.
@@ -62,14 +62,14 @@ pub enum Method {
 }
 
 impl Check {
-    const fn new(name: &'static str, stages: &'static [Stage], verifies: &'static str) -> Self {
+    const fn new(name: &'static str, stages: &'static [CheckStage], verifies: &'static str) -> Self {
         Self { name, json_name: name, verifies, stages, is_advisory_without_target: false, accepts: None }
     }
 
     /// Creates a check that only `check --live` makes.
     #[must_use]
     pub const fn live(name: &'static str, verifies: &'static str) -> Self {
-        Self::new(name, &[Stage::Live], verifies)
+        Self::new(name, &[CheckStage::Live], verifies)
     }
 
     const fn in_json(self, json_name: &'static str) -> Self {
@@ -85,7 +85,7 @@ impl Check {
     }
 
     /// Returns the checks of a stage, in order.
-    pub fn of(stage: Stage) -> impl Iterator<Item = &'static (Self, Method)> {
+    pub fn of(stage: CheckStage) -> impl Iterator<Item = &'static (Self, Method)> {
         list::ALL.iter().filter(move |(check, _)| check.stages.contains(&stage))
     }
 

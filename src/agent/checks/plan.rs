@@ -12,7 +12,7 @@ use segue_store::{
 };
 use segue_upgrade::transaction::Transaction;
 
-use super::{Check, Server, Stage, Subject};
+use super::{Check, CheckStage, Server, Subject};
 use crate::{mesh::supplement::HostReport, node::Node, routes::Routes};
 
 /// The rate of new connections from which a plan mentions it. The sidecars' own checks stay below it.
@@ -26,7 +26,7 @@ pub async fn failing_checks(node: &Node, plan: &Transaction, waived: &[CauseCode
     };
     let own = driver.status().await;
     let server = own.as_ref().map(|own| Server::in_plan(plan, &node.name, driver, own)).map_err(Clone::clone);
-    let subject = Subject::new(Stage::Plan, (&config, upgrade), &*node.host, Some(&plan.to), server);
+    let subject = Subject::new(CheckStage::Plan, (&config, upgrade), &*node.host, Some(&plan.to), server);
     let mut found = Vec::new();
     for (check, method) in Check::of(subject.stage) {
         let findings = check.with_waiver(check.run(method, &subject).await, |code| waived.contains(code));

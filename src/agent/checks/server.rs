@@ -12,7 +12,7 @@ use segue_store::{
 use segue_upgrade::topology::SMALL_NODES_MAX;
 
 use super::{
-    Checked, Server, Stage, Subject, only_copy,
+    CheckStage, Checked, Server, Subject, only_copy,
     preconditions::{self, Quorum},
 };
 use crate::{
@@ -37,7 +37,7 @@ pub(super) async fn address(subject: &Subject<'_>, server: &Server<'_>) -> Check
 pub(super) async fn readiness(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let Some(upkeep) = server.driver.setup().upkeep() else { return Ok(Vec::new()) };
     let sources = if server.master_keeps_role { server.master.as_slice() } else { &server.group };
-    let may_fix = subject.stage == Stage::Preflight;
+    let may_fix = subject.stage == CheckStage::Preflight;
     let roles = roles(subject.config, sources.iter(), server.replaces(), subject.to, may_fix);
     let mut findings = upkeep.readiness(&roles).await?;
     if findings.iter().all(|finding| finding.severity == Severity::Note) {
@@ -61,7 +61,7 @@ pub(super) async fn floating_address(subject: &Subject<'_>, server: &Server<'_>)
 async fn survey<'a>(subject: &'a Subject<'_>, server: &Server<'_>) -> Result<Option<&'a Survey>, StepError> {
     let survey = async || match (subject.sidecar, subject.stage) {
         (Some((routes, transaction)), _) => routes.survey_own(transaction).await,
-        (None, Stage::Live) => survey_live(subject, server).await,
+        (None, CheckStage::Live) => survey_live(subject, server).await,
         (None, _) => Ok(None),
     };
     Ok(subject.routes.get_or_try_init(survey).await?.as_ref())
@@ -112,7 +112,7 @@ async fn counters<'a>(
     server: &Server<'_>,
 ) -> Result<Option<(&'a Release, Counters)>, DriverError> {
     match (subject.stage, subject.to, server.driver.setup().upkeep()) {
-        (Stage::Live, Some(to), Some(upkeep)) => Ok(Some((to, upkeep.counters(to).await?))),
+        (CheckStage::Live, Some(to), Some(upkeep)) => Ok(Some((to, upkeep.counters(to).await?))),
         _ => Ok(None),
     }
 }

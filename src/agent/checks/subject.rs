@@ -8,7 +8,7 @@ use segue_store::{cause::DriverError, control::Store, driver::StoreStatus};
 use segue_upgrade::{topology::Topology, transaction::Transaction};
 use tokio::sync::OnceCell;
 
-use super::Stage;
+use super::CheckStage;
 use crate::{
     environment::host::Host,
     routes::{Routes, Survey},
@@ -16,7 +16,7 @@ use crate::{
 
 /// A node that has a server.
 pub struct Subject<'a> {
-    pub stage: Stage,
+    pub stage: CheckStage,
     pub config: &'a Config,
     pub upgrade: &'a Upgrade,
     pub host: &'a dyn Host,
@@ -32,7 +32,7 @@ pub struct Subject<'a> {
 impl<'a> Subject<'a> {
     #[must_use]
     pub const fn new(
-        stage: Stage,
+        stage: CheckStage,
         (config, upgrade): (&'a Config, &'a Upgrade),
         host: &'a dyn Host,
         to: Option<&'a Release>,

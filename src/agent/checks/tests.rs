@@ -6,7 +6,7 @@ use super::*;
 use crate::environment::host::LocalHost;
 
 /// Returns the findings of a stage for a node whose server is down, and whose `start` hook is missing.
-async fn findings(stage: Stage) -> Vec<(&'static str, Finding)> {
+async fn findings(stage: CheckStage) -> Vec<(&'static str, Finding)> {
     let text = r#"
         node = { id = "n1", protocol = "redis", store = "127.0.0.1:7001" }
         link = [{ listen = "127.0.0.1:7401", to = "store" }]
@@ -29,7 +29,7 @@ async fn findings(stage: Stage) -> Vec<(&'static str, Finding)> {
 
 #[tokio::test]
 async fn every_stage_finds_the_same_fault_and_passes_nothing_that_it_could_not_check() {
-    for stage in [Stage::Live, Stage::Plan, Stage::Preflight] {
+    for stage in [CheckStage::Live, CheckStage::Plan, CheckStage::Preflight] {
         let found = findings(stage).await;
         let with = |severity| found.iter().filter(move |(_, finding)| finding.severity == severity);
         let failed: Vec<_> =
@@ -48,7 +48,7 @@ fn every_waivable_check_is_named_after_a_cause() {
 
 #[test]
 fn check_live_makes_every_check_of_the_other_stages() {
-    assert_eq!(Check::of(Stage::Live).count(), list::ALL.len());
+    assert_eq!(Check::of(CheckStage::Live).count(), list::ALL.len());
 }
 
 #[test]

@@ -18,7 +18,7 @@ use segue_upgrade::{
 use super::{StepContext, StepRun};
 use crate::{
     PERIOD,
-    checks::{Check, Method, Server, SidecarCheck, Stage, Subject, plan},
+    checks::{Check, CheckStage, Method, Server, SidecarCheck, Subject, plan},
     node::is_release,
     routes,
 };
@@ -116,7 +116,7 @@ impl StepContext<'_> {
         let subject = Subject {
             sidecar: Some((&self.steps.routes, transaction)),
             ..Subject::new(
-                Stage::Preflight,
+                CheckStage::Preflight,
                 (&config, upgrade),
                 &*self.node.host,
                 Some(&transaction.to),

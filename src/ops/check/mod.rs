@@ -24,7 +24,7 @@ mod stores;
 use std::{ffi::OsStr, net::SocketAddr, sync::Arc};
 
 use segue_agent::{
-    checks::{Check, Stage, Subject},
+    checks::{Check, CheckStage, Subject},
     environment::host::LocalHost,
 };
 use segue_config::{Config, LinkTarget, ReleaseSetting};
@@ -64,7 +64,7 @@ pub async fn live(
             Ok((driver, own)) => Ok(observed.layout.own_part(config, upgrade, *driver, own).await),
             Err(error) => Err(error.clone()),
         };
-        subject = Some(Subject::new(Stage::Live, (config, upgrade), &host, to, server));
+        subject = Some(Subject::new(CheckStage::Live, (config, upgrade), &host, to, server));
     }
     Ok(make_checks(&Inspection { config, servers, to, driver, observed: &observed, subject }).await)
 }
@@ -80,7 +80,7 @@ async fn make_checks(inspection: &Inspection<'_>) -> Vec<CheckResult> {
         results.extend(report.results);
     }
     let Some(subject) = &inspection.subject else { return results };
-    for (check, method) in Check::of(Stage::Live) {
+    for (check, method) in Check::of(CheckStage::Live) {
         let mut report = Report::of(*check);
         let is_explained = results.iter().any(CheckResult::makes_server_unusable);
         for finding in check.run(method, subject).await {

@@ -14,7 +14,7 @@
 use segue_core::carry::Carrier;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum HeadStartStage {
     Marked,
     Subscribing,
     Flushing,
@@ -25,14 +25,14 @@ pub enum Stage {
 #[derive(Clone, Copy, Debug)]
 pub struct HeadStart {
     mark: u64,
-    pub stage: Stage,
+    pub stage: HeadStartStage,
 }
 
 impl HeadStart {
     /// Starts preparing a subscriber's move ahead of the write pause. Returns `None` unless the client is a subscriber that would
     /// receive the same messages from a replica as from the master.
     pub fn begin(carrier: &dyn Carrier) -> Option<Self> {
-        Some(Self { mark: carrier.quiet_mark()?, stage: Stage::Marked })
+        Some(Self { mark: carrier.quiet_mark()?, stage: HeadStartStage::Marked })
     }
 
     pub fn is_valid(self, carrier: &dyn Carrier) -> bool {

@@ -13,7 +13,7 @@ use segue_store::carried::Master;
 
 use super::{
     exchange::{Exchange, Flow},
-    head_start::{HeadStart, Stage},
+    head_start::{HeadStart, HeadStartStage},
     node_of,
     roster::{Order, Phase, Progress, Status, Turn},
     standby::{Slot, Standby, Target},
@@ -128,7 +128,7 @@ impl<'a> Move<'a> {
         let carrier = exchange.carrier();
         Status {
             is_settled: is_settled(carrier.standing()),
-            is_subscriber: carrier.is_subscribed() && self.stage() != Some(Stage::Aligned),
+            is_subscriber: carrier.is_subscribed() && self.stage() != Some(HeadStartStage::Aligned),
             is_blocked: is_blocked(exchange),
             is_waiting: has_message || exchange.has_held_input(),
         }
@@ -175,21 +175,21 @@ impl<'a> Move<'a> {
         let (Some(head_start), Some(slot)) = (&mut self.head_start, &mut self.standby) else { return DONE };
         let carrier = mover.exchange.carrier();
         match (head_start.stage, slot.poll(cx)) {
-            (Stage::Aligned, _) => return DONE,
+            (HeadStartStage::Aligned, _) => return DONE,
             (_, Poll::Pending) => return CONNECTING,
             (_, Poll::Ready(Err(why))) => return Next::Report(Progress::Failed(why.to_owned())),
             _ if carrier.standing() != Standing::Idle => {
                 return Next::Report(Progress::Pending(carrier.obstacle()));
             }
-            (Stage::Marked, _) => {
-                head_start.stage = Stage::Subscribing;
+            (HeadStartStage::Marked, _) => {
+                head_start.stage = HeadStartStage::Subscribing;
                 self.standby = self.standby.take().map(|slot| slot.subscribe_early(carrier));
             }
-            (Stage::Subscribing, _) => {
-                head_start.stage = Stage::Flushing;
+            (HeadStartStage::Subscribing, _) => {
+                head_start.stage = HeadStartStage::Flushing;
                 mover.exchange.flush();
             }
-            (Stage::Flushing, _) => head_start.stage = Stage::Aligned,
+            (HeadStartStage::Flushing, _) => head_start.stage = HeadStartStage::Aligned,
         }
         Next::Advance
     }
@@ -199,7 +199,7 @@ impl<'a> Move<'a> {
     fn review_head_start(&mut self, cx: &mut Context<'_>, carrier: &dyn Carrier) {
         let (Some(head_start), Some(slot)) = (self.head_start, &mut self.standby) else { return };
         let Order { phase, master, .. } = &*self.turn.order;
-        let is_aligned = head_start.stage == Stage::Aligned;
+        let is_aligned = head_start.stage == HeadStartStage::Aligned;
         let is_parked = matches!(phase, Phase::Subscribe | Phase::MoveBlocked | Phase::Serve)
             && master.as_ref().is_some_and(|master| master.node == slot.node);
         let is_usable = if is_parked {
@@ -215,7 +215,7 @@ impl<'a> Move<'a> {
         }
     }
 
-    fn stage(&self) -> Option<Stage> {
+    fn stage(&self) -> Option<HeadStartStage> {
         self.head_start.map(|head_start| head_start.stage)
     }
 

@@ -153,11 +153,11 @@ struct HalfDuplex<'s, 'p> {
     large_reads: u8,
     /// Bytes read since the sender last paused.
     burst_bytes: usize,
-    stage: Stage,
+    stage: FlowState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum FlowState {
     Open,
     /// The sender has closed its side, but some of its bytes may not have been written yet.
     ReadClosed,
@@ -167,7 +167,7 @@ enum Stage {
 
 impl<'s, 'p> HalfDuplex<'s, 'p> {
     fn new(from: Side, read: ReadHalf<'s>, write: &'s WriteHalf<'s>, unsent: Unsent) -> Self {
-        let stage = if unsent.read_closed { Stage::ReadClosed } else { Stage::Open };
+        let stage = if unsent.read_closed { FlowState::ReadClosed } else { FlowState::Open };
         let leftover = unsent.bytes;
         Self { from, read, write, leftover, pipe: None, large_reads: 0, burst_bytes: 0, stage }
     }
@@ -181,7 +181,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
     ) -> Poll<Result<(), CopyError>> {
         for _ in 0..READS_MAX {
             ready!(self.poll_send(cx))?;
-            if self.stage != Stage::Open {
+            if self.stage != FlowState::Open {
                 return Poll::Ready(Ok(()));
             }
             let count = match self.poll_receive(cx, link, pipes) {
@@ -250,7 +250,7 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
         };
         self.burst_bytes = self.burst_bytes.saturating_add(count);
         if count == 0 {
-            self.stage = Stage::ReadClosed;
+            self.stage = FlowState::ReadClosed;
         }
         Poll::Ready(Ok(count))
     }
@@ -295,17 +295,17 @@ impl<'s, 'p> HalfDuplex<'s, 'p> {
     }
 
     fn reads(&self) -> bool {
-        self.stage == Stage::Open && self.buffered_bytes() == 0
+        self.stage == FlowState::Open && self.buffered_bytes() == 0
     }
 
     /// Forwards the sender's half-close to the receiver, once, after the last byte has been written. If both sides have closed,
     /// dropping the link does this instead.
     fn pass_close_on(&mut self) -> Result<(), CopyError> {
-        if self.stage != Stage::ReadClosed || self.buffered_bytes() > 0 {
+        if self.stage != FlowState::ReadClosed || self.buffered_bytes() > 0 {
             return Ok(());
         }
         self.pipe = None;
-        self.stage = Stage::Closed;
+        self.stage = FlowState::Closed;
         match SockRef::from(self.write.as_ref()).shutdown(Shutdown::Write) {
             // The receiver has closed both directions; the other one reports how.
             Err(error) if error.kind() != io::ErrorKind::NotConnected => Err(self.write_error(error)),

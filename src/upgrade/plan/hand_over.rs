@@ -14,7 +14,7 @@ const ANNOUNCED_TIME_MAX: Duration = Duration::from_secs(120);
 /// How far a hand-over has come, according to the old master's sidecar.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stage {
+pub enum HandOverStage {
     Begins,
     MovedTo(PeerName),
     Failed,
@@ -35,23 +35,28 @@ impl HandOver {
 }
 
 impl Transaction {
-    pub(crate) fn note_hand_over(&mut self, from: PeerName, stage: Stage, now: Timestamp) -> EntryResponse {
+    pub(crate) fn note_hand_over(
+        &mut self,
+        from: PeerName,
+        stage: HandOverStage,
+        now: Timestamp,
+    ) -> EntryResponse {
         let Some(observed) = &mut self.observed else { return EntryResponse::Stale };
         let is_announced = observed.hand_over.as_ref().is_some_and(|hand_over| hand_over.from == from);
         match stage {
             // The sidecars may have noticed the move already.
             _ if !self.topology.is_master(&from) => return EntryResponse::Stale,
-            Stage::Begins => {
+            HandOverStage::Begins => {
                 observed.hand_over = Some(HandOver { from, until: now.after(ANNOUNCED_TIME_MAX) })
             }
             _ if !is_announced => return EntryResponse::Stale,
-            Stage::Failed => observed.hand_over = None,
-            Stage::MovedTo(to) if self.topology.members.contains_key(&to) => {
+            HandOverStage::Failed => observed.hand_over = None,
+            HandOverStage::MovedTo(to) if self.topology.members.contains_key(&to) => {
                 let mut topology = self.topology.clone();
                 topology.set_master(&to);
                 self.on_topology(topology);
             }
-            Stage::MovedTo(_) => return EntryResponse::Stale,
+            HandOverStage::MovedTo(_) => return EntryResponse::Stale,
         }
         EntryResponse::Done
     }
@@ -71,7 +76,11 @@ mod tests {
     use crate::{plan::options::Options, strategy::UpgradeStrategy};
 
     /// Applies these stages of n1's hand-over, and then sees n2 as master at a given time. Returns the number of failovers.
-    fn failovers(stages: &[Stage], seen_after: Duration, is_old_master_up: bool) -> (usize, Transaction) {
+    fn failovers(
+        stages: &[HandOverStage],
+        seen_after: Duration,
+        is_old_master_up: bool,
+    ) -> (usize, Transaction) {
         let releases = ("redis-7.0".parse().unwrap(), "redis-8.0".parse().unwrap());
         let options = Options { return_to: ["n1".into()].into(), ..Options::default() };
         let later = (Some(Box::new(options)), Some(Box::default()));
@@ -99,7 +108,7 @@ mod tests {
     #[test]
     fn a_hand_over_is_no_failover_and_gives_the_role_a_new_home() {
         let (count, upgrade) =
-            failovers(&[Stage::Begins, Stage::MovedTo("n2".into())], Duration::ZERO, false);
+            failovers(&[HandOverStage::Begins, HandOverStage::MovedTo("n2".into())], Duration::ZERO, false);
         assert!(count == 0 && upgrade.has_just_handed_over());
         assert_eq!(upgrade.options().unwrap().return_to, ["n2".into()].into());
     }
@@ -107,9 +116,9 @@ mod tests {
     #[test]
     fn an_announcement_does_not_hide_a_failover() {
         let just_in_time = ANNOUNCED_TIME_MAX.saturating_sub(Duration::from_millis(1));
-        assert_eq!(failovers(&[Stage::Begins], just_in_time, true).0, 0);
-        assert_eq!(failovers(&[Stage::Begins], ANNOUNCED_TIME_MAX, true).0, 1);
-        assert_eq!(failovers(&[Stage::Begins], Duration::ZERO, false).0, 1);
-        assert_eq!(failovers(&[Stage::Begins, Stage::Failed], Duration::ZERO, true).0, 1);
+        assert_eq!(failovers(&[HandOverStage::Begins], just_in_time, true).0, 0);
+        assert_eq!(failovers(&[HandOverStage::Begins], ANNOUNCED_TIME_MAX, true).0, 1);
+        assert_eq!(failovers(&[HandOverStage::Begins], Duration::ZERO, false).0, 1);
+        assert_eq!(failovers(&[HandOverStage::Begins, HandOverStage::Failed], Duration::ZERO, true).0, 1);
     }
 }

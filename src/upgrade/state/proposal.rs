@@ -17,7 +17,7 @@ use crate::{
     compat::{Feature, FormatRules, wire},
     health::HealthReport,
     journal::{Line, Measurement},
-    plan::hand_over::Stage,
+    plan::hand_over::HandOverStage,
     rollback::{
         consent::{Terms, Verdict},
         outages::ServerReport,
@@ -65,7 +65,7 @@ pub enum Proposal {
     /// Reports that a pending stop has undone its changes, and has left the server running.
     Untouch { stop: ActionId },
     /// Reports on an operator's `segue hand-over`.
-    HandOver { from: PeerName, stage: Stage },
+    HandOver { from: PeerName, stage: HandOverStage },
     /// Adds the typed parts of a message that a step is about to report.
     Message(Message),
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other

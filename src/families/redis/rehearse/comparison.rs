@@ -21,9 +21,9 @@ use super::{
     gate::Gate,
     live::{Live, LoadWatch},
     options::RehearseOptions,
+    sandbox::Sandbox,
     scratch::Scratch,
     sidecar::Sidecar,
-    stage::Stage,
 };
 use crate::rehearse::commands::{self, Key};
 
@@ -67,17 +67,17 @@ pub async fn run(
     load: &LoadWatch,
     scratch: &Scratch,
     sidecar: &Sidecar,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<Compared, Error> {
     let login = live.options.credentials.as_ref();
     let followed = commands::follow(&scratch.options, &sidecar.link, login).await;
-    followed.map_err(|error| stage.failure(&error.to_string()))?;
-    let snapshot_bytes = sync(load, &scratch.options, &Source::Sidecar(sidecar), stage).await?;
+    followed.map_err(|error| sandbox.failure(&error.to_string()))?;
+    let snapshot_bytes = sync(load, &scratch.options, &Source::Sidecar(sidecar), sandbox).await?;
     let writes = humantime::format_duration(FOLLOW_TIME);
-    stage.step(format!("it is in sync; comparing keys, then again after {writes} of writes"));
-    let first = compare(options, live, scratch, stage).await?;
+    sandbox.step(format!("it is in sync; comparing keys, then again after {writes} of writes"));
+    let first = compare(options, live, scratch, sandbox).await?;
     sleep(FOLLOW_TIME).await;
-    let last = compare(options, live, scratch, stage).await?;
+    let last = compare(options, live, scratch, sandbox).await?;
     let losses = sidecar.losses().await?;
     let mut differing = first.differing;
     for key in last.differing {
@@ -126,12 +126,12 @@ pub async fn sync(
     load: &LoadWatch,
     store: &ConnectOptions,
     source: &Source<'_>,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<u64, Error> {
     let mut last_progress = None;
     let mut since = Instant::now();
     loop {
-        stage.check()?;
+        sandbox.check()?;
         let (sent, refusals) = source.state().await?;
         // While it loads, the server may answer late.
         let sync = commands::sync(store).await.ok();
@@ -148,7 +148,7 @@ pub async fn sync(
         } else if since.elapsed() >= STALL_TIME_MAX {
             let waited = humantime::format_duration(STALL_TIME_MAX);
             let refusal = refusal.map(|refusal| format!(": {refusal}")).unwrap_or_default();
-            return Err(stage.failure(&format!("the sync has made no progress for {waited}{refusal}")));
+            return Err(sandbox.failure(&format!("the sync has made no progress for {waited}{refusal}")));
         }
         sleep(POLL_PERIOD).await;
     }
@@ -158,14 +158,14 @@ async fn compare(
     options: &RehearseOptions,
     live: &Live,
     scratch: &Scratch,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<commands::Comparison, Error> {
     let target = payload_target(&options.to);
     let is_lost =
         |kind: &str, value: Option<&[u8]>| target.as_ref().is_some_and(|target| is_lost(target, kind, value));
     let keys = usize::try_from(options.keys).unwrap_or(usize::MAX);
     let compared = commands::compare_unless(&scratch.options, &live.options, keys, Some(&is_lost)).await;
-    stage.check()?;
+    sandbox.check()?;
     let mut compared = compared.map_err(Error::failed)?;
     if let Some(databases) = scratch.databases {
         let all = compared.differing.len();

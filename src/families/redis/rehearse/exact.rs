@@ -29,9 +29,9 @@ use super::{
     live::LoadWatch,
     options::RehearseOptions,
     reference::Reference,
+    sandbox::Sandbox,
     scratch::Scratch,
     sidecar::Sidecar,
-    stage::Stage,
 };
 use crate::rehearse::commands::{self, Dumped, Key, Position, Reader};
 
@@ -73,15 +73,15 @@ pub async fn run(
     scratch: &Scratch,
     reference: &Reference,
     sidecar: &Sidecar,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<Compared, Error> {
     let first = &reference.store.options;
     let second = &scratch.options;
-    let snapshot_bytes = sync(load, first, &Source::Gate(&reference.gate), stage).await?;
+    let snapshot_bytes = sync(load, first, &Source::Gate(&reference.gate), sandbox).await?;
     let followed = commands::follow(second, &sidecar.link, first.credentials.as_ref()).await;
-    followed.map_err(|error| stage.failure(&error.to_string()))?;
-    sync(load, second, &Source::Sidecar(sidecar), stage).await?;
-    stage.step("it is in sync; comparing all keys".to_owned());
+    followed.map_err(|error| sandbox.failure(&error.to_string()))?;
+    sync(load, second, &Source::Sidecar(sidecar), sandbox).await?;
+    sandbox.step("it is in sync; comparing all keys".to_owned());
     let patient = |store: &ConnectOptions| ConnectOptions { limit: ANSWER_TIME_MAX, ..store.clone() };
     let first = &patient(first);
     let second = &patient(second);
@@ -96,7 +96,7 @@ pub async fn run(
     let mut examiner = Examiner {
         reference,
         sidecar,
-        stage,
+        sandbox,
         comparer: Some(comparer),
         reader: Reader::open(first).await.map_err(Error::failed)?,
         target: payload_target(&options.to),
@@ -108,7 +108,7 @@ pub async fn run(
     let keys_max = usize::try_from(options.keys).unwrap_or(usize::MAX);
     let writes = humantime::format_duration(FOLLOW_TIME);
     examiner
-        .stage
+        .sandbox
         .step(format!("comparing keys that are written from now on, {SAMPLES} times after {writes} each"));
     let mut written = 0;
     for _ in 0..SAMPLES {
@@ -124,7 +124,7 @@ pub async fn run(
 struct Examiner<'a> {
     reference: &'a Reference,
     sidecar: &'a Sidecar,
-    stage: &'a mut Stage,
+    sandbox: &'a mut Sandbox,
     /// Compares keys between the two temporary servers. It is `None` only while it has been moved to a blocking thread.
     comparer: Option<Comparer>,
     reader: Reader,
@@ -343,7 +343,7 @@ impl Examiner<'_> {
         let poller = Poller::new(SETTLE_TIME_MAX, POLL_PERIOD);
         let mut last = None;
         while !poller.is_over() {
-            self.stage.check()?;
+            self.sandbox.check()?;
             let position = self.position().await?;
             // Twice, because the reference server may not have read everything that the gate has sent.
             if position.is_acknowledged && last == Some(position) {
@@ -354,7 +354,7 @@ impl Examiner<'_> {
             poller.again().await;
         }
         let waited = humantime::format_duration(SETTLE_TIME_MAX);
-        Err(self.stage.failure(&format!(
+        Err(self.sandbox.failure(&format!(
             "the scratch server has not reached the offset of the reference server within {waited}"
         )))
     }

@@ -19,7 +19,7 @@
 //! | [`commands`] | the commands that are sent to the servers |
 //! | `gate` | pauses the live server's replication stream |
 //! | `reference` | finds a binary for the reference server, and starts it |
-//! | `stage` | the temporary directory, and the processes that run in it |
+//! | `sandbox` | the temporary directory, and the processes that run in it |
 //! | `scratch` | starts an empty server |
 //! | `sidecar` | starts the sidecar, and queries it for losses |
 //! | `exact` | compares the scratch server with the reference server |
@@ -36,9 +36,9 @@ mod live;
 mod options;
 mod reference;
 mod report;
+mod sandbox;
 mod scratch;
 mod sidecar;
-mod stage;
 
 use std::time::Instant;
 
@@ -51,9 +51,9 @@ use live::{Live, LoadWatch};
 pub use options::RehearseOptions;
 use reference::{Choice, less_exact};
 pub use report::{Difference, LiveReport, LossCount, Report};
+use sandbox::{Sandbox, free_ports};
 use scratch::Wanted;
 pub use scratch::{ScratchCommand, parse_command};
-use stage::{Stage, free_ports};
 
 /// Rehearses a rollback, and saves the result for the node's sidecar to report. If `interrupted` completes first, aborts with the
 /// error that it yields.
@@ -80,14 +80,14 @@ pub async fn run(
         .map_err(|reason| progress(Event::Step(less_exact(reason))))
         .ok();
     progress(Event::Step(live.announcement(if choice.is_some() { 2 } else { 1 })?));
-    let mut stage = Stage::new(options.dir.as_deref(), progress.clone())?;
+    let mut sandbox = Sandbox::new(options.dir.as_deref(), progress.clone())?;
     let outcome = tokio::select! {
         // First, so that the signals are handled before anything is started.
         biased;
         error = interrupted => Err(error),
-        outcome = rehearse(options, config, &live, choice.as_ref(), &mut stage) => outcome,
+        outcome = rehearse(options, config, &live, choice.as_ref(), &mut sandbox) => outcome,
     };
-    stage.end().await;
+    sandbox.end().await;
     let report = outcome?;
     if let Err(error) = rehearsal::save(&config.state.dir, &report.status()) {
         progress(Event::Step(format!(
@@ -103,13 +103,13 @@ async fn rehearse(
     config: &Config,
     live: &Live,
     choice: Option<&Choice>,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<Report, Error> {
     let started = Instant::now();
     let [copy, store, link, admin] = free_ports()?;
     let load = LoadWatch::start(&live.options);
     let reference = match choice {
-        Some(choice) => choice.start(config, live, copy, stage).await?,
+        Some(choice) => choice.start(config, live, copy, sandbox).await?,
         None => None,
     };
     let wanted = Wanted {
@@ -119,14 +119,14 @@ async fn rehearse(
         option: scratch::OPTION,
         directory: "data",
     };
-    let scratch = scratch::start(&wanted, config, store, stage).await?;
+    let scratch = scratch::start(&wanted, config, store, sandbox).await?;
     assessment::copy_encodings(live, &scratch.options).await.map_err(Error::failed)?;
     let copied = reference.as_ref().map(|reference| &reference.store);
-    let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], stage).await?;
-    stage.step(format!("{} replicates from the live server at {}", scratch.version, live.options.address));
+    let sidecar = sidecar::start(options, config, copied, &scratch, [link, admin], sandbox).await?;
+    sandbox.step(format!("{} replicates from the live server at {}", scratch.version, live.options.address));
     let compared = match &reference {
-        Some(reference) => exact::run(options, &load, &scratch, reference, &sidecar, stage).await?,
-        None => comparison::run(options, live, &load, &scratch, &sidecar, stage).await?,
+        Some(reference) => exact::run(options, &load, &scratch, reference, &sidecar, sandbox).await?,
+        None => comparison::run(options, live, &load, &scratch, &sidecar, sandbox).await?,
     };
     let reference = copied.map(|copied| copied.version.as_str());
     let assessment =

@@ -13,8 +13,8 @@ use super::{
     gate::Gate,
     live::Live,
     options::RehearseOptions,
+    sandbox::Sandbox,
     scratch::{self, Scratch, ScratchCommand, Wanted},
-    stage::Stage,
 };
 use crate::rehearse::commands;
 
@@ -66,14 +66,14 @@ impl Choice {
         config: &Config,
         live: &Live,
         port: u16,
-        stage: &mut Stage,
+        sandbox: &mut Sandbox,
     ) -> Result<Option<Reference>, Error> {
-        match self.try_start(config, live, port, stage).await {
+        match self.try_start(config, live, port, sandbox).await {
             Ok(reference) => Ok(Some(reference)),
             Err(error) if self.is_demanded => Err(error),
             Err(error) => {
-                stage.end_last().await;
-                (stage.progress)(Event::Warning(less_exact(error)));
+                sandbox.end_last().await;
+                (sandbox.progress)(Event::Warning(less_exact(error)));
                 Ok(None)
             }
         }
@@ -84,7 +84,7 @@ impl Choice {
         config: &Config,
         live: &Live,
         port: u16,
-        stage: &mut Stage,
+        sandbox: &mut Sandbox,
     ) -> Result<Reference, Error> {
         let wanted = Wanted {
             name: NAME,
@@ -93,9 +93,9 @@ impl Choice {
             option: OPTION,
             directory: "reference",
         };
-        let store = scratch::start(&wanted, config, port, stage).await?;
+        let store = scratch::start(&wanted, config, port, sandbox).await?;
         let missing = commands::missing_command(&live.options, &store.options).await;
-        if let Some(command) = missing.map_err(|error| stage.failure(&error.to_string()))? {
+        if let Some(command) = missing.map_err(|error| sandbox.failure(&error.to_string()))? {
             return Err(Error::failed(format_args!(
                 "{NAME} has no command \"{command}\" like that of the live server, which has renamed it or loads a module: start it \
                  by {OPTION} with the same rename-command and loadmodule options"
@@ -108,7 +108,7 @@ impl Choice {
             commands::prepare_reference(&store.options).await?;
             commands::follow(&store.options, &gate.address, login).await
         };
-        followed.await.map_err(|error| stage.failure(&error.to_string()))?;
+        followed.await.map_err(|error| sandbox.failure(&error.to_string()))?;
         Ok(Reference { store, gate })
     }
 }

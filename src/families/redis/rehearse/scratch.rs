@@ -10,7 +10,7 @@ use segue_ops::{Error, split_command};
 use segue_redis::{Redis, capabilities::DATABASES};
 use segue_store::driver::{ConnectOptions, DriverError, Probe};
 
-use super::stage::Stage;
+use super::sandbox::Sandbox;
 use crate::{RedisProbe, rehearse::commands};
 
 /// The command-line option that specifies how to start the older release.
@@ -99,9 +99,9 @@ pub async fn start(
     wanted: &Wanted<'_>,
     config: &Config,
     port: u16,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<Scratch, Error> {
-    let data = stage.directory().join(wanted.directory);
+    let data = sandbox.directory().join(wanted.directory);
     std::fs::create_dir(&data).map_err(Error::cannot("create", &data))?;
     let open = ConnectOptions {
         address: std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into(),
@@ -114,24 +114,24 @@ pub async fn start(
     let command = wanted.command;
     // Where the command doesn't say so, a server keeps its data in the directory in which it is started.
     let works_in = (!command.names(DIR)).then_some(&*data);
-    stage.start(
+    sandbox.start(
         wanted.name,
         Path::new(&command.program),
         &command.arguments(port, &data),
         works_in,
         Some(open.clone()),
     )?;
-    let (version, databases) = await_release(wanted, &open, stage).await?;
+    let (version, databases) = await_release(wanted, &open, sandbox).await?;
 
     // It will hold the data of the live server, which may have a password for them.
     let password = secret::random().map_err(Error::failed)?;
-    let password_file = stage.directory().join(format!("{}.password", wanted.directory));
+    let password_file = sandbox.directory().join(format!("{}.password", wanted.directory));
     std::fs::write(&password_file, password.reveal()).map_err(Error::cannot("write", &password_file))?;
-    commands::protect(&open, &password).await.map_err(|error| stage.failure(&error.to_string()))?;
+    commands::protect(&open, &password).await.map_err(|error| sandbox.failure(&error.to_string()))?;
     let credentials = Some(Credentials { username: None, password_file, password });
     let options = ConnectOptions { credentials, ..open };
-    stage.set_login(&options);
-    commands::expect_pauses(&options).await.map_err(|error| stage.failure(&error.to_string()))?;
+    sandbox.set_login(&options);
+    commands::expect_pauses(&options).await.map_err(|error| sandbox.failure(&error.to_string()))?;
     Ok(Scratch { options, version, databases })
 }
 
@@ -139,23 +139,23 @@ pub async fn start(
 async fn await_release(
     wanted: &Wanted<'_>,
     store: &ConnectOptions,
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<(String, Option<u64>), Error> {
     let name = wanted.name;
     let probe = RedisProbe(Redis.capabilities());
     let poller = Poller::new(START_TIME_MAX, POLL_PERIOD);
     let (server, capabilities) = loop {
-        stage.check()?;
+        sandbox.check()?;
         match probe.identify(store).await {
             Ok(identified) => break identified,
             Err(DriverError::NoLogin(_)) => {
-                return Err(stage.failure(&format!(
+                return Err(sandbox.failure(&format!(
                     "{name} requires a password; omit its requirepass, because the rehearsal sets one"
                 )));
             }
             Err(error) if !poller.again().await => {
                 let waited = humantime::format_duration(START_TIME_MAX);
-                return Err(stage.failure(&format!("{name} does not answer after {waited}: {error}")));
+                return Err(sandbox.failure(&format!("{name} does not answer after {waited}: {error}")));
             }
             Err(_) => {}
         }

@@ -16,7 +16,7 @@ use segue_ops::{
 };
 use serde_json::{Value, json};
 
-use super::{options::RehearseOptions, scratch::Scratch, stage::Stage};
+use super::{options::RehearseOptions, sandbox::Sandbox, scratch::Scratch};
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -37,27 +37,27 @@ pub async fn start(
     reference: Option<&Scratch>,
     scratch: &Scratch,
     [link, admin]: [u16; 2],
-    stage: &mut Stage,
+    sandbox: &mut Sandbox,
 ) -> Result<Sidecar, Error> {
-    let file = stage.directory().join("segue.toml");
+    let file = sandbox.directory().join("segue.toml");
     let [link, admin] = [link, admin].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     let text = toml::to_string(&settings(options, config, reference, scratch, link, admin))
         .map_err(Error::failed)?;
     std::fs::write(&file, text).map_err(Error::cannot("write", &file))?;
     // The copy of the data passes through this sidecar.
     let token = token::generate().map_err(Error::failed)?;
-    let token_file = stage.directory().join(TOKEN_FILE);
-    atomic_file::write(stage.directory(), &token_file, token.reveal().as_bytes())
+    let token_file = sandbox.directory().join(TOKEN_FILE);
+    atomic_file::write(sandbox.directory(), &token_file, token.reveal().as_bytes())
         .map_err(Error::cannot("write", &token_file))?;
     let arguments = ["run", "--config", &file.display().to_string()].map(str::to_owned);
-    stage.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
+    sandbox.start("the sidecar of the rehearsal", &options.program, &arguments, None, None)?;
     let admin = client::Sidecar::at(AdminAddress::Tcp(admin.into()), Some(token));
     let poller = Poller::new(START_TIME_MAX, POLL_PERIOD);
     while client::get(&admin, "/readyz").await.is_err() {
-        stage.check()?;
+        sandbox.check()?;
         if !poller.again().await {
             let waited = humantime::format_duration(START_TIME_MAX);
-            return Err(stage.failure(&format!("the sidecar of the rehearsal is not ready after {waited}")));
+            return Err(sandbox.failure(&format!("the sidecar of the rehearsal is not ready after {waited}")));
         }
     }
     Ok(Sidecar { admin, link: link.into() })

@@ -27,7 +27,7 @@ use segue_store::{
     cause::{Cause, StepError},
     driver::{ConnectOptions, Manager, Moved, Switchover, SwitchoverControl},
     finding::Occasion,
-    switchover::{self, Pair, Party, Session, Stage, parking_address},
+    switchover::{self, Pair, Party, Session, SwitchoverStage, parking_address},
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -170,12 +170,12 @@ impl Pair for StorePair<'_> {
         &mut self.secondary
     }
 
-    async fn stage(&mut self) -> Result<Stage, StepError> {
+    async fn stage(&mut self) -> Result<SwitchoverStage, StepError> {
         let (own, secondary) = self.read_both().await?;
         let address = &self.own.options.address;
         match (own.is_master(), secondary.is_master(), own.follows()) {
             (true, true, _) => Err(self.failed("both are masters; demote one of them by REPLICAOF")),
-            (true, false, _) => self.check_secondary(&own, &secondary).map(|()| Stage::Serving),
+            (true, false, _) => self.check_secondary(&own, &secondary).map(|()| SwitchoverStage::Serving),
             (_, _, None) => Err(self.failed(&format!("{address} is not a master, and its INFO names none"))),
             (_, is_master, Some(followed)) => {
                 let is_successor =
@@ -191,14 +191,14 @@ impl Pair for StorePair<'_> {
                     .await
                     .map_err(not_yet(&self.own.options))?;
                 if is_master {
-                    Ok(Stage::Moved)
+                    Ok(SwitchoverStage::Moved)
                 } else if is_linked && !self.addresses.has_acknowledged(&own.replicas(), 0) {
                     Err(self.failed(&format!("{} replicates from another master", self.switchover.to)))
                 } else if secondary.offset() < own.offset() {
                     // Even if the two count differently: the successor may have restarted without its data.
-                    Ok(Stage::Parked)
+                    Ok(SwitchoverStage::Parked)
                 } else {
-                    Ok(Stage::Following)
+                    Ok(SwitchoverStage::Following)
                 }
             }
         }
