@@ -14,7 +14,7 @@ use segue_upgrade::{
     status::phase_kind::PhaseKind,
 };
 
-use super::{line::latest_lines, service};
+use super::{client_impact, line::latest_lines};
 use crate::wording::names;
 
 /// Maximum number of reasons and of directories in a sentence. A cluster may have some for each shard.
@@ -30,7 +30,7 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
     }
     let mut reasons = Vec::from_iter(of_content(status, transaction, repairs));
     reasons.extend(repairs.into_iter().flat_map(of_repairs));
-    reasons.extend(service::lost_writes(status).map(|lost| (DataLoss::Lost, lost)));
+    reasons.extend(client_impact::lost_writes(status).map(|lost| (DataLoss::Lost, lost)));
     reasons.extend(of_failovers(status));
     reasons.extend(of_memory(status));
     reasons.sort_by_key(|(loss, _)| std::cmp::Reverse(*loss));

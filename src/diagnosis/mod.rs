@@ -5,6 +5,7 @@
 
 pub mod assessment;
 pub mod causes;
+pub mod client_impact;
 pub mod data;
 pub mod health;
 pub mod line;
@@ -12,7 +13,6 @@ pub mod losses;
 pub mod obstacles;
 pub mod outcome;
 pub mod problems;
-pub mod service;
 pub mod settings;
 pub mod standby;
 pub mod toggle;
@@ -49,7 +49,7 @@ pub fn diagnose(status: FullStatus) -> Diagnosed {
         outcome: awaited.or_else(|| outcome::end(&status)),
         rollback_evidence: assessment::evidence(&status),
         standby_summary: standby::lines(&status),
-        interruption: service::interruption(&status),
+        interruption: client_impact::interruption(&status),
         before_and_after: health::before_and_after(&status),
         status,
     }

@@ -18,9 +18,9 @@ use segue_upgrade::{
 
 use super::{
     causes::{self, Cause},
-    health, line,
+    client_impact, health, line,
     outcome::{decision, rollback_command},
-    problems, service,
+    problems,
 };
 use crate::wording::{capitalized, names, since};
 
@@ -51,7 +51,7 @@ pub fn obstacles(status: &FullStatus) -> Vec<Cause> {
         found.extend(abandoned_nodes(status, transaction));
         found.extend(problems::missing_successors(status));
     }
-    found.extend(service::obstacle(status));
+    found.extend(client_impact::obstacle(status));
     found.extend(silent_servers(status));
     found.extend(unconfirmed_rollback(status));
     found.extend(problems::reported(&status.nodes));

@@ -13,7 +13,7 @@ use segue_core::Release;
 use segue_ops::escape_control;
 use segue_upgrade::{journal::Line, status::phase_kind::PhaseKind};
 
-use super::{assessment, data, health, line::latest_lines, service, standby};
+use super::{assessment, client_impact, data, health, line::latest_lines, standby};
 use crate::wording::{names, since};
 
 /// Once all nodes are upgraded, returns a description of that state and the operator's options: finalize or roll back.
@@ -111,9 +111,9 @@ pub fn end(status: &FullStatus) -> Option<String> {
     let took = took.map(|took| format!(" It took {took}.")).unwrap_or_default();
     let evidence = health::little_evidence(status).map(|little| format!(" {little}")).unwrap_or_default();
     let expected = if phase == PhaseKind::Done { &transaction.to } else { &transaction.from };
-    let doubt = service::broken(status)
+    let doubt = client_impact::broken(status)
         .map(|route| format!("when last probed, {route}"))
-        .or_else(|| service::lost_writes(status))
+        .or_else(|| client_impact::lost_writes(status))
         .or_else(|| missed_returns(status));
     Some(match (phase, other_releases(status, expected)) {
         (PhaseKind::Done, None) if doubt.is_some() => {
@@ -136,7 +136,7 @@ pub fn end(status: &FullStatus) -> Option<String> {
 fn rolled_back(status: &FullStatus, from: &str, other: Option<String>) -> Option<String> {
     let result = data::of(status)?;
     let running = other.unwrap_or_else(|| format!("all nodes run {from} as before"));
-    let addition = match service::broken(status).map(|route| format!("when last probed, {route}")) {
+    let addition = match client_impact::broken(status).map(|route| format!("when last probed, {route}")) {
         Some(route) => format!(", but {route}"),
         None if result.loss == DataLoss::None => ", with the newest writes".to_owned(),
         None => String::new(),

@@ -42,7 +42,7 @@ struct Limit {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Properties {
+pub struct ProcessAttributes {
     umask: Option<u32>,
     limits: BTreeMap<String, Limit>,
     nice: Option<i32>,
@@ -51,7 +51,7 @@ pub struct Properties {
     pub oom_score: Option<i32>,
 }
 
-impl Properties {
+impl ProcessAttributes {
     #[must_use]
     pub fn of(process: Process) -> Self {
         let pid = Pid::from_raw(process.pid);
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_limits_in_proc_are_those_that_the_kernel_reports() {
-        let own = Properties::own().unwrap();
+        let own = ProcessAttributes::own().unwrap();
         for (name, resource) in RESOURCES {
             let Rlimit { current, maximum } = process::getrlimit(resource);
             assert_eq!(own.limits[name], Limit { soft: current, hard: maximum }, "{name}");

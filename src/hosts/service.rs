@@ -19,7 +19,7 @@ use crate::{
     account::Account,
     command::tail,
     process::{Process, is_listened_at},
-    properties::Properties,
+    properties::ProcessAttributes,
     systemd::Unit,
 };
 
@@ -39,7 +39,7 @@ pub struct Service {
     files_max: Option<u64>,
     /// The process attributes to restore on restart. `None` under a systemd unit, because systemd sets them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub properties: Option<Properties>,
+    pub properties: Option<ProcessAttributes>,
 }
 
 /// A handle to a server that is starting up.
@@ -66,7 +66,7 @@ impl Service {
         let unit = Unit::of(process);
         let output = process.link("fd/1").filter(|file| file.is_file());
         Ok(Self {
-            properties: unit.is_none().then(|| Properties::of(process)),
+            properties: unit.is_none().then(|| ProcessAttributes::of(process)),
             account,
             unit,
             port,

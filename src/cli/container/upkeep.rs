@@ -186,7 +186,7 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
         }
         let steps_aside =
             matches!(found, Found::Refused(_)) && live.file.parent().and_then(converted).is_none();
-        let wanted = Wanted { found, sentinel_password: access.sentinel_password, steps_aside };
+        let wanted = DesiredSettings { found, sentinel_password: access.sentinel_password, steps_aside };
         if applied.as_ref() != Some(&wanted) {
             match live.edit(|config, dir| apply(config, dir, &wanted)).await {
                 Ok(()) => {
@@ -208,14 +208,14 @@ async fn keep_login(live: &LiveConfig, args: &PodArgs, environment: fn(&str) -> 
 
 /// What the sidecar's config should reflect.
 #[derive(PartialEq)]
-struct Wanted {
+struct DesiredSettings {
     found: Found,
     sentinel_password: Option<Secret>,
     steps_aside: bool,
 }
 
-fn apply(config: &mut Table, dir: &Path, wanted: &Wanted) -> Result<(), String> {
-    let Wanted { found, sentinel_password, steps_aside } = wanted;
+fn apply(config: &mut Table, dir: &Path, wanted: &DesiredSettings) -> Result<(), String> {
+    let DesiredSettings { found, sentinel_password, steps_aside } = wanted;
     if let Some(Value::Table(translation)) = config.get_mut("translation") {
         translation.remove("mode");
         translation.extend(steps_aside.then(|| ("mode".to_owned(), "off".into())));

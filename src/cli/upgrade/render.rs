@@ -21,12 +21,13 @@ use crate::{
     diagnosis::{
         assessment,
         causes::Cause,
+        client_impact,
         health::{self, BeforeAndAfter},
         obstacles::{
             blocked_nodes, is_slow, mesh, no_master, obstacles, pending, rollback_offer, unconfirmed_rollback,
         },
         outcome::{decision, end, rollback_command},
-        problems, service, standby,
+        problems, standby,
     },
     wording::{NAMED_MAX, seconds, since},
 };
@@ -273,8 +274,8 @@ fn impact(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
 }
 
 fn experience(status: &FullStatus) -> impl Iterator<Item = String> {
-    let pause = service::interruption(status).map(|pause| format!("longest pause of writes: {pause}"));
-    [pause, service::unmeasured(status), service::lost_writes(status)].into_iter().flatten()
+    let pause = client_impact::interruption(status).map(|pause| format!("longest pause of writes: {pause}"));
+    [pause, client_impact::unmeasured(status), client_impact::lost_writes(status)].into_iter().flatten()
 }
 
 /// Returns the lines to print when the upgrade enters a new phase. The result is empty unless the upgrade is now waiting, for a

@@ -26,9 +26,8 @@ use super::{
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
     diagnosis::{
-        data,
+        client_impact, data,
         health::{self, BeforeAndAfter},
-        service,
     },
 };
 
@@ -108,7 +107,7 @@ impl Record {
             Some(at) => format!("{}, after {}", clock(at), duration(at.saturating_sub(report.started_at_ms))),
             None => "not yet".to_owned(),
         };
-        let pause = service::interruption(&self.status).unwrap_or_else(|| "none".to_owned());
+        let pause = client_impact::interruption(&self.status).unwrap_or_else(|| "none".to_owned());
         let mut rows = vec![
             ("Result", result(&report.phase, report.reason.as_deref())),
             ("Started", clock(report.started_at_ms)),
@@ -139,8 +138,8 @@ impl Record {
         rows.extend(
             self.carried_connections().map(|counts| ("Connections through links to the master", counts)),
         );
-        rows.extend(service::lost_writes(&self.status).map(|lost| ("Lost writes", lost)));
-        rows.extend(service::broken(&self.status).map(|route| ("Broken route", route)));
+        rows.extend(client_impact::lost_writes(&self.status).map(|lost| ("Lost writes", lost)));
+        rows.extend(client_impact::broken(&self.status).map(|route| ("Broken route", route)));
         rows.extend(health::all_findings(&self.status).into_iter().map(|finding| ("Finding", finding)));
         let mut dropped = Vec::new();
         for (_, line) in self.lines() {

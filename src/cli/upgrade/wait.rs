@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
-    diagnosis::{outcome, service},
+    diagnosis::{client_impact, outcome},
 };
 
 /// How long a route or a standby may take to recover after the last step, which doesn't wait for that.
@@ -147,7 +147,9 @@ impl Waiting {
                 _ => outcome::missed_returns(status),
             };
             return Some(
-                service::broken(status).or(missed).map_or(Ok(()), |why| Err(failure(Exit::Missed, why))),
+                client_impact::broken(status)
+                    .or(missed)
+                    .map_or(Ok(()), |why| Err(failure(Exit::Missed, why))),
             );
         }
         if *over {
@@ -168,7 +170,7 @@ impl Waiting {
 fn is_recovering(status: &FullStatus, goal: Goal) -> bool {
     let Some(transaction) = &status.transaction else { return false };
     if transaction.over {
-        return service::broken(status).is_some();
+        return client_impact::broken(status).is_some();
     }
     goal.0.contains(&PhaseKind::of(&transaction.phase))
         && status.standbys.iter().any(|standby| standby.state == StandbyState::Unfit)

@@ -8,7 +8,7 @@ use super::{
     members::{Member, Members},
     naming::instance_in,
     node::Neighbour,
-    routes::Routes,
+    routes::SshDestinations,
     ssh::quote,
 };
 use crate::{
@@ -36,7 +36,7 @@ pub fn hosts(
         number: None,
         metrics: None,
     };
-    let routes = Routes::new(first.clone(), options.home.as_deref());
+    let routes = SshDestinations::new(first.clone(), options.home.as_deref());
     let mut hosts = vec![host(&members.node, first.clone())];
     for peer in &members.peer {
         let Some(address) = peer.address().map(StoreAddress::host) else { continue };

@@ -13,7 +13,7 @@ use super::{
     Cluster, DeployOptions,
     members::Members,
     node::{Found, Inspection, Login, Neighbour, Request, Search, Server},
-    routes::Routes,
+    routes::SshDestinations,
     ssh::{Destination, Shell, quote},
 };
 use crate::{
@@ -123,7 +123,7 @@ impl<'a> Discovery<'a> {
         likely_port: Option<u16>,
         login: Option<Login>,
     ) -> Result<Vec<Visited>, Error> {
-        let routes = Routes::new(first.clone(), self.options.home.as_deref());
+        let routes = SshDestinations::new(first.clone(), self.options.home.as_deref());
         let search = Search {
             port: self.options.port,
             likely_port,
@@ -192,7 +192,12 @@ impl<'a> Discovery<'a> {
     }
 
     /// Inspects the first host. If it runs a Sentinel rather than a server, inspects that Sentinel's master instead.
-    fn visit_start(&mut self, first: Destination, search: Search, routes: &Routes) -> Result<Visited, Error> {
+    fn visit_start(
+        &mut self,
+        first: Destination,
+        search: Search,
+        routes: &SshDestinations,
+    ) -> Result<Visited, Error> {
         let start = self.visit(&first, search.clone())?;
         let (Found::Manager(_), Some(master)) =
             (&start.inspection.found, start.inspection.neighbours.first())
@@ -218,7 +223,7 @@ impl<'a> Discovery<'a> {
         ))
     }
 
-    fn route(&self, routes: &Routes, neighbour: &Neighbour) -> Destination {
+    fn route(&self, routes: &SshDestinations, neighbour: &Neighbour) -> Destination {
         let mut known = self.known.iter().flat_map(|cluster| &cluster.hosts);
         match known.find(|host| host.address == neighbour.host) {
             Some(host) => {

@@ -13,14 +13,14 @@ use super::{node::Neighbour, ssh::Destination};
 /// Maximum nesting depth for `Include` directives in the SSH config. This matches ssh's own limit.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
-pub struct Routes {
+pub struct SshDestinations {
     /// The destination that the operator specified.
     first: Destination,
     /// The `Host` aliases in the SSH config, each with the host name that it resolves to.
     aliases: Vec<(String, String)>,
 }
 
-impl Routes {
+impl SshDestinations {
     pub fn new(first: Destination, home: Option<&Path>) -> Self {
         let mut aliases = Vec::new();
         if let Some(home) = home {

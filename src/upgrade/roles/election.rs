@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
 
-use super::{Action, Finding, Memory, Restarts, Server, Situation, View};
+use super::{Action, Memory, Restarts, RoleDiagnosis, Server, Situation, View};
 use crate::compat::Feature;
 use crate::rollback::queries::RepairQueries;
 
@@ -21,7 +21,7 @@ pub(super) fn elect(
     agreed: &PeerName,
     kind: fn(Option<PeerName>) -> Situation,
     wait: Duration,
-) -> Finding {
+) -> RoleDiagnosis {
     let candidates = candidates(view);
     if let Some(missing) = missing_node(view, agreed, &candidates) {
         return (kind(Some(missing.clone())), None);

@@ -142,7 +142,7 @@ pub enum Action {
 }
 
 /// A diagnosed situation, with an optional action and how long the situation must persist before that action is taken.
-type Finding = (Situation, Option<(Action, Duration)>);
+type RoleDiagnosis = (Situation, Option<(Action, Duration)>);
 
 /// How this node's server became a master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -174,7 +174,7 @@ pub struct Restarts {
 pub struct Memory {
     decided_at: Duration,
     /// The latest diagnosis, with the term in which it was made and the time at which it first appeared.
-    finding: Option<(Finding, u64, Duration)>,
+    finding: Option<(RoleDiagnosis, u64, Duration)>,
     own_run: Option<Option<String>>,
     origin: Origin,
     /// The agreed master, if its server was last seen in sync with this node's server as its master.
@@ -220,7 +220,7 @@ pub fn is_undisputed(view: &View, successor: &PeerName) -> bool {
         && view.masters().all(|node| is_agreed(node) || node == successor)
 }
 
-fn diagnose(view: &View, memory: &Memory) -> Finding {
+fn diagnose(view: &View, memory: &Memory) -> RoleDiagnosis {
     let Transaction { topology, phase, .. } = &view.transaction;
     if topology.has_shards() {
         return (Situation::Steady, None);
@@ -256,7 +256,7 @@ fn diagnose(view: &View, memory: &Memory) -> Finding {
 }
 
 /// Diagnoses a cluster in which the agreed master's server has the master role, although its writes may still be blocked.
-fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
+fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagnosis {
     let named = view.named().filter(|named| *named != agreed);
     let is_busy = view.is_busy();
     let is_behind = named.is_some() && view.decided().is_none();
@@ -315,7 +315,7 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
 }
 
 /// Diagnoses a cluster in which the agreed master's server is a replica or unreachable.
-fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> Finding {
+fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagnosis {
     let transaction = &view.transaction;
     let master = view.server(agreed);
     if view.is_busy() {
@@ -398,7 +398,7 @@ fn promote_chosen(view: &View) -> Option<(Action, Duration)> {
 
 /// Diagnoses a cluster with no running upgrade. The operator is in charge of the roles then, so this only cleans up after a
 /// recent upgrade and breaks replication cycles.
-fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> Finding {
+fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> RoleDiagnosis {
     let is_recent = memory.is_in_aftercare(view.at);
     let own = view.own().filter(|own| !own.is_master && (is_recent || !own.is_linked));
     let source = own.and_then(|own| own.follows.as_ref());
@@ -523,7 +523,7 @@ impl View {
 
     /// Returns a diagnosis whose action records `master` in the agreed state after `wait`. There is no action if `master` was
     /// promoted by an unfenced switchover that the old master's sidecar is still finishing.
-    fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> Finding {
+    fn adopt(&self, situation: Situation, master: &PeerName, wait: Duration) -> RoleDiagnosis {
         let step = self.transaction.move_action().filter(|step| step.new_master.as_ref() == Some(master));
         // That sidecar doesn't continue while its server is parked or held, but waits for this decision.
         let is_following =

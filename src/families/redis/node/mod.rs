@@ -57,7 +57,7 @@ use segue_hosts::{
     connections,
     helper::{ROOT_STATE_DIR, Reporter, Request, Task},
     process::is_listened_on,
-    properties::Properties,
+    properties::ProcessAttributes,
     systemd::Unit,
 };
 use segue_ops::init::tls;
@@ -324,7 +324,8 @@ impl Node<'_> {
     }
 
     fn note_lost_properties(&self, server: &Server) {
-        let lost = server.service.properties.as_ref().map(Properties::out_of_reach).unwrap_or_default();
+        let lost =
+            server.service.properties.as_ref().map(ProcessAttributes::out_of_reach).unwrap_or_default();
         if !lost.is_empty() {
             self.reporter.note(format!(
                 "the sidecar can't give the restarted server {}: start the sidecar with those settings too",

@@ -21,7 +21,7 @@ use super::{
     gate::Gate,
     live::{Live, LoadWatch},
     options::RehearseOptions,
-    sandbox::Sandbox,
+    sandbox::RehearsalSandbox,
     scratch::Scratch,
     sidecar::Sidecar,
 };
@@ -67,7 +67,7 @@ pub async fn run(
     load: &LoadWatch,
     scratch: &Scratch,
     sidecar: &Sidecar,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<Compared, Error> {
     let login = live.options.credentials.as_ref();
     let followed = commands::follow(&scratch.options, &sidecar.link, login).await;
@@ -126,7 +126,7 @@ pub async fn sync(
     load: &LoadWatch,
     store: &ConnectOptions,
     source: &Source<'_>,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<u64, Error> {
     let mut last_progress = None;
     let mut since = Instant::now();
@@ -158,7 +158,7 @@ async fn compare(
     options: &RehearseOptions,
     live: &Live,
     scratch: &Scratch,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<commands::Comparison, Error> {
     let target = payload_target(&options.to);
     let is_lost =

@@ -29,7 +29,7 @@ use super::{
     live::LoadWatch,
     options::RehearseOptions,
     reference::Reference,
-    sandbox::Sandbox,
+    sandbox::RehearsalSandbox,
     scratch::Scratch,
     sidecar::Sidecar,
 };
@@ -73,7 +73,7 @@ pub async fn run(
     scratch: &Scratch,
     reference: &Reference,
     sidecar: &Sidecar,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<Compared, Error> {
     let first = &reference.store.options;
     let second = &scratch.options;
@@ -124,7 +124,7 @@ pub async fn run(
 struct Examiner<'a> {
     reference: &'a Reference,
     sidecar: &'a Sidecar,
-    sandbox: &'a mut Sandbox,
+    sandbox: &'a mut RehearsalSandbox,
     /// Compares keys between the two temporary servers. It is `None` only while it has been moved to a blocking thread.
     comparer: Option<Comparer>,
     reader: Reader,

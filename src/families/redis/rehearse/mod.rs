@@ -51,8 +51,8 @@ use live::{Live, LoadWatch};
 pub use options::RehearseOptions;
 use reference::{Choice, less_exact};
 pub use report::{Difference, LiveReport, LossCount, Report};
-use sandbox::{Sandbox, free_ports};
-use scratch::Wanted;
+use sandbox::{RehearsalSandbox, free_ports};
+use scratch::ScratchSpec;
 pub use scratch::{ScratchCommand, parse_command};
 
 /// Rehearses a rollback, and saves the result for the node's sidecar to report. If `interrupted` completes first, aborts with the
@@ -80,7 +80,7 @@ pub async fn run(
         .map_err(|reason| progress(Event::Step(less_exact(reason))))
         .ok();
     progress(Event::Step(live.announcement(if choice.is_some() { 2 } else { 1 })?));
-    let mut sandbox = Sandbox::new(options.dir.as_deref(), progress.clone())?;
+    let mut sandbox = RehearsalSandbox::new(options.dir.as_deref(), progress.clone())?;
     let outcome = tokio::select! {
         // First, so that the signals are handled before anything is started.
         biased;
@@ -103,7 +103,7 @@ async fn rehearse(
     config: &Config,
     live: &Live,
     choice: Option<&Choice>,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<Report, Error> {
     let started = Instant::now();
     let [copy, store, link, admin] = free_ports()?;
@@ -112,7 +112,7 @@ async fn rehearse(
         Some(choice) => choice.start(config, live, copy, sandbox).await?,
         None => None,
     };
-    let wanted = Wanted {
+    let wanted = ScratchSpec {
         name: "the scratch server",
         command: &options.scratch,
         release: &options.to,

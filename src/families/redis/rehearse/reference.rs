@@ -13,8 +13,8 @@ use super::{
     gate::Gate,
     live::Live,
     options::RehearseOptions,
-    sandbox::Sandbox,
-    scratch::{self, Scratch, ScratchCommand, Wanted},
+    sandbox::RehearsalSandbox,
+    scratch::{self, Scratch, ScratchCommand, ScratchSpec},
 };
 use crate::rehearse::commands;
 
@@ -66,7 +66,7 @@ impl Choice {
         config: &Config,
         live: &Live,
         port: u16,
-        sandbox: &mut Sandbox,
+        sandbox: &mut RehearsalSandbox,
     ) -> Result<Option<Reference>, Error> {
         match self.try_start(config, live, port, sandbox).await {
             Ok(reference) => Ok(Some(reference)),
@@ -84,9 +84,9 @@ impl Choice {
         config: &Config,
         live: &Live,
         port: u16,
-        sandbox: &mut Sandbox,
+        sandbox: &mut RehearsalSandbox,
     ) -> Result<Reference, Error> {
-        let wanted = Wanted {
+        let wanted = ScratchSpec {
             name: NAME,
             command: &self.command,
             release: &live.release.short(),

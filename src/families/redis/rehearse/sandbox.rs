@@ -26,9 +26,9 @@ const SHOWN_BYTES_MAX: u64 = 4096;
 const DETACHED_TIME_MAX: Duration = Duration::from_secs(5);
 const DETACHED_POLL_PERIOD: Duration = Duration::from_millis(100);
 
-/// Owns a rehearsal's temporary directory and child processes. Dropping it kills the processes, whereas [`Sandbox::end`] shuts them
+/// Owns a rehearsal's temporary directory and child processes. Dropping it kills the processes, whereas [`RehearsalSandbox::end`] shuts them
 /// down gracefully and leaves no files behind.
-pub struct Sandbox {
+pub struct RehearsalSandbox {
     pub progress: Progress,
     programs: Vec<Program>,
     /// The rehearsal's temporary directory. This field is declared last, so that the child processes are killed before the
@@ -46,7 +46,7 @@ struct Program {
     store: Option<ConnectOptions>,
 }
 
-impl Sandbox {
+impl RehearsalSandbox {
     /// Creates the temporary directory in `parent`, or in the system's temporary directory.
     pub fn new(parent: Option<&Path>, progress: Progress) -> Result<Self, Error> {
         let mut directory = tempfile::Builder::new();

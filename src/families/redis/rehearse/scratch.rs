@@ -10,7 +10,7 @@ use segue_ops::{Error, split_command};
 use segue_redis::{Redis, capabilities::DATABASES};
 use segue_store::driver::{ConnectOptions, DriverError, Probe};
 
-use super::sandbox::Sandbox;
+use super::sandbox::RehearsalSandbox;
 use crate::{RedisProbe, rehearse::commands};
 
 /// The command-line option that specifies how to start the older release.
@@ -72,7 +72,7 @@ impl ScratchCommand {
 }
 
 /// The specification of a temporary server to start.
-pub struct Wanted<'a> {
+pub struct ScratchSpec<'a> {
     /// The name used in messages, such as "the scratch server".
     pub name: &'static str,
     pub command: &'a ScratchCommand,
@@ -96,10 +96,10 @@ pub struct Scratch {
 /// # Errors
 /// Fails if the command fails, or the server runs the wrong release or can't be configured.
 pub async fn start(
-    wanted: &Wanted<'_>,
+    wanted: &ScratchSpec<'_>,
     config: &Config,
     port: u16,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<Scratch, Error> {
     let data = sandbox.directory().join(wanted.directory);
     std::fs::create_dir(&data).map_err(Error::cannot("create", &data))?;
@@ -137,9 +137,9 @@ pub async fn start(
 
 /// Waits until the server responds, and checks that it runs the expected release. Returns its version and number of databases.
 async fn await_release(
-    wanted: &Wanted<'_>,
+    wanted: &ScratchSpec<'_>,
     store: &ConnectOptions,
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<(String, Option<u64>), Error> {
     let name = wanted.name;
     let probe = RedisProbe(Redis.capabilities());
@@ -163,7 +163,7 @@ async fn await_release(
     let version = format!("{} {}", server.store, server.version);
     let found = Redis.recognize(&server.store, &server.version);
     if !found.as_ref().is_some_and(|found| is_of(found, wanted.release)) {
-        let Wanted { release, option, .. } = wanted;
+        let ScratchSpec { release, option, .. } = wanted;
         let rehearse = found.filter(|_| *option == OPTION).map(|found| format!(", or rehearse --to {found}"));
         return Err(Error::failed(format_args!(
             "{name} runs {version} and not {release}: specify a binary of {release} in {option}{}",

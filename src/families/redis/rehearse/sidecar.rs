@@ -16,7 +16,7 @@ use segue_ops::{
 };
 use serde_json::{Value, json};
 
-use super::{options::RehearseOptions, sandbox::Sandbox, scratch::Scratch};
+use super::{options::RehearseOptions, sandbox::RehearsalSandbox, scratch::Scratch};
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 const POLL_PERIOD: Duration = Duration::from_millis(100);
@@ -37,7 +37,7 @@ pub async fn start(
     reference: Option<&Scratch>,
     scratch: &Scratch,
     [link, admin]: [u16; 2],
-    sandbox: &mut Sandbox,
+    sandbox: &mut RehearsalSandbox,
 ) -> Result<Sidecar, Error> {
     let file = sandbox.directory().join("segue.toml");
     let [link, admin] = [link, admin].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));

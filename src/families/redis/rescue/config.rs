@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The config that the server should have, before it is adapted.
-pub(crate) struct Wanted {
+pub(crate) struct DesiredConfig {
     pub files: ServerFiles,
     /// The path to which each file is written, where that isn't the path from which it was read.
     pub destinations: BTreeMap<PathBuf, PathBuf>,
@@ -41,7 +41,7 @@ pub(crate) struct Adapted {
     pub memory_bytes_max: u64,
 }
 
-impl Wanted {
+impl DesiredConfig {
     pub fn own(subject: &Subject) -> Self {
         Self { files: subject.files.clone(), destinations: BTreeMap::new(), companions: Vec::new() }
     }
@@ -50,11 +50,11 @@ impl Wanted {
 /// Disables the options and modules with which the server doesn't start.
 pub(crate) fn adapt(
     subject: &Subject,
-    wanted: Wanted,
+    wanted: DesiredConfig,
     options: &Options,
     report: &mut Report,
 ) -> Result<Adapted> {
-    let Wanted { files: wanted, destinations, companions } = wanted;
+    let DesiredConfig { files: wanted, destinations, companions } = wanted;
     let SettledConfig { files, verdict, effective } = match trial::without_data(subject, &wanted) {
         Ok(effective) => {
             SettledConfig { files: wanted.clone(), verdict: ConfigVerdict::default(), effective }

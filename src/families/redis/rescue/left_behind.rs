@@ -16,7 +16,7 @@ use segue_hosts::account::Account;
 use segue_ops::Progress;
 
 use crate::{
-    config::Wanted,
+    config::DesiredConfig,
     data_set::DataSet,
     owner_of,
     report::{Kind, Repair, Report},
@@ -101,10 +101,10 @@ impl LeftBehind {
     }
 
     /// Returns the old config with the new product's paths, and reports the move.
-    pub fn config_for(&self, subject: &Subject, report: &mut Report) -> Result<Wanted> {
+    pub fn config_for(&self, subject: &Subject, report: &mut Report) -> Result<DesiredConfig> {
         let to = &subject.build.product;
         let mut change = format!("copy the data to {}", subject.dir.display());
-        let mut wanted = Wanted::own(subject);
+        let mut wanted = DesiredConfig::own(subject);
         if let Some((old, reader)) = &self.config {
             let main = subject.files.config.main();
             change += &format!(
@@ -132,7 +132,7 @@ impl LeftBehind {
         Ok(wanted)
     }
 
-    fn relocate(&self, old: &ServerFiles, reader: &Account, subject: &Subject) -> Result<Wanted> {
+    fn relocate(&self, old: &ServerFiles, reader: &Account, subject: &Subject) -> Result<DesiredConfig> {
         let place = |path: &Path| migrate::moved(path, self.product, &subject.build.product);
         let mut files = old.clone();
         let named = migrate::relocate(&mut files.config, place);
@@ -153,7 +153,7 @@ impl LeftBehind {
         for set in files.each() {
             destinations.extend(set.contents().map(|(path, ..)| (path.to_owned(), destination(path))));
         }
-        Ok(Wanted { files, destinations: destinations.into_iter().collect(), companions })
+        Ok(DesiredConfig { files, destinations: destinations.into_iter().collect(), companions })
     }
 }
 

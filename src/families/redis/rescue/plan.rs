@@ -8,7 +8,7 @@ use segue_ops::Progress;
 
 use crate::{
     Options, UNCHANGED,
-    config::{self, Adapted, Wanted},
+    config::{self, Adapted, DesiredConfig},
     copies::{DataCopy, Inventory},
     data::{Staged, Stager},
     install::Installed,
@@ -68,14 +68,14 @@ impl Planner<'_> {
             }
             None => {}
         }
-        let config = config::adapt(subject, Wanted::own(subject), options, report)?;
+        let config = config::adapt(subject, DesiredConfig::own(subject), options, report)?;
         let staged = subject.account.run(|| self.stage_best_copy(&config, report))?;
         self.conclude(config, staged, examined, report)
     }
 
     /// Plans to restart a running server from another data set.
     pub fn restart_from(&self, copy: &DataCopy, report: &mut Report) -> Result<Plan> {
-        let config = config::adapt(self.subject, Wanted::own(self.subject), self.options, report)?;
+        let config = config::adapt(self.subject, DesiredConfig::own(self.subject), self.options, report)?;
         let staged = self.subject.account.run(|| self.stage_copy(&config, copy, report.keys))?;
         let premise = if self.options.from.is_some() { Premise::None } else { Premise::NoKeys };
         self.conclude(config, staged, premise, report)
