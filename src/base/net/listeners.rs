@@ -126,7 +126,10 @@ mod tests {
 
     use segue_lab::port;
 
-    use super::{super::prepare_accepted, *};
+    use super::{
+        super::{Acceptor, prepare_accepted},
+        *,
+    };
 
     /// Listens on a port that the kernel won't reuse as an ephemeral port after the listener is closed.
     fn loopback() -> TcpListener {
@@ -151,6 +154,23 @@ mod tests {
         assert_eq!(options(&early), (true, true));
         assert_eq!(listeners.close_unclaimed(), [other_at]);
         assert!(TcpStream::connect(other_at).is_err(), "the unclaimed socket still listens");
+    }
+
+    #[tokio::test]
+    async fn every_accepted_connection_has_the_options_whenever_it_was_queued() {
+        let inherited = loopback();
+        let at = inherited.local_addr().unwrap();
+        let mut dialers = vec![TcpStream::connect(at).unwrap(), TcpStream::connect(at).unwrap()];
+        let listeners = Listeners::new(vec![inherited]).unwrap();
+        let acceptor = Acceptor::new(listeners.open(at).unwrap()).unwrap();
+        let accepts_with_options = async || {
+            let (stream, _) = acceptor.accept().await.unwrap();
+            stream.nodelay().unwrap() && SockRef::from(&stream).keepalive().unwrap()
+        };
+        assert!(accepts_with_options().await && accepts_with_options().await);
+        // The acceptor finds the queue empty first, and no longer checks from then on.
+        let dial = async { dialers.push(TcpStream::connect(at).unwrap()) };
+        assert!(tokio::join!(biased; accepts_with_options(), dial).0);
     }
 
     #[test]

@@ -26,10 +26,14 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
     os::fd::{AsFd, OwnedFd},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
-use rustix::net::{SocketFlags, acceptfrom_with};
+use rustix::{
+    io::Errno,
+    net::{SocketFlags, acceptfrom_with},
+};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{io::Interest, net::TcpStream};
 
@@ -118,7 +122,12 @@ pub async fn dial_with(address: &str, mark: Option<u32>, limit: Duration) -> io:
 }
 
 /// A listener whose accepted connections are not yet registered with a runtime, so they can be handed to any thread cheaply.
-pub struct Acceptor(TcpStream);
+pub struct Acceptor {
+    listener: TcpStream,
+    /// Whether the listener has the TCP options and its queue has been empty once. Every later connection inherits them, so it
+    /// needs no system call to check.
+    passes_options_on: AtomicBool,
+}
 
 impl Acceptor {
     /// Registers the listener with the current runtime.
@@ -127,19 +136,30 @@ impl Acceptor {
     /// The runtime can't register the socket.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         // Tokio tells when a stream is readable, but its listener only accepts by itself.
-        TcpStream::from_std(OwnedFd::from(listener).into()).map(Self)
+        let listener = TcpStream::from_std(OwnedFd::from(listener).into())?;
+        Ok(Self { listener, passes_options_on: AtomicBool::new(false) })
     }
 
-    /// Accepts a connection and returns it in non-blocking mode, with the dialer's address.
+    /// Accepts a connection and returns it in non-blocking mode, with the dialer's address. It has the options of
+    /// [`set_tcp_options`].
     ///
     /// # Errors
-    /// The `accept` system call fails.
+    /// The `accept` system call fails, or an option can't be set.
     pub async fn accept(&self) -> io::Result<(std::net::TcpStream, SocketAddr)> {
-        let accept = || {
-            let (socket, from) = acceptfrom_with(&self.0, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC)?;
-            Ok((socket.into(), from.ok_or(io::ErrorKind::NotConnected)?.try_into()?))
-        };
-        self.0.async_io(Interest::READABLE, accept).await
+        self.listener.async_io(Interest::READABLE, || self.try_accept()).await
+    }
+
+    fn try_accept(&self) -> io::Result<(std::net::TcpStream, SocketAddr)> {
+        let inherits_options = self.passes_options_on.load(Relaxed);
+        let accepted = acceptfrom_with(&self.listener, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC);
+        if !inherits_options && matches!(accepted, Err(Errno::WOULDBLOCK)) {
+            self.passes_options_on.store(SockRef::from(&self.listener).keepalive()?, Relaxed);
+        }
+        let (socket, from) = accepted?;
+        if !inherits_options {
+            prepare_accepted(&socket)?;
+        }
+        Ok((socket.into(), from.ok_or(io::ErrorKind::NotConnected)?.try_into()?))
     }
 }
 

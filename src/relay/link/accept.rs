@@ -22,6 +22,7 @@ use super::{
     EndReason, Link,
     admission::{Limit, OVERDRAFT_TIME_MAX},
     connect::ConnectError,
+    nonce::{self, Nonce},
     route::{ListenerKind, Route},
     workers::{Arrivals, WorkerGuard},
 };
@@ -298,10 +299,10 @@ fn open_session(context: &RelayContext, link: u64, configured: &config::Link) ->
         LinkTarget::Peer(_) | LinkTarget::Master => Side::Dialer,
     };
     let settings = context.sessions.translation.effective(configured.peer.as_ref());
-    let mut nonce = [0; 20];
-    if let Err(error) = getrandom::fill(&mut nonce) {
+    let nonce = nonce::next().unwrap_or_else(|error| {
         tracing::error!(link, %error, "cannot get random bytes from the system");
-    }
+        Nonce::default()
+    });
     let config = context.config();
     let second_connection = config.translation.second_connection;
     let hints = Hints { near, mode: settings.mode, on_loss: settings.loss, second_connection, nonce };

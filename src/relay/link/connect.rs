@@ -2,10 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use segue_base::{
-    net,
-    tls::{Keys, Stream, TlsError, handshake},
-};
+use segue_base::tls::{Keys, Stream, TlsError, handshake};
 use segue_core::Side;
 use tokio::{
     net::TcpStream,
@@ -51,7 +48,6 @@ impl Route {
         context: &RelayContext,
         dialer: TcpStream,
     ) -> Result<[Stream; 2], ConnectError> {
-        net::prepare_accepted(&dialer)?;
         let handshake_timeout = context.config().limits.tls_handshake_timeout;
         let dialer = if self.dialer_tls {
             let accepted = async {

@@ -5,6 +5,7 @@ pub(crate) mod admission;
 pub(crate) mod connect;
 pub(crate) mod drain;
 pub(crate) mod listeners;
+mod nonce;
 pub(crate) mod route;
 pub(crate) mod workers;
 
