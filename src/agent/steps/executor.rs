@@ -22,14 +22,14 @@ use crate::PERIOD;
 
 /// Maximum delay before retrying a failed step, which gives a transient cause time to clear.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Delay before a waiting step checks its condition again. It doubles up to [`PERIOD`]. A server doesn't announce that it has
-/// started or connected, and usually does so within a fraction of a second.
-const FIRST_RECHECK: Duration = Duration::from_millis(125);
+/// Minimum delay before a waiting step checks its condition again. A server doesn't announce that it has started or connected, and
+/// usually does so within a second.
+const RECHECK_MIN: Duration = Duration::from_millis(50);
 /// Minimum interval between log entries that report what an action is waiting for. They are throttled because every sidecar
 /// stores them.
 pub(crate) const WAITS_PERIOD: Duration = Duration::from_secs(5);
-/// Delay after each action, which lets the local copy of the state catch up with the action's result.
-const STATE_LAG: Duration = Duration::from_millis(50);
+/// Maximum wait after each action for the local copy of the state to catch up with the action's result.
+const STATE_LAG_MAX: Duration = Duration::from_millis(50);
 
 impl Steps {
     pub async fn run(&self) {
@@ -51,7 +51,8 @@ impl Steps {
                 )
                 .await;
                 drop(is_running);
-                self.node.clock.sleep(STATE_LAG).await;
+                let has_ended = |state: &State| self.pending(state).is_none_or(|next| next.id != action.id);
+                self.mesh.await_state(STATE_LAG_MAX, has_ended).await;
                 self.failures.is_stopping.store(false, Relaxed);
             } else if !self.mesh.next_round(&mut states).await {
                 return;
@@ -89,9 +90,7 @@ impl Steps {
         let last_step = self.last_step.lock().take();
         let mut run = StepRun::new(&action, last_step.and_then(converge::after) == Some(action.step));
         let mut reported: Option<(String, Instant)> = None;
-        // Each try of these steps may pause the clients or start a trial server.
-        let is_costly = matches!(action.step, Step::MoveMaster | Step::Preflight);
-        let mut recheck = if is_costly { PERIOD } else { FIRST_RECHECK };
+        let mut waited = Duration::ZERO;
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
             if self.mesh.time_left(&action).is_none() {
@@ -129,8 +128,9 @@ impl Steps {
                         self.report_parts(&messages).await;
                         self.report_outcome(&action, Outcome::NotYet(why), code, output).await;
                     }
-                    self.node.clock.sleep(recheck).await;
-                    recheck = PERIOD.min(recheck * 2);
+                    let delay = recheck_delay(action.step, waited);
+                    self.node.clock.sleep(delay).await;
+                    waited += delay;
                     if !self.mesh.is_pending(&action) {
                         tracing::info!(action = %action.id, step, "upgrade step cancelled");
                         return;
@@ -238,4 +238,11 @@ impl Steps {
         driver.managers().set_login(self.node.config().node.sentinel_login.as_ref());
         Ok(StepContext { steps: self, node: &self.node, mesh: &self.mesh, driver, upgrade, transaction })
     }
+}
+
+/// Returns the delay before a step that has `waited` so far is tried again. It overshoots the end of a wait by at most a quarter.
+fn recheck_delay(step: Step, waited: Duration) -> Duration {
+    // Each try of these steps may pause the clients or start a trial server.
+    let is_costly = matches!(step, Step::MoveMaster | Step::Preflight);
+    if is_costly { PERIOD } else { (waited / 4).clamp(RECHECK_MIN, PERIOD) }
 }
