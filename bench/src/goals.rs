@@ -22,17 +22,19 @@ pub enum Metric {
     BusyLinkBytes,
     IdleLinkBytes,
     RdbGbPerS,
-    SyncS(Compression, SyncTime),
+    SyncS(SnapshotLoad, SyncTime),
     StreamPerS,
     MemoryMib(Moment),
     /// Frames translated per second, for the given kind of translation and frame size.
     FramesPerS(Change, usize),
 }
 
+/// How a replica loads the snapshot of a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Compression {
-    On,
-    Off,
+pub enum SnapshotLoad {
+    /// Through a file, which is the servers' default.
+    FromDisk,
+    Diskless,
 }
 
 /// Selects either the wall-clock duration of a full sync, or the CPU time that one process spends on it.
@@ -68,10 +70,10 @@ impl fmt::Display for Metric {
             Self::BusyLinkBytes => "busy connection, bytes",
             Self::IdleLinkBytes => "idle connection, bytes",
             Self::RdbGbPerS => "RDB translated on one core, GB/s",
-            Self::SyncS(compression, time) => {
-                let kind = match compression {
-                    Compression::On => "compressed",
-                    Compression::Off => "uncompressed",
+            Self::SyncS(load, time) => {
+                let kind = match load {
+                    SnapshotLoad::FromDisk => "default settings",
+                    SnapshotLoad::Diskless => "diskless load",
                 };
                 let process = match time {
                     SyncTime::Elapsed => return f.pad(&format!("full sync, {kind}, s")),

@@ -38,7 +38,7 @@ use segue_lab::{
     usage,
 };
 
-use goals::{Compression, Metric, Sample, Subject};
+use goals::{Metric, Sample, SnapshotLoad, Subject};
 use proxy::{Proxy, Rival, Targets};
 use results::Results;
 
@@ -349,11 +349,11 @@ impl<'a> Bench<'a> {
             }
         }
         if self.arguments.wants(Measure::Sync) {
-            for compression in [Compression::On, Compression::Off] {
+            for load in [SnapshotLoad::FromDisk, SnapshotLoad::Diskless] {
                 for subject in
                     (0..Measure::Sync.turns()).flat_map(|turn| rotated(translated.syncs(), round + 2 * turn))
                 {
-                    results.add(round, subject, translated.sync(subject, compression)?);
+                    results.add(round, subject, translated.sync(subject, load)?);
                 }
             }
         }

@@ -20,7 +20,7 @@ use segue_lab::{
 };
 
 use crate::{
-    goals::{Compression, Metric, Sample, Subject, SyncTime},
+    goals::{Metric, Sample, SnapshotLoad, Subject, SyncTime},
     walk,
 };
 
@@ -161,26 +161,24 @@ impl Translated {
 
     /// Measures the duration of a full sync, and the CPU time that each process spends on it. Afterwards, the replica is reset to
     /// an empty master.
-    pub fn sync(&self, subject: Subject, compression: Compression) -> Result<Vec<Sample>> {
+    pub fn sync(&self, subject: Subject, load: SnapshotLoad) -> Result<Vec<Sample>> {
         let is_control = matches!(subject, Subject::Untranslated | Subject::DualChannel);
         let is_older = matches!(subject, Subject::Translated | Subject::TranslatedDual);
         let replica = if is_older { &self.older } else { &self.newer };
         let (sidecar, link_port) = if is_control { &self.sidecar } else { &self.pinned };
-        for (option, is_on) in [
-            ("rdbcompression", compression == Compression::On),
-            (
-                DUAL_CHANNEL,
-                matches!(subject, Subject::DualChannel | Subject::PinnedDual | Subject::TranslatedDual),
-            ),
-        ] {
-            let value = if is_on { "yes" } else { "no" };
-            redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut self.master.client()?)?;
-        }
+        let is_dual = matches!(subject, Subject::DualChannel | Subject::PinnedDual | Subject::TranslatedDual);
+        command!("CONFIG", "SET", DUAL_CHANNEL, if is_dual { "yes" } else { "no" })
+            .exec(&mut self.master.client()?)?;
+        let mode = match load {
+            SnapshotLoad::FromDisk => "disabled",
+            SnapshotLoad::Diskless => "swapdb",
+        };
+        command!("CONFIG", "SET", "repl-diskless-load", mode).exec(&mut replica.client()?)?;
         let before = self.cpu_s(sidecar, replica)?;
         let elapsed_s = self.sync_s(*link_port, replica).with_context(|| sidecar.log_text())?;
-        let mut samples = vec![Sample(Metric::SyncS(compression, SyncTime::Elapsed), elapsed_s)];
+        let mut samples = vec![Sample(Metric::SyncS(load, SyncTime::Elapsed), elapsed_s)];
         for ((process, before_s), (_, after_s)) in before.into_iter().zip(self.cpu_s(sidecar, replica)?) {
-            samples.push(Sample(Metric::SyncS(compression, process), after_s - before_s));
+            samples.push(Sample(Metric::SyncS(load, process), after_s - before_s));
         }
         let status = sidecar.status()?;
         let is_rewritten =
