@@ -32,10 +32,20 @@
 //!
 //! # Adding a fork
 //!
-//! Add it to `StoreKind` in `line.rs`, to `Since`, to `functions.rs`, and to each later feature that it adopted. A fork of a Redis
-//! other than `FORKED` needs its own fork point. Outside this crate, it goes into `info.rs` and `node/builds.rs` of the Redis
-//! family, and into `Family` in the lab. Then review each place that tests for Valkey or Redis by name: the handshake, the bus,
-//! modules, `slots_stay`, `can_pause_writes_only` and `binds_before_protecting`.
+//! A fork that writes the formats of a known release needs no code. Segue takes its `redis_version` for that release, and the key
+//! `release` of a `[[peer]]` corrects a wrong claim.
+//!
+//! A fork with formats or commands of its own needs a line of versions. [`StoreKind`] is public and exhaustive, so it can't get a
+//! variant. Add the line beside it:
+//!
+//! 1. Keep `StoreKind`, [`StoreVersion`] and the public functions that return them in `legacy.rs`, where they treat the new fork as an
+//!    unknown product. Give the rest of the crate `#[non_exhaustive]` successors with the new variant.
+//! 2. Add the fork to [`Since`], to `functions.rs`, and to each later feature that it adopted. A fork of a Redis other than `FORKED`
+//!    needs its own fork point.
+//! 3. Add it to `info.rs` and `node/builds.rs` of the Redis family, and to `Family` in the lab.
+//! 4. Review each place that tests for Valkey or Redis by name: the handshake, the bus, modules, `slots_stay`,
+//!    `can_pause_writes_only` and `binds_before_protecting`.
+//! 5. Add each of its releases as above. `cargo api check` confirms that released callers still compile.
 
 #[doc(hidden)]
 pub mod client_commands;
