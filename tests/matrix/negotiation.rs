@@ -1,4 +1,4 @@
-//! Tests the handshake of a replica that requests a compressed stream, which Redis 8.10 supports.
+//! Tests what a replica and a master of Redis 8.10 agree on in their handshake: the compression of the stream and of the snapshot.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -8,13 +8,13 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
-    port,
+    command, port,
     server::{Options, Server},
     sidecar::Sidecar,
     stores::Store,
 };
 
-use crate::cluster::beside;
+use crate::cluster::{Plan, beside};
 
 /// Starts a sidecar for the master, with a peer of release `replica`. Returns the sidecar and its link port.
 fn before(master: &Server, replica: &str) -> Result<(Sidecar, u16)> {
@@ -73,5 +73,26 @@ fn a_compressed_stream_is_only_agreed_on_where_nothing_is_rewritten() -> Result<
     let (answer, header) = sync(link)?;
     ensure!(answer.contains("withheld-compression"), "the option was answered by {answer}");
     ensure!(header == "REDIS0010", "the snapshot begins with {header}");
+    Ok(())
+}
+
+#[test]
+fn an_old_replica_gets_an_uncompressed_snapshot_only_with_diskless_load() -> Result<()> {
+    const VALUE_BYTES: usize = 1 << 20;
+    for (load, second_connection) in [("disabled", "strip"), ("swapdb", "strip"), ("swapdb", "translate")] {
+        let replica_arguments = &["--repl-diskless-load", load];
+        let cluster =
+            Plan { replica_arguments, second_connection, ..Plan::new("redis-8.10", "redis-8.0") }.start()?;
+        command!("SET", "compressible", "x".repeat(VALUE_BYTES)).exec(&mut cluster.master.client()?)?;
+        cluster.replicate()?;
+        cluster.await_link_up()?;
+        cluster.assert_equal()?;
+        let received = cluster.replica.info("stats")?.number("total_net_repl_input_bytes")?;
+        let is_uncompressed = received > u64::try_from(VALUE_BYTES)?;
+        ensure!(
+            is_uncompressed == (load == "swapdb"),
+            "{received} bytes with {load} and {second_connection}"
+        );
+    }
     Ok(())
 }

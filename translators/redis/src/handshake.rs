@@ -174,7 +174,7 @@ const NEWEST_VERSION: &[u8] = b"255.255.255";
 
 /// The options that a replica with diskless load sends to spare its master's CPU, with the releases that know them.
 const PLAIN_SNAPSHOT: [(&[u8], Since); 2] =
-    [(b"rdb-no-compress", since::redis(8, 6)), (b"rdb-no-checksum", since::redis(8, 10))];
+    [(b"rdb-no-compress", since::redis(8, 6)), (b"rdb-no-checksum", since::redis(8, 8))];
 
 /// Returns the options of [`PLAIN_SNAPSHOT`] that the replica would send if it had its master's release. Without diskless load it
 /// gets none, because an uncompressed snapshot can be three times as large.
