@@ -206,8 +206,11 @@ impl Mover<'_> {
         }
         if own.is_master {
             self.check_preconditions(switchover).await?;
-            // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master.
-            self.mesh.yield_leadership().await;
+            // Leadership is given up only now, because the Raft election would delay the sidecars that are restoring a master. A
+            // rollback leaves it to the stop that follows, because applications are waiting for the old release.
+            if !self.is_rolling_back() {
+                self.mesh.yield_leadership().await;
+            }
         }
         let _switching_over = self.roles().switching_over.lock().await;
         let moved = driver.switch_over(switchover, self).await?;
