@@ -79,12 +79,16 @@ impl StepContext<'_> {
     pub(super) async fn touch(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         run.is_undoable = true;
         let state = self.mesh.state();
-        let is_recorded = |running: &Transaction| match running.repairs() {
-            // The upgrade has changed the node already, but `abort` may still cancel this stop.
-            Some(repairs) if matches!(running.phase, Phase::RollingBack { .. }) => {
-                repairs.stopping.contains(&self.node.name)
+        let is_recorded = |running: &Transaction| {
+            // A node that a rollback has restored no longer counts as changed, so a second stop must be recorded too.
+            let is_changed = running.nodes.get(&self.node.name).is_some_and(|node| node.touched);
+            match running.repairs() {
+                // The upgrade has changed the node already, but `abort` may still cancel this stop.
+                Some(repairs) if matches!(running.phase, Phase::RollingBack { .. }) => {
+                    is_changed && repairs.stopping.contains(&self.node.name)
+                }
+                _ => is_changed,
             }
-            _ => running.nodes.get(&self.node.name).is_some_and(|node| node.touched),
         };
         if state.running().is_some_and(is_recorded) {
             return Ok(());

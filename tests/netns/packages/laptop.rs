@@ -348,17 +348,25 @@ fn the_readmes_commands_print_no_warning_for_a_healthy_group() -> Result<()> {
     for machine in &site.machines {
         machine.run("redis-cli acl deluser unsaved && redis-cli config set maxmemory-policy noeviction")?;
     }
-    let assert_quiet = |command: &str| {
+    // This laptop also scrapes the metrics.
+    site.laptop.filter("")?;
+    site.laptop.run(&format!("echo {} db1 >>/etc/hosts", site.machines[0].host.ipv4()))?;
+    let run_quietly = |command: &str| {
         let output = site.expect(command, 0, &[])?;
         let is_remark = |line: &str| line.contains("warning") || line.trim_start().starts_with("note");
         ensure!(!output.lines().any(is_remark), "{command}");
-        Ok(())
+        Ok(output)
     };
-    for command in crate::readme::block("On hosts")?.into_iter().map(crate::readme::command) {
-        assert_quiet(command)?;
-        if command.contains("finalize") {
-            assert_quiet("segue hand-over --to db1")?;
-        }
+    for example in crate::readme::examples() {
+        let missing = example.missing_from(&run_quietly(example.command)?);
+        ensure!(missing.is_none(), "{} did not print {missing:?}", example.command);
     }
+    site.assert_all_run("redis-7.0")?;
+
+    run_quietly("segue upgrade start --to valkey-8.1 --watch")?;
+    run_quietly("segue upgrade finalize")?;
+    run_quietly("segue hand-over --to db1")?;
+    run_quietly("segue upgrade report > change-4711.md")?;
+    run_quietly("segue remove")?;
     site.assert_all_run("valkey-8.1")
 }

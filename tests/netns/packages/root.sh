@@ -17,7 +17,7 @@ apt-get -qq update
 old=$(apt-cache madison redis-server | awk '$3 ~ /:7\.0/ { print $3; exit }')
 new=$(apt-cache madison redis-server | awk '$3 ~ /:8\.0/ { print $3; exit }')
 apt-get -qq install -y --no-install-recommends "redis-server=$old" "redis-sentinel=$old" "redis-tools=$old" \
-    dnf dnf-plugins-core rpm createrepo-c openssh-server openssh-client sudo
+    dnf dnf-plugins-core rpm createrepo-c openssh-server openssh-client sudo curl
 mkdir -p /srv/packages
 cd /srv/packages
 for version in "$old" "$new"; do
