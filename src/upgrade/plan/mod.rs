@@ -443,7 +443,8 @@ impl Transaction {
     fn on_attempt_failed(&mut self, name: &PeerName, attempt: u32, why: String) {
         let attempts_max = self.strategy.attempts_max;
         let is_one_way = self.one_way_master() == Some(name);
-        let has_fixed_goal = matches!(self.phase, Phase::Finalizing | Phase::RollingBack { .. });
+        let has_fixed_goal = matches!(self.phase, Phase::Finalizing | Phase::RollingBack { .. })
+            || self.has_outgrown_old_release(name);
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(progress) = &mut node.progress else { return };
         // Clients wait for a master that is away, so its old release starts at once.

@@ -141,6 +141,12 @@ impl Transaction {
         })
     }
 
+    /// Returns whether a node was a standby until it couldn't hold its shard's data. With the old release, it would never sync again.
+    pub(crate) fn has_outgrown_old_release(&self, node: &PeerName) -> bool {
+        matches!(self.standby(node), Some(Standby::GivenUp(_)))
+            && self.observed.as_ref().is_some_and(|observed| observed.stranded.contains(node))
+    }
+
     /// Returns whether `finalize` has been requested, and is waiting for the upgrade of the standbys.
     pub(crate) fn is_releasing_standbys(&self) -> bool {
         self.standbys().any(|(_, standby)| *standby == Standby::Released)

@@ -144,6 +144,23 @@ fn an_outdated_standby_is_upgraded_even_during_a_pause() {
 }
 
 #[test]
+fn an_outdated_standby_whose_upgrade_fails_does_not_return_to_the_old_release() {
+    let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    while let Some(action) = upgrade.pending.first().map(|pending| pending.action.clone()) {
+        assert_ne!(action.generation, Some(Generation::Old));
+        let fails = action.step == Step::Install;
+        let outcome = if fails { Outcome::Failed("no package".to_owned()) } else { Outcome::Done };
+        upgrade.handle(Event::Ended(action.id, outcome), NOW);
+    }
+    assert_eq!(upgrade.paused.as_ref().map(|pause| pause.cause), Some(PauseCause::Failed));
+
+    upgrade.command(Command::Resume, NOW).unwrap();
+    finish_steps(&mut upgrade);
+    assert_eq!(upgrade.phase, Phase::Upgraded { finalize_at: None });
+}
+
+#[test]
 fn the_content_that_has_outdated_a_standby_is_still_in_doubt_after_its_upgrade() {
     let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
     upgrade.facts_mut().unwrap().evidence =
