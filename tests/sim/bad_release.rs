@@ -113,6 +113,10 @@ impl World {
         self.servers[at].runs == Generation::Old || self.symptom(at) != Some(Symptom::CantSave)
     }
 
+    pub const fn has_bad_release_begun(&self) -> bool {
+        self.breakage.begins_at.is_some()
+    }
+
     /// Returns whether the operator has noticed the bad release, or `None` if there is none to wait for.
     pub fn has_noticed_bad_release(&self) -> Option<bool> {
         let bad = self.setup.bad_release.filter(|bad| bad.onset != Onset::RollingBack)?;

@@ -78,7 +78,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
         // The operator knows that the faults, and not the release, have restarted the server.
-        _ if is_held && world.setup.bad_release.is_none() => return waive_crashes(&mut world, at),
+        _ if is_held && !world.has_bad_release_begun() => return waive_crashes(&mut world, at),
         (Phase::Upgraded { .. }, _)
             if world.has_crashed_repeatedly() && world.seen.insert(Seen::FinalizeRefused) =>
         {
