@@ -1,4 +1,4 @@
-//! Tests the Compose guide and the README's lines on a real Docker engine.
+//! Tests the Compose guide and the README's rescue on a real Docker engine.
 
 use std::{
     fs::{self, Permissions},
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use segue_lab::{build, child::wait_for, docker::Docker, image};
 
 use crate::readme;
@@ -152,7 +152,7 @@ fn a_replica_waits_until_the_guides_sidecar_translates_for_it() -> Result<()> {
 }
 
 #[test]
-fn the_readmes_lines_revive_a_crashed_service_and_keep_it_alive() -> Result<()> {
+fn the_readmes_rescue_revives_a_crashed_service_and_the_entrypoint_keeps_it_alive() -> Result<()> {
     let service = Service(start_engine()?);
     let plain = format!(
         "services:\n  cache:\n    image: {NEW_IMAGE}\n    command: [valkey-server]\n    volumes: [data:/data]\n"
@@ -165,12 +165,12 @@ fn the_readmes_lines_revive_a_crashed_service_and_keep_it_alive() -> Result<()> 
     write_with_redis("first")?;
     let crash = service.up(&file(&plain))?;
     ensure!(service.keys().is_none() && crash.contains("Can't handle RDB format version"), "{crash}");
-    let [command] = readme::block("On the server's host")?[..] else { bail!("the README has other steps") };
-    let said = service.0.segue(command.strip_prefix("sudo segue ").context("not a command of Segue")?)?;
+    let said = service.0.segue(readme::rescue()?.trim_start_matches("sudo segue "))?;
     ensure!(service.keys() == Some(1) && said.contains("is running with 1 key"), "{said}");
 
     write_with_redis("second")?;
-    let lasting = readme::block("With a new image in Compose")?.join("\n");
+    let entrypoint = "    entrypoint: [/segue, prepare, /data, --, docker-entrypoint.sh]";
+    let lasting = plain.replace("[data:/data]", "[./segue:/segue:ro, data:/data]") + entrypoint;
     let log = service.up(&file(&lasting))?;
     ensure!(service.keys() == Some(2), "{log}");
     let without_command: Vec<_> = lasting.lines().filter(|line| !line.contains("command:")).collect();

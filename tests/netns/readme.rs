@@ -4,15 +4,13 @@ use anyhow::{Context, Result};
 
 const README: &str = include_str!("../../README.md");
 
-/// Returns the lines of the code block after the paragraph that begins with `lead` in bold.
-pub fn block(lead: &str) -> Result<Vec<&'static str>> {
-    let (_, section) =
-        README.split_once(&format!("**{lead},**")).with_context(|| format!("the README lacks {lead:?}"))?;
-    Ok(section.split("```").nth(1).context("no code follows")?.lines().skip(1).collect())
+/// Returns the command that rescues a server.
+pub fn rescue() -> Result<&'static str> {
+    README.lines().find(|line| line.starts_with("sudo segue rescue")).context("the README lacks the rescue")
 }
 
 /// Returns a line of shell code without its comment.
-pub fn command(line: &str) -> &str {
+fn command(line: &str) -> &str {
     line.split(" #").next().unwrap_or(line).trim_end()
 }
 

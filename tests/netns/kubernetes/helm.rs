@@ -1,4 +1,4 @@
-//! Runs the README's commands on a cluster without feature gates.
+//! Runs the guide's commands on a cluster without feature gates.
 
 use std::{fs, path::Path, process::Command};
 
@@ -9,6 +9,13 @@ use super::set::{EXAMPLE, Set, Shape};
 
 const SEGUE: &str = env!("CARGO_BIN_EXE_segue");
 const NAMESPACE: &str = "default";
+const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
+
+/// Returns the commands of the guide's numbered steps that install the plugin or run Helm.
+fn steps() -> Vec<&'static str> {
+    let indented = GUIDE.lines().filter_map(|line| line.strip_prefix("   "));
+    indented.filter(|line| line.starts_with("helm ") || line.starts_with("segue inject ")).collect()
+}
 
 /// Writes the sample as a chart whose servers have a memory limit.
 fn write_chart(dir: &Path) -> Result<()> {
@@ -19,11 +26,13 @@ fn write_chart(dir: &Path) -> Result<()> {
     Ok(fs::write(dir.join("Chart.yaml"), "apiVersion: v2\nname: sample\nversion: 0.1.0\n")?)
 }
 
-/// Runs a command line of the README, with its placeholders filled in.
+/// Runs a command line of the guide, with its placeholders filled in.
 fn run(cluster: &Kubernetes, chart: &Path, line: &str) -> Result<()> {
     let mut words = line.split_whitespace().take_while(|word| *word != "#").map(|word| match word {
         "IMAGE" => IMAGE.as_ref(),
         "CHART" => chart.as_os_str(),
+        "RELEASE" => "sample".as_ref(),
+        "cache" => NAMESPACE.as_ref(),
         _ => word.as_ref(),
     });
     let name = words.next().context("an empty command")?;
@@ -34,9 +43,9 @@ fn run(cluster: &Kubernetes, chart: &Path, line: &str) -> Result<()> {
 }
 
 #[test]
-fn the_readme_takes_a_release_up_and_back_without_feature_gates() -> Result<()> {
+fn the_guide_takes_a_release_up_and_back_without_feature_gates() -> Result<()> {
     let [install_plugin, add_segue, upgrade, roll_back] =
-        crate::readme::block("In Kubernetes")?.try_into().ok().context("the README has other steps")?;
+        steps().try_into().ok().context("the guide has other steps")?;
     let cluster = Kubernetes::start_without_policies()?;
     let chart = tempfile::tempdir()?;
     write_chart(chart.path())?;
@@ -45,7 +54,7 @@ fn the_readme_takes_a_release_up_and_back_without_feature_gates() -> Result<()> 
     let refusal = run("segue inject --image IMAGE").err().context("a policy was printed")?;
     ensure!(refusal.to_string().contains("--install-helm-plugin"), "{refusal}");
 
-    run("helm install cache CHART --wait")?;
+    run("helm install RELEASE CHART --wait")?;
     let mut set = Set::existing(&cluster, NAMESPACE, Shape::Sentinel);
     set.under_writes(|set| set.await_that("both replicas are in sync", |set| Ok(set.count_synced()? == 2)))?;
     run(install_plugin)?;

@@ -55,9 +55,7 @@ impl Patient {
     /// Rescues the server, writes to it, and undoes the rescue with the command that it has printed.
     fn rescue_and_undo(&self, client: &str, parts: &[&str]) -> Result<()> {
         let before = self.files()?;
-        let [command] = readme::block("On the server's host")?[..] else {
-            anyhow::bail!("the README has other steps")
-        };
+        let command = readme::rescue()?;
         self.expect(&format!("{command} --dry-run"), 0, parts)?;
         ensure!(self.files()? == before, "a dry run has changed a file");
         let output =
