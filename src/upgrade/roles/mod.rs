@@ -321,6 +321,9 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
     if view.is_busy() {
         return (Situation::ManagerBusy, None);
     }
+    let is_being_revived = view.is_fenced
+        && master.is_none()
+        && transaction.revival_of(agreed).is_some_and(|revival| revival.chosen.is_none());
     // A server that is held, or has started as a master with old data, must not replace the agreed master. It is demoted, which
     // also lets a manager choose it in a proper failover.
     let is_unfit = match memory.origin {
@@ -329,7 +332,10 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
         Origin::Started if master.is_none() && memory.replaced.as_ref() != Some(agreed) => {
             view.is_fenced || view.successor() != Some(&view.node)
         }
-        origin => origin != Origin::Promoted && transaction.keeps_down(&view.node),
+        Origin::Promoted => false,
+        // Nobody would adopt this server. As a replica, it offers its data to the revival, which compares all copies.
+        _ if is_being_revived && memory.replaced.as_ref() != Some(agreed) => true,
+        _ => transaction.keeps_down(&view.node),
     };
     if is_unfit && view.node != *agreed && view.own().is_some() {
         return (Situation::Misdirected, follow(agreed));
@@ -349,9 +355,10 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
         return (Situation::Misdirected, demote);
     }
     let mut serving = view.serving().filter(|node| source.is_none_or(|source| source == *node));
-    // A silent master may serve behind a partition. Only the other server's own sidecar knows that it was promoted.
-    let is_promoted =
-        |node: &PeerName| !view.is_fenced || *node == view.node && memory.origin == Origin::Promoted;
+    // A silent master may serve behind a partition. Only the other server's own sidecar knows that it was promoted, or that the
+    // agreed master had become its replica.
+    let has_taken_over = memory.origin == Origin::Promoted || memory.replaced.as_ref() == Some(agreed);
+    let is_promoted = |node: &PeerName| !view.is_fenced || *node == view.node && has_taken_over;
     match (serving.next(), serving.next(), master) {
         (None, ..) if transaction.revival_of(agreed).is_some_and(|revival| revival.chosen.is_some()) => {
             (Situation::NoMaster(None), promote_chosen(view))

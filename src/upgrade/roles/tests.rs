@@ -265,6 +265,17 @@ fn a_restarted_master_stays_if_the_silent_agreed_master_had_become_its_replica()
 }
 
 #[test]
+fn a_restarted_master_is_adopted_if_the_agreed_master_has_gone_down_as_its_replica() {
+    let mut sidecar = Sidecar::of(2, 3);
+    sidecar.memory.own_run = Some(Some("before the restart".to_owned()));
+    let mut view = sidecar.view("2 M 1");
+    view.servers.get_mut("n1").unwrap().as_mut().unwrap().is_linked = true;
+    decide(&view, &mut sidecar.memory, sidecar.now);
+    sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
+    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 10))));
+}
+
+#[test]
 fn the_server_with_the_newest_data_is_elected_once_all_answer() {
     let outcome = |servers| Sidecar::of(2, 3).outcome(servers);
     let unrelated = [("2h70 1h70 1h70", 1), ("2h70 1h70 1h80", 3), ("2x0 1h90 1h80", 2), ("2h7 1h7 1x9", 1)];
