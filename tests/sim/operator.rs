@@ -21,7 +21,7 @@ use segue_upgrade::{
     rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, proposal::Proposal},
     steps::Timestamp,
-    transaction::{PauseCause, Phase},
+    transaction::{PauseCause, Phase, Transaction},
 };
 
 use crate::{
@@ -90,6 +90,9 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
         (_, Some(_)) if is_stalled || awaits_choice => {
             world.operator.accepts_losses = true;
+            return roll_back(leader, handle, &world);
+        }
+        _ if has_failed_to_keep(world.transaction().unwrap()) && world.setup.has_outsider => {
             return roll_back(leader, handle, &world);
         }
         (_, Some(pause)) if !world.setup.may_pause() => {
@@ -181,8 +184,9 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
 }
 
 fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
+    let transaction = world.transaction().unwrap();
     let has_unkept_copy =
-        world.transaction().unwrap().repairs().is_some_and(|repairs| !repairs.unkept.is_empty());
+        transaction.repairs().is_some_and(|repairs| !repairs.unkept.is_empty()) || has_failed_to_keep(transaction);
     let waive = Vec::from_iter(has_unkept_copy.then_some(CauseCode::ONLY_COPY));
     let terms = Terms { accept_losses: world.operator.accepts_losses, waive, ..Terms::default() };
     note!(world, "the operator rolls back on {terms:?}");
@@ -196,6 +200,11 @@ fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
         let was_undisturbed = world.faults.armed_at < asked_at;
         world.check_rollback(response, must_be_refused && was_undisturbed);
     }))
+}
+
+/// Returns whether a step has failed because it can't keep files that may have newer writes.
+fn has_failed_to_keep(transaction: &Transaction) -> bool {
+    transaction.paused.as_ref().is_some_and(|pause| pause.why.contains("--waive only-copy"))
 }
 
 fn withdraw(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {

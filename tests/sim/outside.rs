@@ -161,6 +161,10 @@ impl World {
             self.fail_over(node);
             self.faults.healed_at = self.now;
         }
+        if self.sentinels.is_some() && is_still_agreed && self.ledger.is_master(node) {
+            note!(self, "the operator lets Sentinel promote a replica that has no data");
+            self.servers.iter_mut().for_each(|server| server.allow_any_promotion());
+        }
         if is_over && is_unmanaged && !self.ledger.is_master(node) {
             let master = self.ledger.master(0);
             for at in (0..self.servers.len()).filter(|at| *at != master) {
