@@ -35,6 +35,7 @@ impl Round<'_> {
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: sightings.last.map(|(_, at)| self.agreed_ms(at)),
             led_at_ms: sightings.led_at.map(|at| self.agreed_ms(at)),
+            clock_offset_ms: self.node.clock.time_of_day().0.checked_signed_diff(self.mesh.now().0),
             ..copy
         })
     }

@@ -13,6 +13,9 @@ const FAILOVER_TIME_MIN_MS: u64 = 500;
 /// How long after that a server that was later seen as a replica may still have been appending its master's writes.
 const APPEND_LAG_MAX_MS: u64 = 2000;
 
+/// How far two nodes' clock offsets may differ through the delays of the mesh alone.
+const CLOCK_JITTER_MS: u64 = 1000;
+
 type Copies = BTreeMap<PeerName, DataCopy>;
 
 pub(super) struct Selection {
@@ -23,7 +26,43 @@ pub(super) struct Selection {
 }
 
 /// Selects the copy to start from. `shard` has all nodes, including those that have not answered.
+///
+/// A sidecar's reading of the upgrade's clock lags after a restart or a suspension, and a host's time of day may be wrong. Either
+/// would make a copy look older than it is, so a proof must hold on both clocks.
 pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
+    let selections = [&by_time_of_day(revival), revival].map(|timed| select_on_one_clock(timed, shard));
+    let choices = || selections.iter().filter_map(|selection| selection.chosen.as_ref());
+    // Where they disagree, the failed master is the likelier one to have the newest writes.
+    let node = choices().map(|chosen| &chosen.node).min_by_key(|node| **node != revival.master);
+    let Some((node, copy)) = node.and_then(|node| revival.copies.get_key_value(node)) else {
+        return Selection { chosen: None, doubts: Vec::new() };
+    };
+    let is_doubt = |other: &&PeerName| {
+        let is_doubted = selections.iter().any(|selection| selection.doubts.contains(other));
+        *other != node && (is_doubted || choices().any(|chosen| chosen.node == **other))
+    };
+    let doubts: Vec<_> = shard.iter().filter(is_doubt).cloned().collect();
+    let weakest = choices().map(|chosen| chosen.assurance).max();
+    let assurance = weakest.filter(|_| doubts.is_empty()).unwrap_or(Assurance::Accepted);
+    Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
+}
+
+/// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
+fn by_time_of_day(revival: &Revival) -> Revival {
+    let mut shifted = revival.clone();
+    let least_ms = revival.copies.values().filter_map(|copy| copy.clock_offset_ms).min();
+    for copy in shifted.copies.values_mut() {
+        let lag_ms = copy.clock_offset_ms.zip(least_ms).map(|(own_ms, least_ms)| own_ms.abs_diff(least_ms));
+        let Some(lag_ms) = lag_ms.filter(|lag_ms| *lag_ms > CLOCK_JITTER_MS) else { continue };
+        let DataCopy { written_at_ms, complete_until_ms, seen_at_ms, led_at_ms, .. } = copy;
+        for at_ms in [written_at_ms, complete_until_ms, seen_at_ms, led_at_ms].into_iter().flatten() {
+            *at_ms = at_ms.saturating_add(lag_ms);
+        }
+    }
+    shifted
+}
+
+fn select_on_one_clock(revival: &Revival, shard: &[PeerName]) -> Selection {
     let Revival { master, copies, .. } = revival;
     if let Some(copy) = complete_copy(revival) {
         let chosen = ChosenCopy { node: master.clone(), copy: copy.clone(), assurance: Assurance::Complete };
@@ -121,7 +160,8 @@ fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
 
 /// Explains why a revival needs the operator, with every node's copy. The text is part of the agreed state.
 pub(super) fn describe_doubt(revival: &Revival, shard: &[PeerName], chosen: Option<&ChosenCopy>) -> String {
-    let describe = |node: &PeerName| match revival.copies.get(node) {
+    let shown = by_time_of_day(revival);
+    let describe = |node: &PeerName| match shown.copies.get(node) {
         Some(copy) => describe_copy(node, copy, revival.began_at_ms),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),
     };

@@ -60,6 +60,18 @@ fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writ
 }
 
 #[test]
+fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
+    let at = |failed_at_s, offset_s: i64| DataCopy { clock_offset_ms: Some(offset_s * 1000), ..log(failed_at_s) };
+    let replica = at(FAILED_AT_S, 0);
+    // The master's host was suspended for 30 s, or its time of day is that far ahead.
+    let lagging = [at(FAILED_AT_S - 30, 30), replica.clone(), replica.clone()];
+    assert!(choice(&lagging).starts_with("n1 Accepted"));
+    let behind = [at(FAILED_AT_S, -30), replica.clone(), replica.clone()];
+    assert!(choice(&behind).starts_with("n1 Accepted"));
+    assert_eq!(choice(&[at(FAILED_AT_S, 1), replica.clone(), replica]), "n1 Complete []");
+}
+
+#[test]
 fn an_append_that_no_poll_has_followed_may_be_that_of_a_new_master() {
     let appended =
         |after_ms: u64| DataCopy { written_at_ms: Some(FAILED_AT_S * 1000 + after_ms), ..log(FAILED_AT_S) };

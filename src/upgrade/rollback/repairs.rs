@@ -127,6 +127,9 @@ pub struct DataCopy {
     pub restarts: bool,
     /// Why the old release can't be started on the copy.
     pub obstacle: Option<String>,
+    /// How far the host's time of day was ahead of its sidecar's reading of the upgrade's clock, on which all the times above are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_offset_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
