@@ -30,11 +30,15 @@ impl Round<'_> {
             _ => return None,
         };
         let sightings = self.node.sightings.lock().clone();
+        let seen_at = sightings.last.map(|(_, at)| at);
+        let seen_at_ms = seen_at.map(|at| self.agreed_ms(at));
+        // Two readings of the clocks could differ by a millisecond.
+        let still_leads = sightings.led_at == seen_at;
         Some(DataCopy {
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
-            seen_at_ms: sightings.last.map(|(_, at)| self.agreed_ms(at)),
-            led_at_ms: sightings.led_at.map(|at| self.agreed_ms(at)),
+            seen_at_ms,
+            led_at_ms: if still_leads { seen_at_ms } else { sightings.led_at.map(|at| self.agreed_ms(at)) },
             clock_offset_ms: self.node.clock.time_of_day().0.checked_signed_diff(self.mesh.now().0),
             ..copy
         })

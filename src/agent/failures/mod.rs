@@ -166,6 +166,11 @@ impl Round<'_> {
         if lasted(sightings.demoted_since) >= DEMOTED_AFTER {
             return is_master.then_some(ServerOutage::Demoted);
         }
+        // A failover may have replaced this master, which the agreed state is about to show.
+        let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
+        if sightings.demoted_since.is_some() && !is_reported {
+            return None;
+        }
         let is_failing = sightings.keeps_restarting(now) || self.blocks_rollback();
         let runs_new = self.node.has_served(self.transaction) && self.is_changed();
         let is_curable = || self.obstacle().is_none();

@@ -82,18 +82,19 @@ fn select_on_one_clock(revival: &Revival, shard: &[PeerName]) -> Selection {
 fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     let own = revival.copies.get(&revival.master).filter(|own| own.is_current && own.obstacle.is_none())?;
     // It is still serving, so any other server that has accepted writes is a second master.
-    if own.source == CopySource::Memory && revival.outage == ServerOutage::Failing {
+    let is_serving = own.source == CopySource::Memory && own.led_at_ms >= own.seen_at_ms;
+    if is_serving && revival.outage == ServerOutage::Failing {
         return Some(own);
     }
-    let failed_at_ms = own.seen_at_ms?;
-    let alive_until_ms = failed_at_ms.max(own.written_at_ms.unwrap_or_default());
+    let alive_until_ms = own.seen_at_ms?.max(own.written_at_ms.unwrap_or_default());
     let may_have_led = |other: &DataCopy| {
         // A new master may have failed before its sidecar saw it.
         let margin_ms =
             if other.written_at_ms > other.seen_at_ms { FAILOVER_TIME_MIN_MS } else { APPEND_LAG_MAX_MS };
         let has_appended = other.source == CopySource::Log
             && other.written_at_ms > Some(alive_until_ms.saturating_add(margin_ms));
-        has_appended || other.led_at_ms > Some(failed_at_ms)
+        // The failed master may have run on as a replica, after a failover that the agreed state has missed.
+        has_appended || other.led_at_ms > own.led_at_ms
     };
     let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);
     (!others.any(|(_, other)| may_have_led(other))).then_some(own)

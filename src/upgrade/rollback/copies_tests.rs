@@ -61,7 +61,8 @@ fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writ
 
 #[test]
 fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
-    let at = |failed_at_s, offset_s: i64| DataCopy { clock_offset_ms: Some(offset_s * 1000), ..log(failed_at_s) };
+    let at =
+        |failed_at_s, offset_s: i64| DataCopy { clock_offset_ms: Some(offset_s * 1000), ..log(failed_at_s) };
     let replica = at(FAILED_AT_S, 0);
     // The master's host was suspended for 30 s, or its time of day is that far ahead.
     let lagging = [at(FAILED_AT_S - 30, 30), replica.clone(), replica.clone()];
@@ -69,6 +70,13 @@ fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
     let behind = [at(FAILED_AT_S, -30), replica.clone(), replica.clone()];
     assert!(choice(&behind).starts_with("n1 Accepted"));
     assert_eq!(choice(&[at(FAILED_AT_S, 1), replica.clone(), replica]), "n1 Complete []");
+}
+
+#[test]
+fn a_master_that_has_run_on_as_a_replica_may_lack_the_writes_of_its_successor() {
+    let led_until = |at_s: u64| DataCopy { led_at_ms: Some(at_s * 1000), ..log(FAILED_AT_S) };
+    assert!(choice(&[led_until(FAILED_AT_S - 10), led_until(FAILED_AT_S - 1), log(0)]).contains("Accepted"));
+    assert_eq!(choice(&[led_until(FAILED_AT_S), led_until(FAILED_AT_S - 10), log(0)]), "n1 Complete []");
 }
 
 #[test]

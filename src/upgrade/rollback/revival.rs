@@ -274,7 +274,7 @@ impl Transaction {
         }
         // A manager may have promoted this node before it failed too.
         let has_led_since =
-            copy.led_at_ms > revival.copies.get(&revival.master).and_then(|own| own.seen_at_ms);
+            copy.led_at_ms > revival.copies.get(&revival.master).and_then(|own| own.led_at_ms);
         revival.copies.insert(node.clone(), copy);
         if !has_led_since {
             return;
