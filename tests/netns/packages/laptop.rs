@@ -365,7 +365,7 @@ fn the_readmes_commands_print_no_warning_for_a_healthy_group() -> Result<()> {
 
     run_quietly("segue upgrade start --to valkey-8.1 --watch")?;
     run_quietly("segue upgrade finalize")?;
-    run_quietly("segue hand-over --to db1")?;
+    run_quietly("segue hand-over --to db3")?;
     run_quietly("segue upgrade report > change-4711.md")?;
     run_quietly("segue remove")?;
     site.assert_all_run("valkey-8.1")
