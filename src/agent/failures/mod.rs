@@ -171,7 +171,11 @@ impl Round<'_> {
         if sightings.demoted_since.is_some() && !is_reported {
             return None;
         }
-        let is_failing = sightings.keeps_restarting(now) || self.blocks_rollback();
+        // The restart that a revival has scheduled resets the count of restarts, which is no recovery.
+        let is_being_cured = is_reported
+            && self.transaction.is_changing(&self.node.name)
+            && self.transaction.revival_of(&self.node.name).is_some_and(|revival| revival.chosen.is_some());
+        let is_failing = is_being_cured || sightings.keeps_restarting(now) || self.blocks_rollback();
         let runs_new = self.node.has_served(self.transaction) && self.is_changed();
         let is_curable = || self.obstacle().is_none();
         (is_master && runs_new && is_failing && is_curable()).then_some(ServerOutage::Failing)
