@@ -80,5 +80,6 @@ fn toggle(site: &Site) -> Result<()> {
     site.expect("! segue status | grep 'on db2'", 0, &[])?;
     site.machines[2]
         .run(&format!("echo '[mistake]' >>{CONFIG}; systemctl kill --kill-who=main --signal=HUP segue"))?;
-    site.await_status("the last reload failed on db3")
+    site.await_status("the last reload failed on db3")?;
+    site.machines[2].run(&format!("sed -i '$d' {CONFIG}")).map(drop)
 }
