@@ -23,7 +23,7 @@ use crate::{
     rollback::repairs::PromotionBar,
     state::EntryResponse,
     steps::{Action, Generation, Step, Timestamp},
-    transaction::{NodeProgress, PauseCause, Phase, Transaction},
+    transaction::{NodeProgress, NodeState, PauseCause, Phase, Transaction},
 };
 
 const SILENT: &str = "its server or its sidecar does not answer";
@@ -168,6 +168,11 @@ impl Transaction {
     /// Withdraws the upgrades that are due for standbys, because a rollback begins. If that is withdrawn in turn, a `finalize` doesn't
     /// continue, whereas a standby that is still outdated is reported again.
     pub(crate) fn spare_standbys(&mut self) {
+        let is_untouched =
+            |(name, node): &(&PeerName, &NodeState)| !node.touched && self.has_outgrown_old_release(name);
+        let unchanged: Vec<_> =
+            self.nodes.iter().filter(is_untouched).map(|(name, _)| name.clone()).collect();
+        unchanged.iter().for_each(|name| self.set_standby(name, Standby::Kept));
         self.replace_standbys(Standby::is_kept, &Standby::Kept);
         let given_up = Standby::GivenUp("finalize had begun to upgrade it".to_owned());
         self.replace_standbys(|standby| *standby == Standby::Released, &given_up);

@@ -161,6 +161,15 @@ fn an_outdated_standby_whose_upgrade_fails_does_not_return_to_the_old_release() 
 }
 
 #[test]
+fn a_rollback_that_precedes_the_stop_of_an_outdated_standby_pauses_for_its_content() {
+    let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    upgrade.command(Command::Rollback { accept_losses: false }, NOW).unwrap();
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    assert!(upgrade.paused.is_some_and(|pause| pause.why.contains("an array")));
+}
+
+#[test]
 fn the_content_that_has_outdated_a_standby_is_still_in_doubt_after_its_upgrade() {
     let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
     upgrade.facts_mut().unwrap().evidence =
