@@ -185,8 +185,8 @@ fn start(leader: &Arc<Agent>, handle: &Arc<Handle>) -> Next {
 
 fn roll_back(leader: &Arc<Agent>, handle: &Arc<Handle>, world: &World) -> Next {
     let transaction = world.transaction().unwrap();
-    let has_unkept_copy =
-        transaction.repairs().is_some_and(|repairs| !repairs.unkept.is_empty()) || has_failed_to_keep(transaction);
+    let has_unkept_copy = transaction.repairs().is_some_and(|repairs| !repairs.unkept.is_empty())
+        || has_failed_to_keep(transaction);
     let waive = Vec::from_iter(has_unkept_copy.then_some(CauseCode::ONLY_COPY));
     let terms = Terms { accept_losses: world.operator.accepts_losses, waive, ..Terms::default() };
     note!(world, "the operator rolls back on {terms:?}");
