@@ -14,7 +14,7 @@ use super::{
     *,
 };
 use crate::{
-    rollback::repairs::Repairs,
+    rollback::repairs::{Repairs, Revival},
     state::authority::{Authority, RoleChange},
 };
 
@@ -262,6 +262,25 @@ fn a_restarted_master_stays_if_the_silent_agreed_master_had_become_its_replica()
     };
     assert_eq!(action_in_silence(false), Some(Follow(n(1))));
     assert_eq!(action_in_silence(true), None);
+}
+
+#[test]
+fn a_master_of_unknown_origin_is_demoted_for_a_revival_so_that_its_copy_is_compared() {
+    let mut sidecar = Sidecar::of(2, 3);
+    assert_eq!(sidecar.outcome("- M 2"), (MasterSilent, None));
+    let revival = Revival {
+        number: 1,
+        master: n(1),
+        outage: ServerOutage::Down,
+        began_at_ms: 0,
+        copies: BTreeMap::new(),
+        chosen: None,
+        is_fenced: false,
+        has_failed_copy: false,
+    };
+    let repairs = Repairs { revivals: vec![revival], ..Repairs::default() };
+    sidecar.transaction.observed.get_or_insert_default().repairs = Some(repairs);
+    assert_eq!(sidecar.outcome("- M 2"), (Misdirected, Some((Follow(n(1)), 0))));
 }
 
 #[test]
