@@ -267,10 +267,11 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
     /// Limit on the sidecar's memory growth: half the length of the first line that the hook prints.
     const GROWTH_BYTES_MAX: u64 = 25_000_000;
     let hangs = r#"["sh", "-c", "case $1 in redis-8*) head -c 50000000 /dev/zero; echo; echo fetching; sleep 600 ;; esac", "install", "{release}"]"#;
+    // The limit also bounds the preflight. Before 6.2, that reads the kernel's table of sockets, which other tests can fill.
     let plan = Plan {
-        upgrade: "attempts_max = 1\nstep_time_max = \"30s\"",
+        upgrade: "attempts_max = 1\nstep_time_max = \"60s\"",
         hook: Some(("n2", "install", hangs)),
-        ..Plan::new("redis-6.0", "redis-8.0")
+        ..Plan::new("redis-7.0", "redis-8.0")
     };
     let lab = Lab::start(&plan)?;
     let before = lab.nodes[1].sidecar.rss_bytes()?.resident_bytes;
@@ -295,8 +296,8 @@ fn a_hook_that_hangs_is_killed_and_its_node_restored() -> Result<()> {
         "the reason lacks the end of the hook's output: {why}"
     );
     ensure!(
-        lab.stores[1].version()?.starts_with("6.0.") && lab.await_in_sync()? == 0,
-        "n2 is not on 6.0 again, or n1 is not master"
+        lab.stores[1].version()?.starts_with("7.0.") && lab.await_in_sync()? == 0,
+        "n2 is not on 7.0 again, or n1 is not master"
     );
     lab.command(2, &["rollback"])?;
     lab.await_phase("rolled-back")?;
