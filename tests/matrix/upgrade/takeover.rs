@@ -81,7 +81,7 @@ fn every_sidecar_can_be_replaced_during_an_upgrade_without_a_full_sync_or_a_lost
     lab.await_blocked_hook("n2", "install")?;
     await_install(&lab, 1)?;
     // A sidecar that is killed can't end its hook. The next one does, if the hook's process has been recorded.
-    let record = lab.nodes[1].sidecar.folder().join("segue-state/install.running");
+    let record = lab.nodes[1].sidecar.folder().join("segue-state/hook.running");
     wait_for(END_TIME_MAX, || Ok(fs::read(&record).is_ok_and(|noted| !noted.is_empty()).then_some(())))?
         .context("the hook's process was not recorded")?;
     lab.nodes[1].sidecar.kill9()?;

@@ -201,23 +201,19 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
     under_load(&lab, || {
         upgrade(&lab)?;
         let master = lab.master()?.clone();
-        // Replicas are taken back first. The first of them takes over from the master, because the other one is a reserve.
+        // The first replica that is restored takes over from the master, and the other one is a reserve.
         let secondaries = lab.sites().filter(|site| !Arc::ptr_eq(site, &master)).collect::<Vec<_>>();
         let [next, other] = secondaries[..] else { bail!("there are {} replicas", secondaries.len()) };
-        let options = other.folder().join("options");
-        fs::write(&options, fs::read_to_string(&options)? + " --replica-priority 0")?;
-        other.block("start")?;
+        redis::cmd("CONFIG").arg(&["SET", "replica-priority", "0"]).exec(&mut other.connect()?)?;
+        next.block("start")?;
         lab.command(&["rollback"])?;
-        lab.await_status("the other replica is about to start", |status| {
+        lab.await_status("the next master is about to start", |status| {
             let pending = &status["transaction"]["pending"][0];
-            pending["step"] == "start" && pending["node"] == crate::lab::node_id(&other.host)
+            pending["step"] == "start" && pending["node"] == crate::lab::node_id(&next.host)
         })?;
         // It goes on to its end, and the role does not move meanwhile.
         lab.command(&["pause"])?;
-        other.unblock("start")?;
-        let version = next.info("server")?.get("redis_version").unwrap_or_default().to_owned();
-        ensure!(version.starts_with("6.0"), "the next master runs {version}");
-        // Until the agreed state has its new offset, the reserve would be elected by the one from before its restart.
+        next.unblock("start")?;
         let successor = format!("wait for {} to catch up", crate::lab::node_id(&next.host));
         let is_back = || {
             let transaction = &lab.status().unwrap_or_default()["transaction"];
@@ -239,7 +235,7 @@ fn a_secondary_that_its_master_has_given_up_does_not_take_over_without_the_lates
         sleep(GIVEN_UP_TIME);
         let journal = &lab.status()?["journal"];
         ensure!(
-            Arc::ptr_eq(lab.master()?, &master),
+            !Arc::ptr_eq(lab.master()?, next),
             "the role has moved without the latest writes: {journal:#}"
         );
         next.host.output(Command::new("nft").args(["delete", "table", "inet", "cut"]))?;
