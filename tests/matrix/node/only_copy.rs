@@ -355,8 +355,7 @@ fn an_upgrade_can_be_completed_if_newer_content_prevents_the_recovery_from_a_fai
     );
     site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
     assert_fails_with(site.upgrade("start --to redis-8.0"), &["start"])?;
-    await_text(&site, "upgrade status", "can't return to redis-7.0, and its server is down")?;
-    site.nodes[0].start(NEW, &[])?;
+    await_text(&site, "upgrade status", "can't return to redis-7.0: stop of n1 failed: 1 key has content")?;
     await_text(&site, "upgrade status", "which completes its upgrade")?;
     site.upgrade("resume")?;
     assert_all_run(&site, NEW)?;
@@ -405,7 +404,7 @@ fn the_sample_hook_converts_the_only_copy() -> Result<()> {
 
 #[test]
 fn no_hook_empties_a_server_that_is_down() -> Result<()> {
-    for (before, refusal) in [("", "its files are unchanged"), (r#""sh","#, "start it again")] {
+    for (before, refusal) in [("", "its files are unchanged"), (r#""sh","#, "start that server yourself")] {
         let site = upgraded_with_sample_hook(SAVE_POINTS, before)?;
         let server = &site.nodes[0];
         server.ask::<()>("HSETEX session EX 9999 FIELDS 1 field value")?;

@@ -1,6 +1,6 @@
 //! Tests machines that restart or lose a connection during an upgrade.
 
-use std::{fs, process::Command, sync::Arc, thread::sleep, time::Duration};
+use std::{process::Command, sync::Arc, thread::sleep, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use segue_lab::{
