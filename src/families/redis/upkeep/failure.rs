@@ -166,7 +166,15 @@ impl FailureControl for RedisDriver {
 
     async fn allow_promotion(&self) -> Result<(), DriverError> {
         let Some((name, original)) = self.unsaved().before_bar else { return Ok(()) };
-        self.on_own(async |mut own| set(&mut own, &name, &original).await).await?;
+        let restore = async |mut own: Connection| {
+            // A server that refuses `CONFIG SET` has never been barred, although the attempt was recorded.
+            let config = config_command(&mut own).await?;
+            if read_settings(&mut own, &config).await?.0.get(&name) == Some(&original) {
+                return Ok(());
+            }
+            set(&mut own, &name, &original).await
+        };
+        self.on_own(restore).await?;
         self.change_unsaved(|unsaved| unsaved.before_bar = None)
     }
 }
