@@ -65,6 +65,8 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         57_144,
         62_001,
         73_604,
+        105_868,
+        107_506,
         156_753,
         156_782,
         159_717,

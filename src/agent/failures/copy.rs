@@ -23,22 +23,24 @@ impl Round<'_> {
     pub(super) async fn describe_copy(&self, revival: &Revival) -> Option<DataCopy> {
         let name = &self.node.name;
         let own = self.node.query_status(self.driver, name).await;
-        let copy = match own {
-            Some(own) if !own.loading => self.copy_in_memory(&own, revival).await?,
+        let loaded = own.as_ref().filter(|own| !own.loading);
+        let copy = match loaded {
+            Some(own) => self.copy_in_memory(own, revival).await?,
             _ if self.transaction.outage_of(name).is_some() => self.copy_in_files().await,
-            None if self.upkeep.presence().await == Presence::Gone => self.copy_in_files().await,
+            None if own.is_none() && self.upkeep.presence().await == Presence::Gone => {
+                self.copy_in_files().await
+            }
             _ => return None,
         };
         let sightings = self.node.sightings.lock().clone();
-        let seen_at = sightings.last.map(|(_, at)| at);
-        let seen_at_ms = seen_at.map(|at| self.agreed_ms(at));
-        // Two readings of the clocks could differ by a millisecond.
-        let still_leads = sightings.led_at == seen_at;
+        // The last poll may be from before a switchover.
+        let now_ms = loaded.map(|_| self.mesh.now().0);
+        let leads = loaded.is_some_and(|own| own.is_master) && !self.transaction.is_held(name);
         Some(DataCopy {
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
-            seen_at_ms,
-            led_at_ms: if still_leads { seen_at_ms } else { sightings.led_at.map(|at| self.agreed_ms(at)) },
+            seen_at_ms: now_ms.or_else(|| sightings.last.map(|(_, at)| self.agreed_ms(at))),
+            led_at_ms: if leads { now_ms } else { sightings.led_at.map(|at| self.agreed_ms(at)) },
             clock_offset_ms: self.node.clock.time_of_day().0.checked_signed_diff(self.mesh.now().0),
             ..copy
         })

@@ -82,8 +82,7 @@ fn select_on_one_clock(revival: &Revival, shard: &[PeerName]) -> Selection {
 fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     let own = revival.copies.get(&revival.master).filter(|own| own.is_current && own.obstacle.is_none())?;
     // It is still serving, so any other server that has accepted writes is a second master.
-    let is_serving = own.source == CopySource::Memory && own.led_at_ms >= own.seen_at_ms;
-    if is_serving && revival.outage == ServerOutage::Failing {
+    if own.is_serving() && revival.outage == ServerOutage::Failing {
         return Some(own);
     }
     let alive_until_ms = own.seen_at_ms?.max(own.written_at_ms.unwrap_or_default());

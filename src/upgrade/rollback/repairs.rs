@@ -170,6 +170,13 @@ pub enum Assurance {
     Accepted,
 }
 
+impl DataCopy {
+    /// Returns whether the copy is in a server that was accepting writes when it was described.
+    pub(super) fn is_serving(&self) -> bool {
+        self.source == CopySource::Memory && self.led_at_ms >= self.seen_at_ms
+    }
+}
+
 impl ServerOutage {
     /// Completes a sentence about the server.
     #[must_use]

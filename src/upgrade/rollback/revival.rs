@@ -316,12 +316,15 @@ impl Transaction {
         }
         let is_hopeless = action.id.attempt >= self.strategy.attempts_max;
         let Some(revival) = self.revival_mut_of(name) else { return false };
+        let is_failing_master = revival.outage == ServerOutage::Failing && revival.master == *name;
         let Some(chosen) = &mut revival.chosen else { return false };
         match (action.step, chosen.copy.source) {
+            // A master that comes back from each crash as a replica gives no service that would be worth sparing.
+            (Step::Stop, _) if is_failing_master && !chosen.copy.is_serving() => return false,
             // A running server that can't save is still the newest copy, and serves with the new release.
             (Step::Stop, CopySource::Memory) => {
                 chosen.copy.restarts = false;
-                if revival.outage == ServerOutage::Failing && revival.master == *name {
+                if is_failing_master {
                     let number = revival.number;
                     if let Some(repairs) = self.repairs_mut() {
                         repairs.spared.insert(name.clone());
