@@ -17,7 +17,7 @@ use segue_upgrade::{
     rollback::{
         outages::ServerReport,
         queries::RepairQueries,
-        repairs::{CopySource, Revival, ServerOutage},
+        repairs::{CopySource, DataCopy, Revival, ServerOutage},
         revival::RevivalPart,
     },
     steps::Step,
@@ -171,14 +171,10 @@ impl StepContext<'_> {
         if own.is_master && !is_failing && run.action.step == Step::Stop {
             return Err(recovering());
         }
-        let was_running =
-            revival.copies.get(&self.node.name).is_some_and(|own| own.source == CopySource::Memory);
-        if is_failing && own.is_master && !self.is_chosen() && !has_log && !was_running {
+        let was_serving = revival.copies.get(&self.node.name).is_some_and(DataCopy::is_serving);
+        if is_failing && own.is_master && !self.is_chosen() && !was_serving {
             self.report_changed_copy(revival).await;
-            return Err(StepError::waits(
-                CauseCode::NEWEST_COPY,
-                "the server has restarted, and accepts writes again",
-            ));
+            return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server accepts writes again"));
         }
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);

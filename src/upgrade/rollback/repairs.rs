@@ -172,7 +172,8 @@ pub enum Assurance {
 
 impl DataCopy {
     /// Returns whether the copy is in a server that was accepting writes when it was described.
-    pub(super) fn is_serving(&self) -> bool {
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
         self.source == CopySource::Memory && self.led_at_ms >= self.seen_at_ms
     }
 }
