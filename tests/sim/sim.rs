@@ -67,6 +67,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         73_604,
         105_868,
         107_506,
+        130_718,
         156_753,
         156_782,
         159_717,

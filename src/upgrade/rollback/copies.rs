@@ -99,6 +99,17 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     (!others.any(|(_, other)| may_have_led(other))).then_some(own)
 }
 
+/// Returns a server that had replaced the failed master when it began to hang. It would accept writes again if it woke up.
+pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
+    let own = revival.copies.get(&revival.master)?;
+    let hangs_as_master = |copy: &DataCopy| {
+        let has_led_to_the_end =
+            copy.led_at_ms.map(|at_ms| at_ms.saturating_add(CLOCK_JITTER_MS)) >= copy.seen_at_ms;
+        copy.is_hung && has_led_to_the_end && copy.led_at_ms > own.led_at_ms
+    };
+    revival.copies.iter().find(|(_, copy)| hangs_as_master(copy)).map(|(node, _)| node)
+}
+
 /// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.
 fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
     let may_hold_writes = |hung: &DataCopy| {

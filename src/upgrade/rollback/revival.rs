@@ -184,6 +184,14 @@ impl Transaction {
             let why = format!("the master {master} {}, and its sidecar no longer answers", outage.describe());
             return Progress::AwaitsOperator(why);
         }
+        // Only the agreed master is stopped before a promotion. A sharded cluster lets no second master accept writes.
+        if let Some(successor) = copies::hung_successor(revival).filter(|_| !self.topology.has_shards()) {
+            self.notice(successor, format!("it had replaced {} as master before it hung", revival.master));
+            self.topology.master_moves += 1;
+            self.topology.set_master_among(&shard, successor);
+            *index = Index::new(self);
+            return Progress::Overtaken;
+        }
         let Selection { chosen, doubts } = copies::select(revival, &shard);
         let why = || copies::describe_doubt(revival, &shard, chosen.as_ref());
         let is_permitted = |chosen: &&ChosenCopy| {

@@ -123,6 +123,17 @@ fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_
 }
 
 #[test]
+fn a_server_that_hangs_as_the_new_master_becomes_the_one_to_be_revived() {
+    let led_until = |at_s: u64| DataCopy { led_at_ms: Some(at_s * 1000), ..log(at_s) };
+    let hung = DataCopy { is_hung: true, ..led_until(20) };
+    let mut window = Window::with_failed_master(&[led_until(10), hung]);
+    window.report(1, ServerReport::Outage(Some(ServerOutage::Hung)));
+    window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(memory(1)) });
+    assert_eq!(window.pending(), []);
+    assert_eq!(window.upgrade.revival_of(&window.nodes[1]).map(|open| &open.master), Some(&window.nodes[1]));
+}
+
+#[test]
 fn consent_from_before_the_failure_does_not_cover_an_unproven_copy() {
     let mut window = Window::new();
     window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
