@@ -36,7 +36,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     RedisDriver, assess,
-    connection::{Connection, StoreError, connect, not_yet, pool},
+    connection::{Connection, StoreError, connect, not_yet, pool, reply::ReplyKind},
     files::{ConfigFiles, DataFiles, bytes_of, config_rewrite, path_of, role_file, written_bytes},
     info::Info,
     node::log_tail,
@@ -161,7 +161,12 @@ impl Upkeep for RedisDriver {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         for (name, value) in &changed {
-            let _compared_below = set(&mut own, name, value).await;
+            // A refusal shows in the comparison below. But a server that has begun a full sync may only be slow.
+            if let Err(error) = set(&mut own, name, value).await
+                && matches!(error.reply(), None | Some(ReplyKind::Loading | ReplyKind::Busy))
+            {
+                return Err(not_yet(&options)(error));
+            }
         }
         let lost = differences(&changed, &self.settings().await?, ignored);
         let (lost, restored) = changed.into_keys().partition(|name| lost.contains_key(name));
