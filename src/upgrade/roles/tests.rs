@@ -291,7 +291,8 @@ fn a_restarted_master_is_adopted_if_the_agreed_master_has_gone_down_as_its_repli
     view.servers.get_mut("n1").unwrap().as_mut().unwrap().is_linked = true;
     decide(&view, &mut sidecar.memory, sidecar.now);
     sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
-    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 10))));
+    // The wait has begun with the first poll.
+    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 9))));
 }
 
 #[test]
