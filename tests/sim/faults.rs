@@ -323,7 +323,6 @@ impl World {
             && is_idle
             && is_allowed
             && self.is_healthy()
-            && self.can_save(to)
             && !self.servers.iter().any(|server| server.is_stray)
         {
             let from = self.ledger.master(self.servers[to].shard);

@@ -29,8 +29,8 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::wire::observation,
-    roles::{Memory, View, outage::Outage},
-    state::{Entry, EntryResponse, State, authority::RoleChange},
+    roles::{Manager, Memory, View, outage::Outage},
+    state::{Entry, EntryResponse, State, authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
 };
 use tokio::sync::watch;
@@ -153,6 +153,25 @@ impl Roles {
         topology.seen_at = self.mesh.now();
         self.mesh.propose(observation(&state, topology)).await.map_err(|_| outdated())?;
         require(self.mesh.state().running().is_some_and(|now| now.topology.is_master(master)))
+    }
+
+    /// Like [`Self::appoint`], for a server that is about to be promoted. The failover manager is informed only afterwards, and if
+    /// that fails, the next election must not take the manager's master for the later one.
+    async fn appoint_elected(&self, view: &View, master: &PeerName) -> Result {
+        let seen = &view.transaction;
+        let is_superseded = |manager: &&Manager| manager.master.as_ref().is_some_and(|named| named != master);
+        let Some(manager) =
+            view.manager.as_ref().filter(is_superseded).filter(|_| seen.authority().is_some())
+        else {
+            return self.appoint(seen, master).await;
+        };
+        let supersede = Proposal::Supersede {
+            transaction: seen.id,
+            term: seen.term(),
+            master: master.clone(),
+            manager_epoch: manager.epoch,
+        };
+        require(self.mesh.propose(supersede).await == Ok(EntryResponse::Done))
     }
 
     /// Confirms with a majority of the sidecars that no role decision has been made since the transaction snapshot `seen` was

@@ -152,7 +152,7 @@ impl RoleLoop<'_> {
         let transaction = &view.transaction;
         let action = Action::Promote(master.clone());
         require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
-        self.roles.appoint(transaction, master).await?;
+        self.roles.appoint_elected(&view, master).await?;
         require(self.node.is_within_lease(view.at))?;
         self.park_held_successors(&view, master, &mut sessions).await?;
         let diverged = roles::diverged(&view, &self.memory, master);

@@ -92,6 +92,8 @@ pub enum Feature {
     ForgottenNodes,
     /// A rollback moves the master roles first, and a transaction can have standbys.
     Relief,
+    /// An election records that it has replaced the failover manager's choice.
+    SupersededManagers,
 }
 
 impl Feature {
@@ -124,7 +126,9 @@ impl Feature {
             | Self::RoleCorrections
             | Self::LightProbes
             | Self::Messages => 12,
-            Self::Repairs | Self::Health | Self::ForgottenNodes | Self::Relief => 13,
+            Self::Repairs | Self::Health | Self::ForgottenNodes | Self::Relief | Self::SupersededManagers => {
+                13
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use segue_core::PeerName;
 use super::{Feature, FormatRules};
 use crate::{
     journal::Measurement,
-    state::{Entry, EntryResponse, State, proposal::Proposal},
+    state::{Entry, EntryResponse, State, authority::RoleChange, proposal::Proposal},
     steps::{ActionId, Timestamp},
     topology::Topology,
 };
@@ -99,6 +99,9 @@ fn downgrade(proposal: Proposal, rules: FormatRules, at: Timestamp) -> Proposal 
         Proposal::RollBack { who, terms, .. } if !rules.has(Feature::Verdicts) => {
             Proposal::RollBack { who, terms, verdict: None }
         }
+        Proposal::Supersede { transaction, term, master, .. } if !rules.has(Feature::SupersededManagers) => {
+            Entry::Role { at, transaction, term, change: RoleChange::Appoint(master) }.into()
+        }
         Proposal::Released(entry) if !rules.has(Feature::Options) => match *entry {
             Entry::StartWith { start, options }
                 if options.return_to.is_empty() && options.empty_masters.is_empty() =>
@@ -133,6 +136,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Health { .. } => Feature::Health,
         Proposal::StandbyOutdated { .. } => Feature::Relief,
         Proposal::Rejoin { .. } => Feature::ForgottenNodes,
+        Proposal::Supersede { .. } => Feature::SupersededManagers,
     };
     Some((feature, None))
 }

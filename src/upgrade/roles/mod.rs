@@ -504,7 +504,7 @@ impl View {
         self.manager.as_ref()?.master.as_ref()
     }
 
-    /// Returns the master chosen by the failover manager, such as Sentinel, unless a later switchover has superseded that choice.
+    /// Returns the master chosen by the failover manager, such as Sentinel, unless a later switchover or election has superseded that.
     fn decided(&self) -> Option<&PeerName> {
         let before = self.transaction.authority().and_then(|authority| authority.manager_epoch);
         self.manager.as_ref().filter(|manager| Some(manager.epoch) != before)?.master.as_ref()

@@ -27,8 +27,8 @@ pub struct Authority {
     /// Each is stored with its server's run ID, because only that particular process is known to have had every write when the
     /// switchover was committed.
     pub held: BTreeMap<PeerName, Option<String>>,
-    /// The epoch of the failover manager, such as Sentinel, when the latest switchover began. As long as the manager still
-    /// reports this epoch, it has not chosen another master since.
+    /// The epoch of the failover manager, such as Sentinel, when the latest switchover began or an election replaced its master. As
+    /// long as the manager still reports this epoch, it has not chosen another master since.
     pub manager_epoch: Option<u64>,
     /// The successor chosen for the latest switchover attempt. A retry uses the same one.
     pub(crate) target: Option<PeerName>,
@@ -128,6 +128,13 @@ impl Transaction {
             }
         }
         true
+    }
+
+    /// Records that the agreed master is a later choice than the one that the failover manager has at this epoch.
+    pub(crate) const fn supersede_manager(&mut self, epoch: u64) {
+        if let Some(authority) = &mut self.authority {
+            authority.manager_epoch = Some(epoch);
+        }
     }
 
     /// Starts a new term, which invalidates all earlier role decisions and aborts any uncommitted switchover.

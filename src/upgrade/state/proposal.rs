@@ -12,7 +12,7 @@ use segue_api::{
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, EntryResponse, State};
+use super::{Entry, EntryResponse, State, authority::RoleChange};
 use crate::{
     compat::{Feature, FormatRules, wire},
     health::HealthReport,
@@ -83,6 +83,8 @@ pub enum Proposal {
     KeepStandbys { nodes: BTreeSet<PeerName>, start: Box<Entry> },
     /// Reports that a standby can't hold some content that its master has.
     StandbyOutdated { transaction: u64, node: PeerName, why: String },
+    /// Appoints a master in place of the one that the failover manager has at `manager_epoch`, and records that the manager is behind.
+    Supersede { transaction: u64, term: u64, master: PeerName, manager_epoch: u64 },
 }
 
 impl From<Entry> for Proposal {
@@ -125,6 +127,14 @@ impl Proposal {
             }
             Self::Health { node, report, .. } => {
                 state.change(at, |running| running.note_health(node, report, at))
+            }
+            Self::Supersede { transaction, term, master, manager_epoch } => {
+                let change = RoleChange::Appoint(master);
+                let response = state.apply(Entry::Role { at, transaction, term, change });
+                if let (EntryResponse::Done, Some(transaction)) = (&response, &mut state.transaction) {
+                    transaction.supersede_manager(manager_epoch);
+                }
+                response
             }
             Self::KeepStandbys { nodes, start } => state.start_with_standbys(*start, &nodes),
             Self::StandbyOutdated { node, why, .. } => {
