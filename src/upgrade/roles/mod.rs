@@ -31,7 +31,7 @@ pub struct Timers {
     pub takeover: Duration,
     /// Grace period for a manager or an operator to complete a role change before a sidecar intervenes.
     pub grace: Duration,
-    /// Delay before a master that an operator has promoted is adopted as the agreed master.
+    /// Delay before a master that an operator has promoted is adopted, unless the move is seen to be complete.
     pub adoption: Duration,
     /// How long the sidecars keep pointing misdirected replicas at the master after an upgrade has finished or a replication
     /// cycle was seen.
@@ -367,7 +367,10 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
         (Some(only), ..)
             if master.is_some() || !transaction.topology.answers(agreed) && is_promoted(only) =>
         {
-            view.adopt(Situation::Replaced, only, TIMERS.adoption)
+            // Until the move is recorded, a restart would make the new master look like one that has come back in an outdated role.
+            let has_stepped_down = master.is_some_and(|master| !master.is_parked);
+            let is_settled = view.is_fenced && (source.is_some() || has_stepped_down && is_promoted(only));
+            view.adopt(Situation::Replaced, only, if is_settled { Duration::ZERO } else { TIMERS.adoption })
         }
         (.., None) => (Situation::MasterSilent, None),
         (.., Some(master)) => {

@@ -243,6 +243,9 @@ fn a_manager_that_has_missed_a_switchover_does_not_reverse_it() {
 #[test]
 fn an_operators_choice_is_adopted_but_not_a_master_that_may_have_restarted() {
     assert_eq!(Sidecar::of(3, 3).outcome("2 M 1"), (Replaced, Some((Appoint(n(2)), 10))));
+    let mut promoted = Sidecar::of(2, 3);
+    promoted.poll("M 1 1");
+    assert_eq!(promoted.outcome("2 M 1"), (Replaced, Some((Appoint(n(2)), 0))));
     let mut sidecar = Sidecar::of(2, 3);
     sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
     assert_eq!(sidecar.outcome("- M 1"), (MasterSilent, None));
@@ -289,10 +292,10 @@ fn a_restarted_master_is_adopted_if_the_agreed_master_has_gone_down_as_its_repli
     sidecar.memory.own_run = Some(Some("before the restart".to_owned()));
     let mut view = sidecar.view("2 M 1");
     view.servers.get_mut("n1").unwrap().as_mut().unwrap().is_linked = true;
-    decide(&view, &mut sidecar.memory, sidecar.now);
+    assert_eq!(decide(&view, &mut sidecar.memory, sidecar.now), (Replaced, Some(Appoint(n(2)))));
+    // That proposal may be lost.
     sidecar.transaction.topology.members.get_mut("n1").unwrap().reachable = false;
-    // The wait has begun with the first poll.
-    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 9))));
+    assert_eq!(sidecar.outcome("- M 1"), (Replaced, Some((Appoint(n(2)), 10))));
 }
 
 #[test]
