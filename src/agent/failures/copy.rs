@@ -36,7 +36,9 @@ impl Round<'_> {
         // The last poll may be from before a switchover.
         let now_ms = loaded.map(|_| self.mesh.now().0);
         let leads = loaded.is_some_and(|own| own.is_master) && !self.transaction.is_held(name);
+        let led_when_last_seen = sightings.last.as_ref().is_some_and(|(_, at)| sightings.led_at == Some(*at));
         Some(DataCopy {
+            has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: now_ms.or_else(|| sightings.last.map(|(_, at)| self.agreed_ms(at))),

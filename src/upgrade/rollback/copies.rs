@@ -102,12 +102,25 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
 /// Returns a server that had replaced the failed master when it began to hang. It would accept writes again if it woke up.
 pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
     let own = revival.copies.get(&revival.master)?;
-    let hangs_as_master = |copy: &DataCopy| {
-        let has_led_to_the_end =
-            copy.led_at_ms.map(|at_ms| at_ms.saturating_add(CLOCK_JITTER_MS)) >= copy.seen_at_ms;
-        copy.is_hung && has_led_to_the_end && copy.led_at_ms > own.led_at_ms
+    let hangs_as_master = |copy: &DataCopy| copy.is_hung && copy.has_led_to_the_end;
+    let is_successor = |(node, copy): &(&PeerName, &DataCopy)| {
+        // Between two such servers, one clock has to decide, or each would replace the other in turn.
+        let is_later = if hangs_as_master(own) {
+            copy.led_at_ms > own.led_at_ms
+        } else {
+            may_have_led_later(revival, node)
+        };
+        hangs_as_master(copy) && is_later
     };
-    revival.copies.iter().find(|(_, copy)| hangs_as_master(copy)).map(|(node, _)| node)
+    revival.copies.iter().find(is_successor).map(|(node, _)| node)
+}
+
+/// Returns whether, on either clock, a node's server has accepted writes later than the failed master.
+pub(super) fn may_have_led_later(revival: &Revival, node: &PeerName) -> bool {
+    [&by_time_of_day(revival), revival].into_iter().any(|timed| {
+        let led_at_ms = |node| timed.copies.get(node).and_then(|copy| copy.led_at_ms);
+        led_at_ms(node) > led_at_ms(&revival.master)
+    })
 }
 
 /// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.

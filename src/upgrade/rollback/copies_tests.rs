@@ -157,7 +157,8 @@ fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
 #[test]
 fn a_failing_master_that_still_serves_is_newer_than_a_second_master() {
     let led_at_ms = Some(FAILED_AT_S * 1000);
-    let serving = DataCopy { source: CopySource::Memory, led_at_ms, ..log(FAILED_AT_S) };
+    let serving =
+        DataCopy { source: CopySource::Memory, led_at_ms, has_led_to_the_end: true, ..log(FAILED_AT_S) };
     let stray = DataCopy { led_at_ms: Some(u64::MAX), complete_until_ms: Some(u64::MAX), ..memory(9) };
     let revival = Revival { outage: ServerOutage::Failing, ..revival(&[serving, stray]) };
     assert_eq!(&*select(&revival, &shard()).chosen.unwrap().node, "n1");

@@ -123,6 +123,9 @@ pub struct DataCopy {
     pub seen_at_ms: Option<u64>,
     /// When it last saw the server accept writes.
     pub led_at_ms: Option<u64>,
+    /// Whether the server was accepting writes when the sidecar last saw it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_led_to_the_end: bool,
     /// Whether the server has to restart in order to serve the copy, or had better do so.
     pub restarts: bool,
     /// Why the old release can't be started on the copy.
@@ -174,7 +177,7 @@ impl DataCopy {
     /// Returns whether the copy is in a server that was accepting writes when it was described.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.source == CopySource::Memory && self.led_at_ms >= self.seen_at_ms
+        self.source == CopySource::Memory && self.has_led_to_the_end
     }
 }
 

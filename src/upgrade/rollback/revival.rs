@@ -280,11 +280,9 @@ impl Transaction {
         if revival.copies.contains_key(&node) {
             return;
         }
-        // A manager may have promoted this node before it failed too.
-        let has_led_since =
-            copy.led_at_ms > revival.copies.get(&revival.master).and_then(|own| own.led_at_ms);
         revival.copies.insert(node.clone(), copy);
-        if !has_led_since {
+        // A manager may have promoted this node before it failed too.
+        if !copies::may_have_led_later(revival, &node) {
             return;
         }
         let has_started = matches!(self.next_step_of(&chosen), None | Some(Step::CatchUp | Step::Notify));

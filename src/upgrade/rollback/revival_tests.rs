@@ -125,12 +125,19 @@ fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_
 #[test]
 fn a_server_that_hangs_as_the_new_master_becomes_the_one_to_be_revived() {
     let led_until = |at_s: u64| DataCopy { led_at_ms: Some(at_s * 1000), ..log(at_s) };
-    let hung = DataCopy { is_hung: true, ..led_until(20) };
-    let mut window = Window::with_failed_master(&[led_until(10), hung]);
-    window.report(1, ServerReport::Outage(Some(ServerOutage::Hung)));
-    window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(memory(1)) });
-    assert_eq!(window.pending(), []);
-    assert_eq!(window.upgrade.revival_of(&window.nodes[1]).map(|open| &open.master), Some(&window.nodes[1]));
+    let failed = DataCopy { clock_offset_ms: Some(0), ..led_until(10) };
+    let with_lagging_clock = DataCopy { clock_offset_ms: Some(15_000), ..led_until(5) };
+    for successor in [led_until(20), with_lagging_clock] {
+        let hung = DataCopy { is_hung: true, has_led_to_the_end: true, ..successor };
+        let mut window = Window::with_failed_master(&[failed.clone(), hung]);
+        window.report(1, ServerReport::Outage(Some(ServerOutage::Hung)));
+        window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(memory(1)) });
+        assert_eq!(window.pending(), []);
+        assert_eq!(
+            window.upgrade.revival_of(&window.nodes[1]).map(|open| &open.master),
+            Some(&window.nodes[1])
+        );
+    }
 }
 
 #[test]
