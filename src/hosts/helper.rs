@@ -57,6 +57,9 @@ pub struct Request {
     pub to: Option<String>,
     /// Whether the node is being rolled back to the old release.
     pub is_rollback: bool,
+    /// Whether `segue upgrade abort` would withdraw that rollback, so that a message may offer it.
+    #[serde(default)]
+    pub is_abortable: bool,
     /// Address that the server replicates from once it starts. Absent for a master.
     pub master: Option<String>,
     /// Whether the sidecar has found no master that could give the server its data again, although it may start as a replica.
@@ -174,6 +177,7 @@ impl Request {
             from: None,
             to,
             is_rollback: false,
+            is_abortable: false,
             master: None,
             is_only_copy: false,
             accepts_losses: false,

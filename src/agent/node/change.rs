@@ -35,6 +35,7 @@ impl Node {
             from: Some(transaction.from.to_string()),
             to: Some(transaction.to.to_string()),
             is_rollback: generation == Generation::Old,
+            is_abortable: transaction.is_abortable_rollback(),
             master: self.upstream(transaction).map(|dial| dial.to_string()),
             is_only_copy: false,
             needs_room: false,

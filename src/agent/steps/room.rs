@@ -123,9 +123,10 @@ impl StepContext<'_> {
         }
         let code = CauseCode::ROLLBACK_MEMORY;
         let way_out = match self.transaction.facts() {
-            Some(_) => &format!(
+            Some(_) if self.transaction.is_abortable_rollback() => &format!(
                 "accept that with segue upgrade rollback --waive {code}, or keep the new release with segue upgrade abort"
             ),
+            Some(_) => &format!("accept that with segue upgrade rollback --waive {code}"),
             None => EXEMPTION,
         };
         Err(StepError::fails(code, format!("{}; or {way_out}", finding.message())))

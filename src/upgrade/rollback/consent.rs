@@ -133,10 +133,16 @@ impl Transaction {
     #[must_use]
     #[doc(hidden)]
     pub fn may_withdraw(&self) -> bool {
-        let has_checkpoint = self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some());
         let mut begun = self.nodes.iter().filter(|(_, node)| node.progress.is_some());
         let is_idle = self.pending.is_empty() || self.only_waits_to_stop();
-        has_checkpoint && is_idle && begun.all(|(name, _)| self.topology.answers(name))
+        self.is_abortable_rollback() && is_idle && begun.all(|(name, _)| self.topology.answers(name))
+    }
+
+    /// Returns whether `abort` could withdraw the rollback once it has paused. The recovery of one node is no such rollback.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_abortable_rollback(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some())
     }
 
     /// Returns whether the rollback is paused, and each pending step is a stop that has yet to announce its first change.

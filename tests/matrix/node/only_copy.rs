@@ -357,6 +357,8 @@ fn an_upgrade_can_be_completed_if_newer_content_prevents_the_recovery_from_a_fai
     assert_fails_with(site.upgrade("start --to redis-8.0"), &["start"])?;
     await_text(&site, "upgrade status", "can't return to redis-7.0: stop of n1 failed: 1 key has content")?;
     await_text(&site, "upgrade status", "which completes its upgrade")?;
+    let status = site.segue(0, "upgrade status")?;
+    ensure!(!status.contains("abort"), "an abort would be refused: {status}");
     site.upgrade("resume")?;
     assert_all_run(&site, NEW)?;
     ensure!(site.nodes[0].ask::<bool>("HEXISTS session field")?, "the newer content is lost");

@@ -89,7 +89,10 @@ impl Node<'_> {
             return Ok(());
         }
         let alternatives = match (self.request.is_rollback, self.request.lacks_waivers) {
-            (true, _) => "rollback --accept-losses, or keep the new release with segue upgrade abort",
+            (true, _) if self.request.is_abortable => {
+                "rollback --accept-losses, or keep the new release with segue upgrade abort"
+            }
+            (true, _) => "rollback --accept-losses",
             (false, false) => "waive content",
             (false, true) => bail!("{}", finding.message()),
         };
