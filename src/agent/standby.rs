@@ -38,7 +38,7 @@ pub(crate) async fn run(node: &Node, mesh: &Mesh) {
             watch.comparison = None;
             continue;
         };
-        if let Some(standby) = standby::of_shard(running, &node.name)
+        if let Some(standby) = standby::exposed_in_shard(running, &node.name)
             && let Some(why) = missed_content(node, running, standby)
         {
             let outdated = Proposal::StandbyOutdated { transaction: running.id, node: standby.clone(), why };

@@ -18,7 +18,7 @@ impl World {
     /// Returns the standby whose link this server's sidecar is refusing because of newer content.
     pub fn refusal_by(&self, source: usize) -> Option<RefusalStatus> {
         let is_refused = |at: &usize| {
-            self.is_standby(*at)
+            self.standby(*at).is_some()
                 && self.servers[*at].role == Role::ReplicaOf(source)
                 && self.is_lossy(source, *at)
                 && !self.sidecars[source].accepts_losses

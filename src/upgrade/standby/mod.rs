@@ -51,6 +51,16 @@ pub fn of_shard<'a>(transaction: &'a Transaction, node: &PeerName) -> Option<&'a
     kept.map(|(name, _)| name).find(|name| transaction.topology.shard_of(name) == shard)
 }
 
+/// Like [`of_shard`], but includes a standby that `finalize` has yet to upgrade. Newer content can still break its link.
+#[must_use]
+pub fn exposed_in_shard<'a>(transaction: &'a Transaction, node: &PeerName) -> Option<&'a PeerName> {
+    let Transaction { topology, .. } = transaction;
+    let mut released =
+        transaction.standbys().map(|(name, _)| name).filter(|name| transaction.awaits_release(name));
+    of_shard(transaction, node)
+        .or_else(|| released.find(|name| topology.shard_of(name) == topology.shard_of(node)))
+}
+
 /// Describes the standbys of an upgrade whose rollback has not begun, and is still possible.
 #[must_use]
 pub fn status(transaction: &Transaction, assessment: Option<&Assessment>) -> Vec<StandbyStatus> {
@@ -143,8 +153,16 @@ impl Transaction {
 
     /// Returns whether a node was a standby until it couldn't hold its shard's data. With the old release, it would never sync again.
     pub(crate) fn has_outgrown_old_release(&self, node: &PeerName) -> bool {
-        matches!(self.standby(node), Some(Standby::GivenUp(_)))
+        matches!(self.standby(node), Some(Standby::GivenUp(_) | Standby::Released))
             && self.observed.as_ref().is_some_and(|observed| observed.stranded.contains(node))
+    }
+
+    /// Returns whether `finalize` has yet to upgrade this standby, and counts on its link until then.
+    fn awaits_release(&self, node: &PeerName) -> bool {
+        self.standby(node) == Some(&Standby::Released)
+            && self.generation(node) == Generation::Old
+            && !self.topology.is_master(node)
+            && !self.has_outgrown_old_release(node)
     }
 
     /// Returns whether `finalize` has been requested, and is waiting for the upgrade of the standbys.
@@ -201,18 +219,32 @@ impl Transaction {
         let is_rolling_back = matches!(self.phase, Phase::RollingBack { .. });
         if is_due && self.is_on_trial() {
             self.notice(node, format!("the quick rollback is gone, and the standby is upgraded: {why}"));
+            self.set_standby(node, Standby::Outdated(why));
         } else if is_due && is_rolling_back && !self.accepts_losses() {
             self.pause_for_content(node, &why);
+            self.set_standby(node, Standby::Outdated(why));
+        } else if self.awaits_release(node) {
+            self.notice(node, format!("the standby is upgraded without waiting for its link: {why}"));
+            self.pass_first_gate(node);
         } else {
             return EntryResponse::Stale;
         }
-        self.set_standby(node, Standby::Outdated(why));
         self.note_newer_content(node);
         if let Some(observed) = &mut self.observed {
             observed.stranded.insert(node.clone());
         }
         self.handle(Event::Tick, now);
         EntryResponse::Done
+    }
+
+    fn pass_first_gate(&mut self, name: &PeerName) {
+        if self.next_step_of(name) != Some(Step::GateBefore) {
+            return;
+        }
+        self.pending.retain(|pending| pending.action.node != *name);
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.progress = Some(NodeProgress::at(Generation::New, Step::Stop));
+        }
     }
 
     /// Marks the evidence of a standby's shard, whose servers' counters would show that content only at their next reading.

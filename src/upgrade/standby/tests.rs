@@ -144,6 +144,18 @@ fn an_outdated_standby_is_upgraded_even_during_a_pause() {
 }
 
 #[test]
+fn finalize_does_not_wait_for_the_link_of_a_standby_that_newer_content_has_overtaken() {
+    let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
+    upgrade.command(Command::Finalize, NOW).unwrap();
+    assert_eq!(exposed_in_shard(&upgrade, &"n1".into()), Some(&"n3".into()));
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    assert_eq!(exposed_in_shard(&upgrade, &"n1".into()), None);
+    assert_eq!(upgrade.pending[0].action.step, Step::Stop);
+    assert_eq!(finish_steps(&mut upgrade), "-n3");
+    assert_eq!(upgrade.phase, Phase::Done);
+}
+
+#[test]
 fn an_outdated_standby_whose_upgrade_fails_does_not_return_to_the_old_release() {
     let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
     upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
