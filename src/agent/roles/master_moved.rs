@@ -125,8 +125,8 @@ impl RoleListener for MasterMoved {
             _ if held_in.is_some_and(|transaction| !transaction.topology.is_master(&self.node.name)) => {
                 return;
             }
-            // Without a record, the sidecar is new here, and clients find the master already.
-            None => false,
+            // Without a record, the sidecar is new here, and clients find the master already, unless the upgrade has moved it.
+            None => state.running().is_some_and(|running| running.topology.master_moves > 0),
             Some(None) => true,
             // A master also changes its ID by itself, such as for its first replica.
             Some(Some(last)) => *last != replication_id && driver.has_followed_since(last).await,
