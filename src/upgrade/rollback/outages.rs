@@ -86,7 +86,9 @@ impl Transaction {
             let has_master = self.topology.master_of(node).is_some_and(|master| {
                 master != *node && self.topology.answers(master) && self.revival_of(node).is_none()
             });
-            let is_changed = self.nodes.get(*node).is_some_and(|node| node.touched);
+            // A node that somebody else has returned to its original release is untouched, even if a revival has stopped it.
+            let is_changed =
+                self.nodes.get(*node).is_some_and(|node| node.touched) || repairs.fenced.contains(*node);
             has_master && is_changed && !self.is_changing(node) && !self.is_paused_by_operator()
         };
         let due: Vec<_> = repairs.outages.keys().filter(is_due).cloned().collect();
@@ -108,6 +110,7 @@ impl Transaction {
     pub(crate) fn clear_outage(&mut self, node: &PeerName) {
         if let Some(repairs) = self.repairs_mut() {
             repairs.outages.remove(node);
+            repairs.fenced.remove(node);
         }
     }
 
@@ -116,6 +119,7 @@ impl Transaction {
         let Some(repairs) = self.repairs_mut() else { return };
         repairs.outages.remove(node);
         repairs.restarting.remove(node);
+        repairs.fenced.remove(node);
         repairs.files_to_keep.remove(node);
         repairs.revivals.retain(|revival| revival.master != *node && !revival.copies.contains_key(node));
     }

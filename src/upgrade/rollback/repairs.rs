@@ -22,6 +22,9 @@ pub struct Repairs {
     /// The shards for which the rollback is restoring a master.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub revivals: Vec<Revival>,
+    /// The failed masters that a revival has stopped, and that the rollback has yet to start again.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub fenced: BTreeSet<PeerName>,
     /// Number of revivals that have begun.
     pub revivals_begun: u64,
     /// Whether the operator has accepted losses while a master was failing. Earlier consent is only about content.

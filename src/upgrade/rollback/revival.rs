@@ -312,6 +312,9 @@ impl Transaction {
         if let Some(revival) = self.revival_mut_of(&action.node) {
             revival.is_fenced = true;
         }
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.fenced.insert(action.node.clone());
+        }
     }
 
     /// Looks for another way if a step of the chosen node has failed. Returns false if the failure takes its usual course.
