@@ -169,7 +169,7 @@ impl EventLines {
             self.phase = phase;
         }
         if transaction.paused != self.pause && !self.omits_pauses {
-            lines.extend(render::pause(transaction).iter().map(|line| self.abbreviate(line)));
+            lines.extend(render::pause(status, transaction).iter().map(|line| self.abbreviate(line)));
             self.advised.extend(transaction.paused.iter().map(|pause| escape_control(&pause.advice)));
         }
         self.pause.clone_from(&transaction.paused);

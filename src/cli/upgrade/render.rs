@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use indicatif::BinaryBytes;
 use segue_api::{
+    cause_code::CauseCode,
     facts::FullStatus,
     upgrade::{
         LinkState, NodeProblem, NodeProgressStatus, NodeRole, RehearsalStatus, StepState, TransactionStatus,
@@ -227,7 +228,7 @@ fn pause_and_harm(status: &FullStatus, transaction: &TransactionStatus) -> Vec<S
     let harm = health::causes(status);
     let halt = status.facts.as_ref().and_then(|facts| facts.halt.as_ref());
     let is_held = halt.is_some_and(|halt| harm.iter().any(|finding| finding.code == halt.label()));
-    let mut lines = if is_held { Vec::new() } else { pause(transaction) };
+    let mut lines = if is_held { Vec::new() } else { pause(status, transaction) };
     for same_kind in harm.chunk_by(|one, next| one.code == next.code) {
         let shown = same_kind.iter().take(NAMED_MAX);
         lines.extend(shown.map(|Cause { code, problem, .. }| format!("[{code}] {problem}")));
@@ -236,10 +237,14 @@ fn pause_and_harm(status: &FullStatus, transaction: &TransactionStatus) -> Vec<S
     lines
 }
 
-pub(super) fn pause(transaction: &TransactionStatus) -> Vec<String> {
+pub(super) fn pause(status: &FullStatus, transaction: &TransactionStatus) -> Vec<String> {
     let Some(pause) = &transaction.paused else { return Vec::new() };
+    // The released causes have none for this pause, in which no step has failed.
+    let halt = status.facts.as_ref().and_then(|facts| facts.halt.as_ref());
+    let promotion = halt.filter(|halt| **halt == CauseCode::STANDBY_PROMOTED);
+    let cause = promotion.map_or(&*pause.cause, CauseCode::label);
     vec![
-        format!("paused ({}): {}", escape_control(&pause.cause), escape_control(&pause.why)),
+        format!("paused ({}): {}", escape_control(cause), escape_control(&pause.why)),
         format!("what to do: {}", escape_control(&pause.advice)),
     ]
 }
