@@ -110,7 +110,9 @@ impl World {
     }
 
     pub fn can_save(&self, at: usize) -> bool {
-        self.servers[at].runs == Generation::Old || self.symptom(at) != Some(Symptom::CantSave)
+        let is_affected =
+            self.servers[at].runs == Generation::New && self.symptom(at) == Some(Symptom::CantSave);
+        !is_affected || self.seen.contains(&Seen::SaveFixed)
     }
 
     pub const fn has_bad_release_begun(&self) -> bool {

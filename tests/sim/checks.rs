@@ -96,6 +96,8 @@ pub enum Seen {
     Relieved,
     StandbyPromoted,
     StandbyGivenUp,
+    /// The operator has fixed the saves of a bad release.
+    SaveFixed,
 }
 
 impl Seen {

@@ -11,7 +11,7 @@ use segue_agent::{
     },
     mesh::report::NodeReport,
 };
-use segue_api::{cause_code::CauseCode, standby::StandbyChoice};
+use segue_api::{cause_code::CauseCode, standby::StandbyChoice, upgrade::NodeProblem};
 use segue_consensus::Consensus;
 use segue_upgrade::{
     compat::{Feature, FormatRules, wire},
@@ -57,6 +57,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         return if is_busy { Next::Wait } else { start(leader, handle) };
     }
     promote_if_asked(handle);
+    fix_save_if_asked(handle);
     let at = leader.now();
     let mut world = handle.lock();
     let (transaction, setup) = (world.transaction().unwrap(), &world.setup);
@@ -131,17 +132,29 @@ fn waive_crashes(world: &mut World, at: Timestamp) -> Next {
     Next::Wait
 }
 
+fn reported(leader: &Handle, code: &CauseCode) -> Option<NodeProblem> {
+    let reports =
+        leader.reports().into_iter().map(|raw| serde_json::from_slice::<NodeReport>(&raw.body).unwrap());
+    reports.flat_map(|report| report.problems).find(|problem| problem.reason == code.label())
+}
+
+/// Fixes the saves of a bad release if a sidecar reports that the rollback depends on them.
+fn fix_save_if_asked(leader: &Handle) {
+    let may_be_asked = {
+        let world = leader.lock();
+        !world.setup.is_durable && (0..world.servers.len()).any(|at| !world.can_save(at))
+    };
+    if may_be_asked && reported(leader, &CauseCode::SAVE_FAILING).is_some() {
+        leader.lock().seen.insert(Seen::SaveFixed);
+    }
+}
+
 /// Promotes the server that a sidecar has elected, if its driver can't.
 fn promote_if_asked(leader: &Handle) {
     if !leader.lock().setup.has_exec_driver {
         return;
     }
-    let reports =
-        leader.reports().into_iter().map(|raw| serde_json::from_slice::<NodeReport>(&raw.body).unwrap());
-    let mut problems = reports.flat_map(|report| report.problems);
-    let Some(asked) = problems.find(|problem| problem.reason == CauseCode::PROMOTION_FAILED.label()) else {
-        return;
-    };
+    let Some(asked) = reported(leader, &CauseCode::PROMOTION_FAILED) else { return };
     let mut world = leader.lock();
     if !world.servers.iter().any(Server::is_master) {
         let at = world.names.iter().position(|name| Some(&**name) == asked.peer.as_deref()).unwrap();

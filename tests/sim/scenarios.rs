@@ -473,6 +473,17 @@ fn a_rollback_restores_service_whatever_has_failed() {
 }
 
 #[test]
+fn a_rollback_asks_for_working_saves_if_only_the_master_s_memory_has_every_write() {
+    let (symptom, onset) = (Symptom::CantSave, Onset::Upgraded);
+    let bad = BadRelease { symptom, scope: Scope::All, onset, delay: 0, reaction: 9000 };
+    // These hooks discard the files of a replica, so it needs a full sync.
+    let setup =
+        Setup { is_durable: false, has_sample_hooks: false, ..Setup::with(Vec::new()).with_bad_release(bad) };
+    let outcomes = run(&setup, Seen::SaveFixed);
+    assert!(outcomes.iter().all(|outcome| outcome.seen.contains(&Seen::RolledBack)));
+}
+
+#[test]
 fn a_release_that_keeps_crashing_is_finalized_neither_by_the_timer_nor_on_request() {
     let (symptom, onset) = (Symptom::Crashes, Onset::Upgraded);
     let bad = BadRelease { symptom, scope: Scope::Node(2), onset, delay: 0, reaction: 90_000 };

@@ -17,7 +17,7 @@ use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
 
 use super::Reporter;
-use crate::{PERIOD, environment::host::Rules, mesh::report::ReceivedReport};
+use crate::{PERIOD, environment::host::Rules, mesh::report::ReceivedReport, node::change::is_rolling_back};
 
 /// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
@@ -133,6 +133,7 @@ impl Reporter {
             .chain(no_master)
             .chain(failed_promotion)
             .chain(rules_missing)
+            .chain(own.and_then(|own| self.failing_save(own)))
             .chain(misled)
             .chain(foreign_orders)
             .chain(refused)
@@ -140,6 +141,17 @@ impl Reporter {
             .chain(self.sources.outside_replicas.notices())
             .take(PROBLEMS_MAX)
             .collect()
+    }
+
+    /// Reports a master whose failing saves may hold up the rollback, and which has no log from which it could restart.
+    fn failing_save(&self, own: &StoreStatus) -> Option<NodeProblem> {
+        let known = self.node.upkeep()?.last_known()?;
+        let is_only_in_memory = own.is_master && known.fails_to_save && !known.has_current_log;
+        (is_only_in_memory && self.mesh.state().running().is_some_and(is_rolling_back)).then(|| NodeProblem {
+            reason: CauseCode::SAVE_FAILING.to_string(),
+            peer: None,
+            detail: "the master can't save a snapshot, which a replica needs for a full sync".to_owned(),
+        })
     }
 
     /// Returns whether this node takes part in an upgrade without its interception rules, as one that has just joined does.
@@ -151,8 +163,9 @@ impl Reporter {
     /// the last master change, because mixing old and new reports could show servers replicating from each other.
     pub(crate) fn add_findings(&self, nodes: &mut [UpgradeNode]) {
         self.note_changes();
-        let is_upgrading = self.mesh.state().running().is_some();
-        let lacks_offsets = self.mesh.state().running().is_some_and(|running| running.topology.is_large());
+        let state = self.mesh.state();
+        let is_upgrading = state.running().is_some();
+        let lacks_offsets = state.running().is_some_and(|running| running.topology.is_large());
         let mut nodes: BTreeMap<_, _> = nodes.iter_mut().map(|node| (node.id.clone(), node)).collect();
         for raw in self.mesh.consensus.reports() {
             let received = ReceivedReport::parse(&raw, REPORT_AGE_MAX).filter(|received| received.is_fresh);

@@ -260,7 +260,9 @@ pub(super) fn notices(status: &FullStatus) -> Vec<String> {
 pub(super) fn lasting_problems(status: &FullStatus) -> Vec<Cause> {
     let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
     let mut problems = problems::reported(&status.nodes);
-    problems.retain(|problem| lasting.contains(&&*problem.code));
+    problems.retain(|problem| {
+        lasting.contains(&&*problem.code) || problem.code == CauseCode::SAVE_FAILING.label()
+    });
     problems.extend(unconfirmed_rollback(status));
     problems
 }
