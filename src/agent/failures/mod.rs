@@ -167,7 +167,7 @@ impl Round<'_> {
             return is_master.then_some(ServerOutage::Demoted);
         }
         // A failover may have replaced this master, which the agreed state is about to show.
-        let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
+        let is_reported = self.is_reported_as_failing();
         if sightings.demoted_since.is_some() && !is_reported {
             return None;
         }
@@ -179,6 +179,10 @@ impl Round<'_> {
         let runs_new = self.node.has_served(self.transaction) && self.is_changed();
         let is_curable = || self.obstacle().is_none();
         (is_master && runs_new && is_failing && is_curable()).then_some(ServerOutage::Failing)
+    }
+
+    fn is_reported_as_failing(&self) -> bool {
+        self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing)
     }
 
     fn is_changed(&self) -> bool {
@@ -197,7 +201,7 @@ impl Round<'_> {
             is_slow && (lacks_replica || is_in_shard(node))
         });
         // The revival withdraws that step.
-        let is_reported = self.transaction.outage_of(&self.node.name) == Some(ServerOutage::Failing);
+        let is_reported = self.is_reported_as_failing();
         let is_idle = pending.is_empty() || self.transaction.paused.is_some();
         let cannot_save =
             self.upkeep.last_known().is_some_and(|known| known.fails_to_save && known.has_current_log);
