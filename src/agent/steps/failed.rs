@@ -224,6 +224,25 @@ impl StepContext<'_> {
         self.kill(upkeep, run).await
     }
 
+    /// Returns whether a replica that is being rolled back keeps failing at the rewrite that it must finish before it exits. Its
+    /// link shows that the master has its data.
+    pub(super) fn is_stuck_rewriting(&self, own: &StoreStatus) -> bool {
+        let known = self.node.upkeep().and_then(|upkeep| upkeep.last_known());
+        let is_stuck = own.is_saving && known.is_some_and(|known| known.fails_to_rewrite);
+        is_stuck && own.link_up && self.repairs_servers()
+    }
+
+    pub(super) async fn kill_if_stuck_rewriting(
+        &self,
+        own: &StoreStatus,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let Some(upkeep) = self.node.upkeep().filter(|_| self.is_stuck_rewriting(own)) else { return Ok(()) };
+        run.output
+            .push("the replica can't rewrite its append-only file, and would refuse to exit".to_owned());
+        self.kill(upkeep, run).await
+    }
+
     /// Returns whether the replica that is to be stopped may have writes that its master lacks. `own` is its status if it answers.
     pub(super) async fn may_be_ahead(&self, own: Option<&StoreStatus>) -> bool {
         let (Some(repairs), Some(master)) =

@@ -144,7 +144,9 @@ impl StepContext<'_> {
         if self.paused_stop().is_none() {
             self.touch(run).await?;
         }
-        self.check_preconditions(run).await
+        let overridden = self.check_preconditions(run).await?;
+        self.kill_if_stuck_rewriting(&own, run).await?;
+        Ok(overridden)
     }
 
     /// Returns whether the server was to be restarted in place as a master without slots, and now has some.
@@ -201,7 +203,7 @@ impl StepContext<'_> {
         let stop = Stop {
             is_rolling_back: matches!(transaction.phase, Phase::RollingBack { .. }),
             is_unexpected_master: own.is_master && !self.keeps_role(),
-            is_saving: own.is_saving,
+            is_saving: own.is_saving && !self.is_stuck_rewriting(&own),
             interrupted_for: self.duration_of(is_interrupted, &mut run.unlinked_since),
             outdated_manager: outdated_manager.map(|manager| manager.description),
             needed_manager: driver.managers().needed(),

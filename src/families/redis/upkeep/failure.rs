@@ -74,6 +74,7 @@ impl PersistenceWatch {
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
+            fails_to_rewrite: appends && info.get("aof_last_bgrewrite_status") == Some("err"),
             unlinked_for: match down_for {
                 _ if status.link_up => Some(Duration::ZERO),
                 // A replica that has never had a link reports -1, or the time since the epoch.
@@ -227,6 +228,13 @@ mod tests {
         assert!(!is_current(&[rewriting]) && !is_current(&[LOG, "", rewriting]));
         assert!(!is_current(&[LOG, &format!("run_id:second\n{rewriting}")]));
         assert!(!is_current(&[LOG, &format!("aof_last_write_status:err\n{LOG}")]));
+    }
+
+    #[test]
+    fn a_failed_rewrite_counts_only_while_the_log_is_on() {
+        let fails = |report: &str| known_after(&[report]).fails_to_rewrite;
+        assert!(fails("aof_enabled:1\naof_last_bgrewrite_status:err"));
+        assert!(!fails("aof_enabled:0\naof_last_bgrewrite_status:err") && !fails(LOG));
     }
 
     #[test]

@@ -23,21 +23,22 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 14] = [
-    40,   // A hook kills a single server that has no persistence.
-    31,   // A fixed address.
-    12,   // Sentinel.
-    53,   // Only the masters of a cluster have a setting that clients rely on.
-    39,   // Two hand-overs.
-    15,   // Save points follow an include.
-    52,   // A writable replica is refused, and corrected.
-    24,   // A hand-over is refused, and forced.
-    7,    // CONFIG is renamed, and the successor lacks a setting.
-    9,    // A hand-over needs a command that is disabled.
-    23,   // No server of a cluster starts, and their append-only files have to be joined for 6.0.
+const SAMPLE: [u64; 15] = [
+    40,            // A hook kills a single server that has no persistence.
+    31,            // A fixed address.
+    12,            // Sentinel.
+    53,            // Only the masters of a cluster have a setting that clients rely on.
+    39,            // Two hand-overs.
+    15,            // Save points follow an include.
+    52,            // A writable replica is refused, and corrected.
+    24,            // A hand-over is refused, and forced.
+    7,             // CONFIG is renamed, and the successor lacks a setting.
+    9,             // A hand-over needs a command that is disabled.
+    23,            // No server of a cluster starts, and their append-only files have to be joined for 6.0.
     7001, // The master doesn't start, and has the oldest snapshot. Its replicas have another setting.
     1,    // All servers hang.
     7022, // No server starts, and the Sentinels have to learn of another master.
+    2_895_885_987, // After a full sync from the standby, a replica can't rewrite its append-only file.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
