@@ -42,6 +42,7 @@ impl Round<'_> {
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: now_ms.or_else(|| sightings.last.map(|(_, at)| self.agreed_ms(at))),
+            silent_since_ms: sightings.absent_since.filter(|_| loaded.is_none()).map(|at| self.agreed_ms(at)),
             led_at_ms: if leads { now_ms } else { sightings.led_at.map(|at| self.agreed_ms(at)) },
             clock_offset_ms: Some(
                 self.node.clock.time_of_day().0.wrapping_sub(self.mesh.now().0).cast_signed(),

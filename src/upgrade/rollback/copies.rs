@@ -54,8 +54,10 @@ fn by_time_of_day(revival: &Revival) -> Revival {
     for copy in shifted.copies.values_mut() {
         let lag_ms = copy.clock_offset_ms.zip(least_ms).map(|(own_ms, least_ms)| own_ms.abs_diff(least_ms));
         let Some(lag_ms) = lag_ms.filter(|lag_ms| *lag_ms > CLOCK_JITTER_MS) else { continue };
-        let DataCopy { written_at_ms, complete_until_ms, seen_at_ms, led_at_ms, .. } = copy;
-        for at_ms in [written_at_ms, complete_until_ms, seen_at_ms, led_at_ms].into_iter().flatten() {
+        let DataCopy { written_at_ms, complete_until_ms, seen_at_ms, silent_since_ms, led_at_ms, .. } = copy;
+        for at_ms in
+            [written_at_ms, complete_until_ms, seen_at_ms, silent_since_ms, led_at_ms].into_iter().flatten()
+        {
             *at_ms = at_ms.saturating_add(lag_ms);
         }
     }
@@ -126,7 +128,7 @@ pub(super) fn may_have_led_later(revival: &Revival, node: &PeerName) -> bool {
 /// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.
 fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
     let may_hold_writes = |hung: &DataCopy| {
-        let memory = DataCopy { written_at_ms: hung.seen_at_ms, ..DataCopy::default() };
+        let memory = DataCopy { written_at_ms: hung.silent_since_ms, ..DataCopy::default() };
         hung.is_hung && !hung.is_current && !includes(copy, &memory)
     };
     revival.copies.iter().find(|(_, hung)| may_hold_writes(hung)).map(|(node, _)| node)

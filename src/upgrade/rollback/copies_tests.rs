@@ -119,12 +119,19 @@ fn times_show_the_newer_copy_only_beyond_the_margin() {
 
 #[test]
 fn a_server_that_hangs_is_killed_unasked_only_if_another_copy_has_its_writes() {
-    let hung = |copy, at_s: u64| DataCopy { is_hung: true, seen_at_ms: Some(at_s * 1000), ..copy };
+    let hung = |copy, at_s: u64| DataCopy {
+        is_hung: true,
+        seen_at_ms: Some(at_s * 1000),
+        silent_since_ms: Some(at_s * 1000),
+        ..copy
+    };
     let replica = || DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
     assert_eq!(choice(&[hung(log(FAILED_AT_S), FAILED_AT_S), replica(), replica()]), "n1 Complete []");
     assert_eq!(choice(&[hung(snapshot(5), FAILED_AT_S), replica(), memory(8)]), "n2 Accepted []");
     assert_eq!(choice(&[snapshot(5), replica(), hung(snapshot(1), FAILED_AT_S)]), "n2 Accepted []");
     assert_eq!(choice(&[snapshot(5), replica(), hung(snapshot(1), 0)]), "n2 Newest []");
+    let unwatched = DataCopy { seen_at_ms: Some(0), ..hung(snapshot(5), FAILED_AT_S) };
+    assert_eq!(choice(&[unwatched, replica(), memory(8)]), "n2 Accepted []");
 }
 
 #[test]

@@ -124,6 +124,9 @@ pub struct DataCopy {
     pub unsaved_changes: u64,
     /// When the sidecar last saw the server with its data loaded.
     pub seen_at_ms: Option<u64>,
+    /// When it first found the server silent after that. A sidecar that was frozen has missed the time in between.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silent_since_ms: Option<u64>,
     /// When it last saw the server accept writes.
     pub led_at_ms: Option<u64>,
     /// Whether the server was accepting writes when the sidecar last saw it.
