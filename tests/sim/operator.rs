@@ -21,7 +21,7 @@ use segue_upgrade::{
     rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, proposal::Proposal},
     steps::Timestamp,
-    transaction::{PauseCause, Phase, Transaction},
+    transaction::{Pause, PauseCause, Phase, Transaction},
 };
 
 use crate::{
@@ -72,7 +72,9 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
     world.repair(at, pause.is_some());
-    if pause.is_some() && is_rolling_back && world.setup.bad_release.is_none() {
+    let is_asked_to_start =
+        |pause: &Pause| is_rolling_back || pause.why.contains("start the master, or else this server");
+    if pause.as_ref().is_some_and(is_asked_to_start) && world.setup.bad_release.is_none() {
         world.start_stopped_servers();
     }
     let command = match (&phase, pause) {
