@@ -233,7 +233,8 @@ pub fn unconfirmed_rollback(status: &FullStatus) -> Option<Cause> {
         if part.generation != Generation::Old.label() || part.heading.is_some() {
             return None;
         }
-        silent.extend((!node.reachable).then_some(&node.id));
+        let is_silent = !node.reachable && !problems::has_just_returned(node, status);
+        silent.extend(is_silent.then_some(&node.id));
     }
     if silent.is_empty() {
         return None;

@@ -9,7 +9,10 @@ use segue_api::{
     upgrade::{NodeProblem, NodeRole, PendingStatus, StepState, UpgradeNode, UpgradeStatus},
 };
 use segue_ops::escape_control;
-use segue_upgrade::steps::Step;
+use segue_upgrade::{
+    status::phase_kind::PhaseKind,
+    steps::{Generation, Step},
+};
 
 use super::causes::Cause;
 use crate::{
@@ -137,7 +140,27 @@ fn is_being_restarted(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
             action.step == Step::GateAfter.label() && (is_recent || node.replication.is_some());
         steps.contains(&&*action.step) || has_just_started
     };
-    has_sidecar && pending.any(|action| action.node == node.id && is_restarting(action))
+    has_sidecar
+        && (pending.any(|action| action.node == node.id && is_restarting(action))
+            || has_just_returned(node, status))
+}
+
+/// Returns whether a rollback has only just restored a node. No gate follows its restart, so the agreed state may not show yet that
+/// the server answers.
+pub(super) fn has_just_returned(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
+    let is_restored = node
+        .part
+        .as_ref()
+        .is_some_and(|part| part.generation == Generation::Old.label() && part.heading.is_none());
+    let last_step =
+        status.journal.iter().find(|line| line.action.is_some() && line.node.as_ref() == Some(&node.id));
+    let is_recent =
+        last_step.is_some_and(|line| status.at_ms.saturating_sub(line.at_ms) <= REPORT_DELAY_MS_MAX);
+    let is_rolling_back = status
+        .transaction
+        .as_ref()
+        .is_some_and(|upgrade| PhaseKind::of(&upgrade.phase) == PhaseKind::RollingBack);
+    is_rolling_back && is_restored && is_recent
 }
 
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.

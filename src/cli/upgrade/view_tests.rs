@@ -1,10 +1,11 @@
-use segue_api::upgrade::{LinkState, MeshMemberStatus, Replication};
+use segue_api::upgrade::{JournalLine, LinkState, MeshMemberStatus, Replication};
 use segue_upgrade::{
     state::State, status, steps::Timestamp, strategy::UpgradeStrategy, topology::Topology,
     transaction::Transaction,
 };
 
 use super::{super::tests::upgrading, *};
+use crate::diagnosis::obstacles::{no_master, unconfirmed_rollback};
 
 const BRIEF: View = View { details: false };
 const DETAILS: View = View { details: true };
@@ -167,6 +168,25 @@ fn nobody_is_told_to_fail_over_from_a_master_that_restarts_in_place() {
     assert!(!BRIEF.status(&status).contains("no-master"));
     status.mesh.members.iter_mut().for_each(|member| member.reachable &= member.id != "n1");
     assert!(BRIEF.status(&status).contains("no-master"));
+}
+
+#[test]
+fn a_master_that_a_rollback_has_just_restarted_raises_no_alarm() {
+    let mut status = upgrading();
+    status.nodes[0].reachable = false;
+    for part in status.nodes.iter_mut().filter_map(|node| node.part.as_mut()) {
+        (part.generation, part.heading) = ("old".to_owned(), None);
+    }
+    let transaction = status.transaction.as_mut().unwrap();
+    (transaction.phase, transaction.pending) = ("rolling-back".to_owned(), Vec::new());
+    let (node, action) = (Some("n1".to_owned()), Some("1.9.1".to_owned()));
+    let notified = JournalLine { at_ms: status.at_ms, transaction: 1, node, action, text: String::new() };
+    status.journal = vec![notified];
+    let has_alarms =
+        |status: &FullStatus| (no_master(status).is_some(), unconfirmed_rollback(status).is_some());
+    assert_eq!(has_alarms(&status), (false, false));
+    status.at_ms += 10_000;
+    assert_eq!(has_alarms(&status), (true, true));
 }
 
 #[test]
