@@ -162,7 +162,7 @@ impl Node<'_> {
             let (defaults, others): (Settings, Settings) =
                 changes.settings.clone().into_iter().partition(is_default);
             changes
-                .note(names(&others), &format!("these settings differ from {config}, and are written to it"));
+                .note(names(&others), &format!("these settings differ from {config}, and are written to it when Segue restarts the server"));
             changes.note(
                 names(&defaults),
                 &format!("{name} has other defaults, so the present values are written to {config}"),

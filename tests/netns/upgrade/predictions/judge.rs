@@ -190,13 +190,14 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns whether a restart may undo a setting that the operator has set only at run time, as it would without Segue. Only
-    /// the built-in steps promise to write such a setting to the files, unless they are told to ignore it.
+    /// the built-in steps promise to write such a setting to the files of a server that they restart, unless they are told to ignore it.
     fn may_revert(&self, node: usize, name: &str) -> bool {
         let Deployment { case, settings_in_files, .. } = self.deployment;
         let is_unsaved = |node: usize| self.wanted[node].get(name) != settings_in_files[node].get(name);
         let is_copied =
             OF_MASTER.contains(&canonical(name).as_str()) && is_unsaved(node % case.layout.shards());
         let is_left_alone = matches!(case.means, Means::SampleHooks | Means::HandOver)
+            || case.is_standby(node)
             || self.ignored.contains(&canonical(name));
         is_left_alone && (is_unsaved(node) || is_copied)
     }
