@@ -97,6 +97,7 @@ impl Failures {
             if let Some(revival) = transaction.revival_of(&node.name).filter(is_awaited) {
                 round.report_copy(revival).await;
             }
+            round.report_lost_copy().await;
             round.keep_copy().await;
             round.take_over(&mut takeover_at).await;
         }
@@ -221,6 +222,20 @@ impl Round<'_> {
         }
     }
 
+    /// Has the copies compared again if this node's was chosen, and its server has restarted without it before its promotion.
+    async fn report_lost_copy(&self) {
+        let Self { node, driver, transaction, .. } = self;
+        let Some(revival) =
+            transaction.revival_of(&node.name).filter(|_| transaction.is_due_for_promotion(&node.name))
+        else {
+            return;
+        };
+        let own = node.query_status(*driver, &node.name).await;
+        if own.is_some_and(|own| !own.is_master && !own.loading && revival.has_lost_chosen_copy(own.offset)) {
+            self.report(ServerReport::CopyChanged { revival: revival.number }).await;
+        }
+    }
+
     /// Keeps a running server's data if it may be newer than the chosen copy, because the server will sync from that.
     async fn keep_copy(&self) {
         let Self { node, upkeep, transaction, .. } = self;
@@ -253,6 +268,10 @@ impl Round<'_> {
         let Some(own) = node.query_status(*driver, &node.name).await else { return };
         // A link means that the shard has a master again.
         if own.is_master || own.link_up || own.loading {
+            return;
+        }
+        if transaction.revival_of(&node.name).is_some_and(|revival| revival.has_lost_chosen_copy(own.offset))
+        {
             return;
         }
         let is_confirmed = mesh.propose(Entry::Tick { at: mesh.now() }).await.is_ok()

@@ -399,7 +399,10 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
 /// Promotes this node's server if a rollback has chosen its copy, and it has loaded that.
 fn promote_chosen(view: &View) -> Option<(Action, Duration)> {
     let Transaction { topology, .. } = &view.transaction;
-    let is_ready = view.transaction.is_due_for_promotion(&view.node) && !view.own()?.is_loading;
+    let own = view.own()?;
+    let has_copy =
+        !own.is_loading && !view.transaction.revival_of(&view.node)?.has_lost_chosen_copy(own.offset);
+    let is_ready = view.transaction.is_due_for_promotion(&view.node) && has_copy;
     // A manager needs a moment to reconnect to a server that has just started.
     let may_miss_manager = view.manager.is_none() && topology.members.values().any(|node| node.hosts_manager);
     let wait = if may_miss_manager { TIMERS.grace } else { Duration::ZERO };

@@ -187,6 +187,18 @@ impl DataCopy {
     }
 }
 
+impl Revival {
+    /// Returns whether the copy was chosen from a server's memory, and that server has fallen back to `offset` since, as in a crash.
+    /// A log has no offset, but keeps the data.
+    #[must_use]
+    pub fn has_lost_chosen_copy(&self, offset: u64) -> bool {
+        self.chosen.as_ref().is_some_and(|ChosenCopy { copy, .. }| {
+            let is_only_in_memory = copy.source == CopySource::Memory && !copy.restarts && !copy.is_current;
+            is_only_in_memory && copy.position.as_ref().is_some_and(|(_, chosen)| offset < *chosen)
+        })
+    }
+}
+
 impl ServerOutage {
     /// Completes a sentence about the server.
     #[must_use]

@@ -152,6 +152,16 @@ fn consent_from_before_the_failure_does_not_cover_an_unproven_copy() {
 }
 
 #[test]
+fn a_chosen_replica_without_a_log_has_lost_its_copy_once_its_offset_falls() {
+    let has_lost = |copy, offset| {
+        let window = Window::with_failed_master(&[snapshot(1), memory(2), copy]);
+        window.upgrade.revival_of(&window.nodes[2]).unwrap().has_lost_chosen_copy(offset)
+    };
+    assert!(has_lost(memory(3), 2) && !has_lost(memory(3), 3));
+    assert!(!has_lost(DataCopy { is_current: true, ..memory(3) }, 0));
+}
+
+#[test]
 fn a_master_that_comes_back_ends_the_revival() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
     window.report(0, ServerReport::Outage(None));
