@@ -35,6 +35,10 @@ pub trait FailureControl: Send + Sync {
     /// Edits the [`Self::role_file`] of a stopped master with these `settings`, so that it starts without accepting writes.
     async fn depose(&self, role_file: &Path, settings: &Settings) -> Result<(), DriverError>;
 
+    /// Edits the [`Self::role_file`] of a stopped server so that it loads its log, which may have been turned on only at run time.
+    /// Returns whether that was necessary.
+    async fn turn_on_log(&self, role_file: &Path, settings: &Settings) -> Result<bool, DriverError>;
+
     /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
     async fn bar_promotion(&self) -> Result<(), DriverError>;
 

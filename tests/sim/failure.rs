@@ -127,6 +127,10 @@ impl FailureControl for Handle {
         Ok(())
     }
 
+    async fn turn_on_log(&self, _: &Path, _: &Settings) -> Result<bool, DriverError> {
+        Ok(false)
+    }
+
     async fn bar_promotion(&self) -> Result<(), DriverError> {
         self.read(self.node, |world| world.servers[self.node].is_barred = true).await
     }

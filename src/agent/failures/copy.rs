@@ -39,6 +39,7 @@ impl Round<'_> {
         let led_when_last_seen = sightings.last.as_ref().is_some_and(|(_, at)| sightings.led_at == Some(*at));
         Some(DataCopy {
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
+            had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: now_ms.or_else(|| sightings.last.map(|(_, at)| self.agreed_ms(at))),

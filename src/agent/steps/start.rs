@@ -51,6 +51,7 @@ impl StepContext<'_> {
         }
         if !run.hook_done {
             self.clear_start(run).await?;
+            self.turn_on_chosen_log(run).await;
         }
         self.run_once(&self.upgrade.hooks.start, run).await.map_err(|error| match error {
             StepError::Failed(Cause::Hook { fault, why }) => {
@@ -60,6 +61,7 @@ impl StepContext<'_> {
         })?;
         let own = self.check_started(run).await?;
         self.bar_promotion(&own, run).await;
+        self.check_chosen_log(&own)?;
         self.compare_keys().await?;
         self.settle_host(run).await?;
         self.conclude_load(run)?;

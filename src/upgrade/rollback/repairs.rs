@@ -116,6 +116,9 @@ pub struct DataCopy {
     pub complete_until_ms: Option<u64>,
     /// Whether it has every write that this server has executed.
     pub is_current: bool,
+    /// Whether the server was appending each write to a log when the sidecar last saw it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub had_log: bool,
     /// Whether the node has its original release, whose files need no conversion.
     pub is_original: bool,
     /// Whether the server hangs, so that the copy in its files is all that can be had.

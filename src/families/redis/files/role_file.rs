@@ -16,7 +16,7 @@ use segue_store::{
 use crate::{
     connection::{Connection, StoreError},
     files::{
-        ConfigFiles,
+        ConfigFiles, DataFiles,
         config_rewrite::{self, NotRewritten},
         path_of,
     },
@@ -145,6 +145,20 @@ pub fn park_stopped(main: &Path, settings: &Settings) -> Result<()> {
     replace_changed(&files, &Account::own(), false)
 }
 
+/// Makes the config files of a stopped server turn on its append-only file. Returns false if they do already.
+pub fn turn_on_log(main: &Path, settings: &Settings) -> Result<bool> {
+    let mut files = read_from(main, settings)?;
+    if files.is_on("appendonly") {
+        return Ok(false);
+    }
+    let dir = settings.get("dir").context("the server's directory is unknown")?;
+    let has_log = !DataFiles::of(settings).append_only(path_of(dir)).is_empty();
+    ensure!(has_log, "there is no such file, so the server would start empty");
+    files.set_value("appendonly", b"yes");
+    replace_changed(&files, &Account::own(), false)?;
+    Ok(true)
+}
+
 /// Returns the process with the ID that a server reports, unless that is another one, because the server is in a container.
 fn process_of(info: &Info) -> Option<Process> {
     let process = Process::of(info.get("process_id")?.parse().ok()?)?;
@@ -202,5 +216,26 @@ const fn consequence(party: Option<Party>) -> &'static str {
         Some(Party::OldMaster) => "as a second master, with outdated data",
         Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",
         None => "as a replica of the old master",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_log_is_turned_on_only_if_it_exists() {
+        let dir = tempfile::tempdir().unwrap();
+        let main = dir.path().join("redis.conf");
+        fs::write(&main, "save 60 1\n").unwrap();
+        let settings = Settings::from([("dir".to_owned(), dir.path().to_str().unwrap().into())]);
+        assert!(turn_on_log(&main, &settings).is_err());
+        assert_eq!(fs::read_to_string(&main).unwrap(), "save 60 1\n");
+
+        fs::write(dir.path().join("appendonly.aof"), "").unwrap();
+        assert!(turn_on_log(&main, &settings).unwrap());
+        assert!(!turn_on_log(&main, &settings).unwrap());
     }
 }

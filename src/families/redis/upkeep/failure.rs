@@ -141,6 +141,10 @@ impl FailureControl for RedisDriver {
         role_file::park_stopped(role_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
     }
 
+    async fn turn_on_log(&self, role_file: &Path, settings: &Settings) -> Result<bool, DriverError> {
+        role_file::turn_on_log(role_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
+    }
+
     async fn bar_promotion(&self) -> Result<(), DriverError> {
         let read = async |mut own: Connection| {
             let config = config_command(&mut own).await?;

@@ -23,7 +23,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 15] = [
+const SAMPLE: [u64; 16] = [
     40,            // A hook kills a single server that has no persistence.
     31,            // A fixed address.
     12,            // Sentinel.
@@ -39,6 +39,7 @@ const SAMPLE: [u64; 15] = [
     1,    // All servers hang.
     7022, // No server starts, and the Sentinels have to learn of another master.
     2_895_885_987, // After a full sync from the standby, a replica can't rewrite its append-only file.
+    3_799_657_292, // The newest copy is an append-only file that was turned on at run time.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
