@@ -9,10 +9,7 @@ use segue_api::{
     upgrade::{NodeProblem, NodeRole, PendingStatus, StepState, UpgradeNode, UpgradeStatus},
 };
 use segue_ops::escape_control;
-use segue_upgrade::{
-    status::phase_kind::PhaseKind,
-    steps::{Generation, Step},
-};
+use segue_upgrade::steps::Step;
 
 use super::causes::Cause;
 use crate::{
@@ -145,22 +142,15 @@ fn is_being_restarted(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
             || has_just_returned(node, status))
 }
 
-/// Returns whether a rollback has only just restored a node. No gate follows its restart, so the agreed state may not show yet that
-/// the server answers.
+/// Returns whether a node has only just finished a step. The agreed state may not show yet that its restarted server answers.
 pub(super) fn has_just_returned(node: &UpgradeNode, status: &UpgradeStatus) -> bool {
-    let is_restored = node
-        .part
-        .as_ref()
-        .is_some_and(|part| part.generation == Generation::Old.label() && part.heading.is_none());
+    let is_running = status.transaction.as_ref().is_some_and(|upgrade| !upgrade.over);
+    let is_idle = node.part.as_ref().is_some_and(|part| part.heading.is_none());
     let last_step =
         status.journal.iter().find(|line| line.action.is_some() && line.node.as_ref() == Some(&node.id));
     let is_recent =
         last_step.is_some_and(|line| status.at_ms.saturating_sub(line.at_ms) <= REPORT_DELAY_MS_MAX);
-    let is_rolling_back = status
-        .transaction
-        .as_ref()
-        .is_some_and(|upgrade| PhaseKind::of(&upgrade.phase) == PhaseKind::RollingBack);
-    is_rolling_back && is_restored && is_recent
+    is_running && is_idle && is_recent
 }
 
 /// Returns the cause to report when a standalone server is unreachable, or `None` if the upgrade is restarting it.
