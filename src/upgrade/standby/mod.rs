@@ -14,7 +14,7 @@ use segue_api::{
     assessment::{Answer, Assessment, Topic},
     cause_code::CauseCode,
     standby::{Standby, StandbyState, StandbyStatus},
-    upgrade::UpgradeStatus,
+    upgrade::{NodeRole, UpgradeNode, UpgradeStatus},
 };
 use segue_core::PeerName;
 
@@ -28,6 +28,7 @@ use crate::{
 
 const SILENT: &str = "its server or its sidecar does not answer";
 const OUT_OF_SYNC: &str = "it is not in sync";
+const MASTER_SILENT: &str = "its master does not answer, so a rollback first compares the copies";
 
 /// Makes these nodes the standbys of an upgrade that has yet to change a node.
 pub fn keep(transaction: &mut Transaction, standbys: &BTreeSet<PeerName>) {
@@ -89,8 +90,12 @@ pub fn refresh(standby: &mut StandbyStatus, seen: &UpgradeStatus) {
     let node = seen.nodes.iter().find(|node| node.id == standby.node);
     let Some(node) = node.filter(|_| standby.state == StandbyState::Ready) else { return };
     let is_sidecar_silent = seen.mesh.members.iter().any(|member| member.id == node.id && !member.reachable);
+    let is_silent_master =
+        |other: &UpgradeNode| other.role == NodeRole::Master && other.shard == node.shard && !other.reachable;
     let reason = if is_sidecar_silent || !node.reachable {
         SILENT
+    } else if !node.in_sync && seen.nodes.iter().any(is_silent_master) {
+        MASTER_SILENT
     } else if !node.in_sync {
         OUT_OF_SYNC
     } else {
@@ -110,7 +115,8 @@ fn obstacle_to_promotion(
         return Some(SILENT.to_owned());
     }
     if !member.in_sync {
-        return Some(OUT_OF_SYNC.to_owned());
+        let has_master = topology.master_of(node).is_some_and(|master| topology.answers(master));
+        return Some(if has_master { OUT_OF_SYNC } else { MASTER_SILENT }.to_owned());
     }
     if let Some(PromotionBar::Unfit(why)) = transaction.promotion_bar(node) {
         return Some(why.clone());
@@ -155,6 +161,13 @@ impl Transaction {
     pub(crate) fn has_outgrown_old_release(&self, node: &PeerName) -> bool {
         matches!(self.standby(node), Some(Standby::GivenUp(_) | Standby::Released))
             && self.observed.as_ref().is_some_and(|observed| observed.stranded.contains(node))
+    }
+
+    /// Returns a standby that is being upgraded for newer content, unless `finalize` has been requested.
+    pub(crate) fn standby_in_forced_upgrade(&self) -> Option<&PeerName> {
+        let is_forced = matches!(self.phase, Phase::Rolling { .. }) && !self.is_releasing_standbys();
+        let mut standbys = self.standbys().map(|(node, _)| node);
+        standbys.find(|node| is_forced && self.has_outgrown_old_release(node) && self.is_changing(node))
     }
 
     /// Returns whether `finalize` has yet to upgrade this standby, and counts on its link until then.

@@ -130,6 +130,15 @@ fn a_standby_stands_in_for_its_master_only_if_there_is_no_other_replica() {
 }
 
 #[test]
+fn a_standby_is_not_blamed_for_a_master_that_is_down() {
+    let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
+    observe(&mut upgrade, |topology| topology.members.get_mut("n3").unwrap().in_sync = false);
+    assert_eq!(status(&upgrade, None)[0].reason.as_deref(), Some(OUT_OF_SYNC));
+    observe(&mut upgrade, |topology| topology.members.get_mut("n2").unwrap().reachable = false);
+    assert_eq!(status(&upgrade, None)[0].reason.as_deref(), Some(MASTER_SILENT));
+}
+
+#[test]
 fn an_outdated_standby_is_upgraded_even_during_a_pause() {
     let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
     upgrade.command(Command::Pause, NOW).unwrap();
@@ -137,7 +146,9 @@ fn an_outdated_standby_is_upgraded_even_during_a_pause() {
     assert_eq!(states(&upgrade), [StandbyState::Unfit]);
 
     upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    assert_eq!(upgrade.standby_in_forced_upgrade(), Some(&"n3".into()));
     assert_eq!(finish_steps(&mut upgrade), "-n3");
+    assert_eq!(upgrade.standby_in_forced_upgrade(), None);
     assert_eq!(status(&upgrade, None)[0].reason.as_deref(), Some("an array"));
     upgrade.command(Command::Resume, NOW).unwrap();
     assert_eq!(upgrade.phase, Phase::Upgraded { finalize_at: None });

@@ -514,6 +514,12 @@ impl State {
         if let Some(why) = self.running().and_then(|running| refusal_for_harm(running, &command)) {
             return EntryResponse::Rejected(why);
         }
+        let outgrown = self.running().and_then(Transaction::standby_in_forced_upgrade);
+        if let Some(standby) = outgrown.filter(|_| command == Command::Finalize) {
+            return EntryResponse::Rejected(format!(
+                "the standby {standby} can't hold what clients have stored, and is being upgraded; run finalize again afterwards"
+            ));
+        }
         let is_returning = |running: &Transaction| {
             matches!(running.phase, Phase::RollingBack { .. })
                 && FormatRules::of_upgrade(running).has(Feature::Assessments)
