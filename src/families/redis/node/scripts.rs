@@ -209,6 +209,7 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
         command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)
     };
     let is_switch = release_of(config).as_deref().unwrap_or(from) != release;
+    let appended = read(config)?.is_on("appendonly");
     if is_switch {
         let acl = read(config)?.path("aclfile");
         for file in [config].into_iter().chain(acl.as_deref()).filter(|file| file.exists()) {
@@ -222,6 +223,10 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     }
     fs::write(suffixed(config, "release"), format!("{release}\n"))?;
     let mut files = read(config)?;
+    // The backup may predate the append-only file, which has the newest data.
+    if appended && !files.is_on("appendonly") {
+        files.set_value("appendonly", b"yes");
+    }
     // Until 6.2, users without rules for channels may use all; from 7.0 on, none.
     let has_open_channels =
         level(from)?.number() < (7, 0, 0) && !lacks_option(level(release)?, "acl-pubsub-default");
