@@ -63,6 +63,8 @@ pub enum Presence {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LastKnown {
     pub keys: u64,
+    /// The memory that the server had allocated.
+    pub used_bytes: u64,
     /// Whether the server was appending each write to a log that also had all earlier ones.
     pub has_current_log: bool,
     /// The size of that log.

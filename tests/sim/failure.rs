@@ -51,6 +51,7 @@ impl World {
         self.sidecars[at].last_run = Some(server.run);
         self.sidecars[at].last_known = Some(LastKnown {
             keys: server.data.offset,
+            used_bytes: 0,
             has_current_log: self.setup.is_durable,
             log_bytes: 0,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),

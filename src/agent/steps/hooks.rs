@@ -107,7 +107,7 @@ impl StepContext<'_> {
             _ => {}
         }
         let request = Request {
-            needs_room: self.needs_room_in_place(),
+            needs_room: self.needs_room_in_place() && !self.had_room_when_last_seen(),
             is_only_copy: run.is_only_copy,
             doubts_load: self.doubts_load(),
             bars_promotion: task == Task::Start && self.bars_at_start(run),

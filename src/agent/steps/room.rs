@@ -100,6 +100,22 @@ impl StepContext<'_> {
             && !accepts_overflow(self)
     }
 
+    /// Returns whether the old release has room for the data that the server had when it last answered. The files of a failed
+    /// server may allow no estimate.
+    pub(super) fn had_room_when_last_seen(&self) -> bool {
+        let evidence = self.transaction.facts().and_then(|facts| facts.evidence.get(&self.node.name));
+        let known = self.node.upkeep().and_then(|upkeep| upkeep.last_known());
+        let Some((evidence, known)) = evidence.zip(known) else { return false };
+        // The evidence isn't refreshed during a rollback, so the data may have grown since.
+        let recorded = &evidence.signs.usage;
+        let data_bytes = recorded.data_bytes.max(known.used_bytes.saturating_sub(recorded.buffer_bytes));
+        let usage = Usage { data_bytes, ..*recorded };
+        let need = evidence.need.and_then(|need| need.updated(&usage));
+        let release = self.transaction.from.to_string();
+        assessment::Finding::of_memory(&release, &usage, need.as_ref().ok_or("it was not measured")).answer
+            == Answer::Yes
+    }
+
     /// Checks a master that is about to be rolled back in place, because it would evict as soon as it has started.
     pub(super) async fn check_room_in_place(&self) -> Result<(), StepError> {
         let Some(assessor) = self.steps.evidence.assessor(&self.transaction) else { return Ok(()) };

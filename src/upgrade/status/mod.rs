@@ -385,11 +385,15 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
 fn advice_on_copies(pause: &Pause, transaction: &Transaction) -> String {
     let revival = pause.node.as_ref().and_then(|master| transaction.revival_of(master));
     let mut copies = revival.into_iter().flat_map(|revival| revival.copies.values());
+    let has_usable_copy = copies.any(|copy| copy.obstacle.is_none() && copy.source != CopySource::Nothing);
     let advice = if revival.is_some_and(|revival| !revival.copies.contains_key(&revival.master)) {
         "start that sidecar; the rollback then continues by itself"
     } else if revival.is_some_and(|revival| transaction.unkept_copy(&revival.master).is_some()) {
         "fix that and run segue upgrade resume, or give that data up with segue upgrade rollback --accept-losses --waive only-copy"
-    } else if copies.any(|copy| copy.obstacle.is_none() && copy.source != CopySource::Nothing) {
+    } else if has_usable_copy && revival.is_some_and(|revival| revival.has_failed_copy) {
+        "a better copy has failed: follow the advice above for it, or fix the cause and run segue upgrade resume. Only if you can't, \
+         run segue upgrade rollback --accept-losses, which continues from the next copy and keeps the files of the others"
+    } else if has_usable_copy {
         "to continue from the best copy, run segue upgrade rollback --accept-losses, which keeps the files of the others. If the \
          shard gets a master in another way, the rollback continues by itself"
     } else {

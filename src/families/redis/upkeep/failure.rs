@@ -69,6 +69,7 @@ impl PersistenceWatch {
         let down_for = info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
         self.known = Some(LastKnown {
             keys: info.keys(),
+            used_bytes: info.number("used_memory"),
             has_current_log: has_log && info.get("aof_last_write_status") == Some("ok"),
             log_bytes: info.number("aof_current_size"),
             unsaved_changes: info.number("rdb_changes_since_last_save"),

@@ -125,7 +125,16 @@ impl<'a> Operator<'a> {
             let waivers = self.waiver_flags();
             site.segue(0, &format!("upgrade rollback{flags}{waivers} --wait --timeout {TIMEOUT}"))
         };
-        let progress = match roll_back("") {
+        // The files of a failed server may allow no estimate of the memory.
+        let has_limit = case.settings.iter().any(|setting| setting.name == "maxmemory");
+        let first_result = match roll_back("") {
+            Err(doubt) if has_limit && doubt.to_string().contains("--waive rollback-memory") => {
+                case.print(&format!("the operator accepts an unknown need of memory: {doubt}"));
+                roll_back(" --waive rollback-memory")
+            }
+            result => result,
+        };
+        let progress = match first_result {
             Err(doubt) if !case.has_logs() && doubt.to_string().contains("--accept-losses") => {
                 case.print(&format!("the operator consents: {doubt}"));
                 roll_back(" --accept-losses")?
