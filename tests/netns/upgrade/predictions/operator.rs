@@ -282,7 +282,8 @@ impl<'a> Operator<'a> {
         let Failure { code, text } = error.downcast()?;
         let phase = site.status()?["transaction"]["phase"].take();
         if code == Some(REFUSED) || code == Some(FAILED) && phase == "failed" {
-            return Ok(Answer::Refused(text));
+            // The text begins with the command, whose waivers are no advice.
+            return Ok(Answer::Refused(text.replacen(&format!("{words}{waivers}"), words, 1)));
         }
         if self.has_accepted_harm() && phase != "preflight" {
             return Ok(Answer::Done);
