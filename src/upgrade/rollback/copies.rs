@@ -30,16 +30,29 @@ pub(super) struct Selection {
 /// A sidecar's reading of the upgrade's clock lags after a restart or a suspension, and a host's time of day may be wrong. Either
 /// would make a copy look older than it is, so a proof must hold on both clocks.
 pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
-    let selections = [&by_time_of_day(revival), revival].map(|timed| select_on_one_clock(timed, shard));
+    let clocks = [&by_time_of_day(revival), revival];
+    let selections = clocks.map(|timed| select_on_one_clock(timed, shard));
     let choices = || selections.iter().filter_map(|selection| selection.chosen.as_ref());
-    // Where they disagree, the failed master is the likelier one to have the newest writes.
-    let node = choices().map(|chosen| &chosen.node).min_by_key(|node| **node != revival.master);
+    // Where they disagree, the failed master is the likelier one to have the newest writes, unless it is known to have lost some.
+    let prefers_master = revival.copies.get(&revival.master).is_some_and(|own| own.unsaved_changes == 0);
+    let is_preferred = |node: &PeerName| (*node == revival.master) == prefers_master;
+    let node = choices().map(|chosen| &chosen.node).min_by_key(|node| !is_preferred(node));
     let Some((node, copy)) = node.and_then(|node| revival.copies.get_key_value(node)) else {
         return Selection { chosen: None, doubts: Vec::new() };
     };
+    let is_doubt_on = |timed: &Revival, selection: &Selection, other: &PeerName| match &selection.chosen {
+        Some(chosen) if chosen.node == *node => selection.doubts.contains(other),
+        Some(chosen) if chosen.node == *other => true,
+        // This clock's doubts are about another copy than the one that is used.
+        _ => timed
+            .copies
+            .get(node)
+            .zip(timed.copies.get(other))
+            .is_none_or(|(own, other)| !includes(own, other)),
+    };
     let is_doubt = |other: &&PeerName| {
-        let is_doubted = selections.iter().any(|selection| selection.doubts.contains(other));
-        *other != node && (is_doubted || choices().any(|chosen| chosen.node == **other))
+        *other != node
+            && clocks.iter().zip(&selections).any(|(timed, selection)| is_doubt_on(timed, selection, other))
     };
     let doubts: Vec<_> = shard.iter().filter(is_doubt).cloned().collect();
     let weakest = choices().map(|chosen| chosen.assurance).max();

@@ -73,6 +73,25 @@ fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
 }
 
 #[test]
+fn if_the_clocks_disagree_the_doubts_are_about_the_copy_that_is_used() {
+    let timed = |copy, at_s: u64, offset_s: i64| {
+        let at_ms = Some(at_s * 1000);
+        DataCopy {
+            written_at_ms: at_ms,
+            complete_until_ms: at_ms,
+            clock_offset_ms: Some(offset_s * 1000),
+            ..copy
+        }
+    };
+    let outcome = |unsaved_changes| {
+        let master = DataCopy { position: None, unsaved_changes, ..snapshot(1) };
+        choice(&[timed(master, 4, 3000), timed(snapshot(33), 6, 0), timed(memory(36), 7, 0)])
+    };
+    assert_eq!(outcome(0), r#"n1 Accepted ["n2", "n3"]"#);
+    assert_eq!(outcome(24), r#"n3 Accepted ["n1"]"#);
+}
+
+#[test]
 fn a_master_that_has_run_on_as_a_replica_may_lack_the_writes_of_its_successor() {
     let led_until = |at_s: u64| DataCopy { led_at_ms: Some(at_s * 1000), ..log(FAILED_AT_S) };
     assert!(choice(&[led_until(FAILED_AT_S - 10), led_until(FAILED_AT_S - 1), log(0)]).contains("Accepted"));
