@@ -23,7 +23,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 16] = [
+const SAMPLE: [u64; 17] = [
     40,            // A hook kills a single server that has no persistence.
     31,            // A fixed address.
     12,            // Sentinel.
@@ -40,6 +40,7 @@ const SAMPLE: [u64; 16] = [
     7022, // No server starts, and the Sentinels have to learn of another master.
     2_895_885_987, // After a full sync from the standby, a replica can't rewrite its append-only file.
     3_799_657_292, // The newest copy is an append-only file that was turned on at run time.
+    2_990_139_828, // A cluster's standby has to take over right after its last election.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
