@@ -19,6 +19,8 @@ pub struct Sightings {
     pub demoted_since: Option<Duration>,
     /// When the server was last seen to accept writes.
     pub led_at: Option<Duration>,
+    /// When it was last seen to do so as the agreed master. A second master may never have had its shard's latest writes.
+    led_as_agreed_at: Option<Duration>,
     /// When it was last seen linked to a master that answered, and the run ID of that master.
     pub followed: Option<(Duration, Option<String>)>,
     /// The latest times at which the master has come back although no step had stopped it.
@@ -54,6 +56,9 @@ impl Sightings {
         self.demoted_since = is_demoted.then(|| self.demoted_since.unwrap_or(now));
         if own.is_master && !expected.is_held {
             self.led_at = Some(now);
+            if expected.is_master {
+                self.led_as_agreed_at = Some(now);
+            }
         }
         if let Some(master) = master.filter(|master| master.is_master && own.link_up) {
             self.followed = Some((now, master.run_id.clone()));
@@ -81,7 +86,7 @@ impl Sightings {
 
     /// Returns the latest time up to which the server is known to have had its shard's writes.
     pub fn in_sync_at(&self) -> Option<Duration> {
-        self.led_at.max(self.followed.as_ref().map(|(at, _)| *at))
+        self.led_as_agreed_at.max(self.followed.as_ref().map(|(at, _)| *at))
     }
 
     /// Returns whether `master` is known to have every write that this node's server had when it was last seen.
@@ -127,6 +132,14 @@ mod tests {
             Duration::ZERO,
         );
         assert_eq!(sightings.last_restart(), None);
+    }
+
+    #[test]
+    fn a_second_master_is_not_in_sync_with_its_shard() {
+        let mut sightings = Sightings::default();
+        sightings.observe(Some(&master(1)), None, MASTER, Duration::from_secs(1));
+        sightings.observe(Some(&master(2)), None, Expectation::default(), Duration::from_secs(9));
+        assert_eq!(sightings.in_sync_at(), Some(Duration::from_secs(1)));
     }
 
     #[test]
