@@ -40,6 +40,7 @@ impl Round<'_> {
         Some(DataCopy {
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
             had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
+            run: loaded.and_then(|own| own.run_id.clone()),
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),
             seen_at_ms: now_ms.or_else(|| sightings.last.map(|(_, at)| self.agreed_ms(at))),

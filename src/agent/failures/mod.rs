@@ -216,7 +216,9 @@ impl Round<'_> {
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
         let Some(copy) = self.describe_copy(revival).await else { return };
         // The times are derived from ages, so they vary a little.
-        let essence = |copy: &DataCopy| (copy.source, copy.position.clone(), copy.is_current, copy.is_hung);
+        let essence = |copy: &DataCopy| {
+            (copy.source, copy.position.clone(), copy.run.clone(), copy.is_current, copy.is_hung)
+        };
         if revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
             self.report(ServerReport::Copy { revival: revival.number, copy: Box::new(copy) }).await;
         }
@@ -231,7 +233,9 @@ impl Round<'_> {
             return;
         };
         let own = node.query_status(*driver, &node.name).await;
-        if own.is_some_and(|own| !own.is_master && !own.loading && revival.has_lost_chosen_copy(own.offset)) {
+        if own.is_some_and(|own| {
+            !own.is_master && !own.loading && revival.has_lost_chosen_copy(own.run_id.as_deref())
+        }) {
             self.report(ServerReport::CopyChanged { revival: revival.number }).await;
         }
     }
@@ -270,7 +274,9 @@ impl Round<'_> {
         if own.is_master || own.link_up || own.loading {
             return;
         }
-        if transaction.revival_of(&node.name).is_some_and(|revival| revival.has_lost_chosen_copy(own.offset))
+        if transaction
+            .revival_of(&node.name)
+            .is_some_and(|revival| revival.has_lost_chosen_copy(own.run_id.as_deref()))
         {
             return;
         }

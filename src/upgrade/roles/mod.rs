@@ -401,7 +401,7 @@ fn promote_chosen(view: &View) -> Option<(Action, Duration)> {
     let Transaction { topology, .. } = &view.transaction;
     let own = view.own()?;
     let has_copy =
-        !own.is_loading && !view.transaction.revival_of(&view.node)?.has_lost_chosen_copy(own.offset);
+        !own.is_loading && !view.transaction.revival_of(&view.node)?.has_lost_chosen_copy(own.run.as_deref());
     let is_ready = view.transaction.is_due_for_promotion(&view.node) && has_copy;
     // A manager needs a moment to reconnect to a server that has just started.
     let may_miss_manager = view.manager.is_none() && topology.members.values().any(|node| node.hosts_manager);

@@ -110,6 +110,9 @@ pub struct DataCopy {
     pub source: CopySource,
     /// The replication ID and the offset of its last write. Append-only files have none.
     pub position: Option<(String, u64)>,
+    /// The run ID of the server, if that answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run: Option<String>,
     /// It has no write from after this time.
     pub written_at_ms: Option<u64>,
     /// It has its master's writes up to this time, except for the replication lag.
@@ -191,13 +194,12 @@ impl DataCopy {
 }
 
 impl Revival {
-    /// Returns whether the copy was chosen from a server's memory, and that server has fallen back to `offset` since, as in a crash.
-    /// A log has no offset, but keeps the data.
+    /// Returns whether the chosen copy was only in the memory of a process that the one with this run ID has replaced.
     #[must_use]
-    pub fn has_lost_chosen_copy(&self, offset: u64) -> bool {
+    pub fn has_lost_chosen_copy(&self, run: Option<&str>) -> bool {
         self.chosen.as_ref().is_some_and(|ChosenCopy { copy, .. }| {
-            let is_only_in_memory = copy.source == CopySource::Memory && !copy.restarts && !copy.is_current;
-            is_only_in_memory && copy.position.as_ref().is_some_and(|(_, chosen)| offset < *chosen)
+            let is_only_in_memory = copy.source == CopySource::Memory && !copy.restarts && !copy.had_log;
+            is_only_in_memory && copy.run.as_deref() != run
         })
     }
 }

@@ -152,13 +152,13 @@ fn consent_from_before_the_failure_does_not_cover_an_unproven_copy() {
 }
 
 #[test]
-fn a_chosen_replica_without_a_log_has_lost_its_copy_once_its_offset_falls() {
-    let has_lost = |copy, offset| {
+fn a_chosen_replica_without_a_log_has_lost_its_copy_once_it_restarts() {
+    let has_lost = |had_log, run| {
+        let copy = DataCopy { had_log, run: Some("first".to_owned()), ..memory(3) };
         let window = Window::with_failed_master(&[snapshot(1), memory(2), copy]);
-        window.upgrade.revival_of(&window.nodes[2]).unwrap().has_lost_chosen_copy(offset)
+        window.upgrade.revival_of(&window.nodes[2]).unwrap().has_lost_chosen_copy(Some(run))
     };
-    assert!(has_lost(memory(3), 2) && !has_lost(memory(3), 3));
-    assert!(!has_lost(DataCopy { is_current: true, ..memory(3) }, 0));
+    assert!(has_lost(false, "second") && !has_lost(false, "first") && !has_lost(true, "second"));
 }
 
 #[test]
