@@ -106,7 +106,9 @@ fn choose<'a>(memory: &Memory, candidates: &[Candidate<'a>], masters: &[&PeerNam
 /// Returns the nodes that may have been master last, with the most likely one at the end. After an unfenced switchover, the old
 /// master's sidecar knows that this may have been the successor, although the agreed state doesn't.
 fn recent_masters<'a>(view: &'a View, memory: &Memory, agreed: &'a PeerName) -> Vec<&'a PeerName> {
-    let (None, Some(successor)) = (view.decided(), &view.possible_successor) else {
+    // A manager that still has the old master has missed that switchover, or there would be no possible successor.
+    let later_choice = view.decided().filter(|decided| *decided != agreed);
+    let (None, Some(successor)) = (later_choice, &view.possible_successor) else {
         return vec![view.decided().unwrap_or(agreed)];
     };
     // The switchover points the old master at the successor before it promotes that.
