@@ -20,7 +20,7 @@ use segue_upgrade::{
     request::UpgradeRequest,
     rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, proposal::Proposal},
-    steps::Timestamp,
+    steps::{Generation, Timestamp},
     transaction::{Pause, PauseCause, Phase, Transaction},
 };
 
@@ -241,7 +241,11 @@ impl World {
             let server = &self.servers[at];
             let is_startable =
                 !server.is_running && server.files <= Some(server.installed) && !self.is_gone(at);
-            if is_startable && self.now > self.faults.healed_at + SETTLED_AFTER {
+            // Its pause doesn't ask for that, and no rollback would be possible afterwards.
+            let is_one_way = self.setup.strategy.master_restart.is_some_and(|restart| restart.is_one_way)
+                && server.installed == Generation::New
+                && self.ledger.is_master(at);
+            if is_startable && !is_one_way && self.now > self.faults.healed_at + SETTLED_AFTER {
                 self.start(at);
             }
         }

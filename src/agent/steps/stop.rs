@@ -13,7 +13,7 @@ use segue_upgrade::{
     journal::Measurement,
     rollback::queries::RepairQueries,
     state::{EntryResponse, proposal::Proposal},
-    steps::Step,
+    steps::{Generation, Step},
     transaction::{Phase, Transaction},
 };
 
@@ -106,6 +106,23 @@ impl StepContext<'_> {
         Ok(())
     }
 
+    /// Refuses to take back a master that something else has started with the new release, if its hooks can't convert the data.
+    fn check_one_way(&self, own: &StoreStatus) -> Result<(), StepError> {
+        let Transaction { strategy, from, to, .. } = &self.transaction;
+        let is_one_way =
+            self.keeps_role() && strategy.master_restart.is_some_and(|restart| restart.is_one_way);
+        let returns = self.node.target_generation(&self.transaction) == Generation::Old;
+        let serves_new = !own.loading && self.check_release(own, Generation::New).is_ok();
+        if !(is_one_way && returns && serves_new) {
+            return Ok(());
+        }
+        let why = format!(
+            "the server has been started with {to}, and {from} can't read what clients have written since; to give that up, stop it \
+             yourself and run segue upgrade resume"
+        );
+        Err(StepError::fails(CauseCode::ONLY_COPY, why))
+    }
+
     /// Prepares to stop the running server, and succeeds once its preconditions hold. Returns the overridden objections.
     async fn await_clearance(
         &self,
@@ -114,6 +131,7 @@ impl StepContext<'_> {
     ) -> Result<Vec<Cause>, StepError> {
         run.silent_since = None;
         self.check_still_failed(&own, run)?;
+        self.check_one_way(&own)?;
         run.may_be_ahead = self.may_be_ahead(Some(&own)).await;
         if self.has_begun_stop(run) {
             self.record_stop(None);
