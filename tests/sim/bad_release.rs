@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use segue_api::cause_code::CauseCode;
+use segue_core::PeerName;
 use segue_upgrade::{
     rollback::{queries::RepairQueries, repairs::Assurance},
     steps::Generation,
@@ -66,8 +67,8 @@ pub struct Breakage {
     failures: Vec<usize>,
     /// How often the release has crashed each server after its upgrade was complete, while its sidecar was watching.
     watched_crashes: BTreeMap<usize, u32>,
-    /// The numbers of the revivals whose choices have been checked.
-    checked: Vec<u64>,
+    /// The choices that have been checked, each with the number of its revival. A revival chooses again if a copy fails.
+    checked: Vec<(u64, PeerName)>,
     /// Files that were newer than the copy which the operator has accepted, with their nodes.
     owed_files: Vec<(usize, Data)>,
 }
@@ -121,8 +122,10 @@ impl World {
 
     /// Returns whether the operator has noticed the bad release, or `None` if there is none to wait for.
     pub fn has_noticed_bad_release(&self) -> Option<bool> {
-        let bad = self.setup.bad_release.filter(|bad| bad.onset != Onset::RollingBack)?;
-        Some(self.breakage.begins_at.is_some_and(|begun| begun + bad.reaction <= self.now))
+        let bad = self.setup.bad_release?;
+        let has_noticed = self.breakage.begins_at.is_some_and(|begun| begun + bad.reaction <= self.now);
+        // A rollback in which the release has failed may have been withdrawn.
+        (bad.onset != Onset::RollingBack || has_noticed).then_some(has_noticed)
     }
 
     pub fn tick_bad_release(&mut self) {
@@ -233,12 +236,17 @@ impl World {
     /// Excuses the writes that a chosen copy lacks if the operator has accepted that, and notes the files that have them.
     pub fn check_choices(&mut self) {
         let Some(repairs) = self.transaction().and_then(|transaction| transaction.repairs()) else { return };
-        let unchecked =
-            repairs.revivals.iter().filter(|revival| !self.breakage.checked.contains(&revival.number));
-        let choices: Vec<_> =
-            unchecked.filter_map(|revival| Some((revival.number, revival.chosen.clone()?))).collect();
+        let choices: Vec<_> = repairs
+            .revivals
+            .iter()
+            .filter_map(|revival| Some((revival.number, revival.chosen.clone()?)))
+            .collect();
         for (number, chosen) in choices {
-            self.breakage.checked.push(number);
+            let choice = (number, chosen.node.clone());
+            if self.breakage.checked.contains(&choice) {
+                continue;
+            }
+            self.breakage.checked.push(choice);
             self.seen.insert(if chosen.copy.restarts {
                 Seen::RevivedByRestart
             } else {

@@ -21,7 +21,7 @@ use segue_upgrade::{
     rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, proposal::Proposal},
     steps::{Generation, Timestamp},
-    transaction::{Pause, PauseCause, Phase, Transaction},
+    transaction::{NodeState, Pause, PauseCause, Phase, Transaction},
 };
 
 use crate::{
@@ -36,6 +36,9 @@ const WHO: &str = "operator";
 
 /// Time within which the sidecars have recovered from a fault, and a write has reached every replica.
 const SETTLED_AFTER: Ms = 10_000;
+
+/// Time after which the operator looks into a rollback that has neither finished nor paused.
+const READS_STATUS_AFTER: Ms = 100_000;
 
 #[derive(Default)]
 pub struct Operator {
@@ -64,9 +67,14 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let (phase, pause) = (transaction.phase.clone(), transaction.paused.clone());
     let (is_troubled, rolls_back) = (setup.is_troubled, setup.rolls_back);
     let whim = if is_troubled && world.now < TROUBLE_ENDS_AT { world.rng.u8(..150) } else { u8::MAX };
-    let is_stalled = matches!(phase, Phase::RollingBack { .. })
+    let is_returning =
+        |node: &NodeState| node.progress.is_some_and(|progress| progress.to == Generation::Old);
+    let has_returning_node = world.transaction().unwrap().nodes.values().any(is_returning);
+    let is_stalled = (matches!(phase, Phase::RollingBack { .. }) || has_returning_node)
         && world.newer_write.is_some()
         && !world.operator.accepts_losses;
+    // The status shows the refused link also while a master that keeps crashing prevents any step from timing out.
+    let has_read_status = is_stalled && world.now > world.faults.healed_at + READS_STATUS_AFTER;
     let awaits_choice = world.transaction().unwrap().awaits_choice_of_copy();
     let is_held = holding_harm(world.transaction().unwrap()).next().is_some();
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
@@ -91,7 +99,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if is_held => return roll_back(leader, handle, &world),
         // Any other failure passes, and the rollback then continues by itself.
         _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
-        (_, Some(_)) if is_stalled || awaits_choice => {
+        (_, pause) if has_read_status || pause.is_some() && (is_stalled || awaits_choice) => {
             world.operator.accepts_losses = true;
             return roll_back(leader, handle, &world);
         }

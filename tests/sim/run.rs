@@ -15,7 +15,7 @@ use std::{
 use parking_lot::Mutex;
 use segue_agent::{Agent, Metrics, environment::Environment, reports::loss_counter::LossCounters};
 use segue_config::{Additions, Config};
-use segue_upgrade::state::Entry;
+use segue_upgrade::{state::Entry, transaction::Transaction};
 use tempfile::TempDir;
 
 use crate::{
@@ -171,14 +171,15 @@ impl Runner {
                 }
                 if locked.now > locked.faults.healed_at + END_TIME_MAX {
                     let waits = locked.transaction().map(|transaction| {
-                        (transaction.phase.clone(), transaction.pending.clone(), transaction.paused.clone())
+                        let Transaction { phase, pending, paused, nodes, .. } = transaction;
+                        format!("{phase:?}, {pending:?}, {paused:?}, {nodes:?}")
                     });
                     let roles: Vec<_> = locked
                         .servers
                         .iter()
                         .map(|server| server.is_running.then_some(server.role))
                         .collect();
-                    locked.fail(format!("no end: {roles:?}, {waits:?}"));
+                    locked.fail(format!("no end: {roles:?}, {}", waits.unwrap_or_default()));
                 }
             }
             if locked.violation.is_some() {
