@@ -316,6 +316,11 @@ impl World {
     /// Checks a command before it is executed.
     pub fn check_command(&mut self, at: usize, command: Command, sender: usize, sent_at: Ms) {
         let is_promotion = command == Command::Promote && !self.servers[at].is_master();
+        if is_promotion {
+            let copies: Vec<_> =
+                self.servers.iter().map(|server| (server.history, server.data.offset)).collect();
+            note!(self, "the servers' histories and offsets are {copies:?}");
+        }
         if is_promotion && self.sentinels.as_ref().is_some_and(Sentinels::is_busy) && !self.has_raced(sent_at)
         {
             self.fail(format!("{} is promoted during a Sentinel's failover", self.names[at]));
