@@ -161,6 +161,11 @@ impl Upkeep for RedisDriver {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         for (name, value) in &changed {
+            // A server that is barred from promotion stays so, and gets this value when that ends.
+            if self.unsaved().before_bar.is_some_and(|(barred, _)| barred == *name) {
+                self.change_unsaved(|unsaved| unsaved.before_bar = Some((name.clone(), value.clone())))?;
+                continue;
+            }
             // A refusal shows in the comparison below. But a server that has begun a full sync may only be slow.
             if let Err(error) = set(&mut own, name, value).await
                 && matches!(error.reply(), None | Some(ReplyKind::Loading | ReplyKind::Busy))
