@@ -31,7 +31,11 @@ impl Transaction {
         let Some(master) = self.yielding_master() else { return };
         let is_under_way = self.next_step_of(master) == Some(Step::MoveMaster)
             && (self.topology.is_master(master) || self.is_pending_on(master));
-        if !is_under_way {
+        // A standby can hand over only to an upgraded replica, so one that has joined meanwhile is upgraded first.
+        let holds_up_straggler = self.is_on_trial()
+            && !self.is_pending_on(master)
+            && self.nodes.keys().any(|node| self.awaits_upgrade(node));
+        if !is_under_way || holds_up_straggler {
             self.end_role_move();
         }
     }
