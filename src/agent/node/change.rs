@@ -6,6 +6,7 @@ use segue_hosts::helper::{Request, Task};
 use segue_store::control::{DataPlan, Store};
 use segue_upgrade::{
     compat::{Feature, FormatRules},
+    rollback::queries::RepairQueries,
     steps::Generation,
     transaction::{Phase, Transaction},
 };

@@ -14,6 +14,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
+    rollback::queries::RepairQueries,
     steps::Generation,
     transaction::Transaction,
 };

@@ -138,13 +138,6 @@ impl Transaction {
         self.is_abortable_rollback() && is_idle && begun.all(|(name, _)| self.topology.answers(name))
     }
 
-    /// Returns whether `abort` could withdraw the rollback once it has paused. The recovery of one node is no such rollback.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn is_abortable_rollback(&self) -> bool {
-        self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some())
-    }
-
     /// Returns whether the rollback is paused, and each pending step is a stop that has yet to announce its first change.
     fn only_waits_to_stop(&self) -> bool {
         let Some(repairs) = self.repairs() else { return false };

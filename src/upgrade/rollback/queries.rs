@@ -44,6 +44,9 @@ pub trait RepairQueries {
 
     /// Returns whether a master that is making a rollback's early switchover could be relieved by another replica instead.
     fn may_postpone_relief(&self, master: &PeerName) -> bool;
+
+    /// Returns whether `abort` could withdraw the rollback once it has paused. The recovery of one node is no such rollback.
+    fn is_abortable_rollback(&self) -> bool;
 }
 
 impl RepairQueries for Transaction {
@@ -104,6 +107,10 @@ impl RepairQueries for Transaction {
 
     fn may_postpone_relief(&self, master: &PeerName) -> bool {
         self.has_other_relief(master)
+    }
+
+    fn is_abortable_rollback(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| observed.checkpoint.is_some())
     }
 
     fn old_replica_of(&self, node: &PeerName) -> Option<&PeerName> {
