@@ -53,6 +53,8 @@ fn a_rollback_that_only_waits_for_a_silent_node_says_so() {
     }
     let mut events = EventLines::default().after(&status);
     status.nodes[1].reachable = false;
+    // Its last step is long enough ago for a restart to show.
+    status.at_ms += 10_000;
     let lines = events.update(&status);
     assert!(lines.contains("waits for an answer from n2") && lines.contains("forget"), "{lines}");
     assert_eq!(events.update(&status), "");

@@ -110,7 +110,7 @@ fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_
     let mut window = Window::new();
     window.report(0, ServerReport::Outage(Some(ServerOutage::Failing)));
     window.roll_back(&Terms::default());
-    let serving = DataCopy { is_current: true, restarts: true, ..memory(2) };
+    let serving = DataCopy { is_current: true, has_led_to_the_end: true, restarts: true, ..memory(2) };
     for (node, copy) in [serving, memory(1), memory(1)].into_iter().enumerate() {
         window.report(node, ServerReport::Copy { revival: 1, copy: Box::new(copy) });
     }
