@@ -133,7 +133,9 @@ fn settings_users_and_data_survive_wherever_they_come_from() -> Result<()> {
         }
         Ok(())
     };
-    let checked = site.segue(0, "check --live --to redis-8.0")?;
+    // The table wraps its lines wherever a path's length has them end.
+    let checked =
+        site.segue(0, "check --live --to redis-8.0")?.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in
         ["masterauth", "maxmemory, maxmemory-policy", "repl-diskless-sync", "gopher-enabled", "unsaved"]
     {
