@@ -223,8 +223,9 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     }
     fs::write(suffixed(config, "release"), format!("{release}\n"))?;
     let mut files = read(config)?;
-    // The backup may predate the append-only file, which has the newest data.
-    if appended && !files.is_on("appendonly") {
+    // The backup may predate the append-only file, which has the newest data. Without that file, the server would start empty.
+    let has_log = |dir: PathBuf| !DataFiles::of(&Settings::new()).append_only(&dir).is_empty();
+    if appended && !files.is_on("appendonly") && files.path("dir").is_some_and(has_log) {
         files.set_value("appendonly", b"yes");
     }
     // Until 6.2, users without rules for channels may use all; from 7.0 on, none.
@@ -327,4 +328,26 @@ fn install(release: &Release, package: &str) -> Result<()> {
         systemctl(&["start", &unit])?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_config_keeps_the_append_only_file_on_only_if_that_exists() {
+        for has_log in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let (config, original) =
+                (dir.path().join("redis.conf"), format!("dir {}\n", dir.path().display()));
+            fs::write(&config, &original).unwrap();
+            select_files("redis-8.0", "redis-7.0", None, &config).unwrap();
+            fs::write(&config, original + "appendonly yes\n").unwrap();
+            if has_log {
+                fs::write(dir.path().join("appendonly.aof"), "").unwrap();
+            }
+            select_files("redis-7.0", "redis-7.0", None, &config).unwrap();
+            assert_eq!(read(&config).unwrap().is_on("appendonly"), has_log);
+        }
+    }
 }
