@@ -179,11 +179,15 @@ impl Info {
         self.databases().iter().fold(0, |sum, (_, keys)| sum.saturating_add(*keys))
     }
 
-    /// Returns whether the server has loaded a module that doesn't ship with it. Redis 5.0 lists none.
+    /// Returns whether the server has loaded a module that doesn't ship with it.
     pub fn has_added_modules(&self) -> bool {
-        let mut names =
-            self.text.lines().filter_map(|line| line.strip_prefix("module:name=")?.split(',').next());
-        names.any(|name| !segue_redis::rdb::is_bundled(name))
+        self.added_modules().next().is_some()
+    }
+
+    /// Returns the names of those modules. Redis 5.0 lists none.
+    pub(crate) fn added_modules(&self) -> impl Iterator<Item = &str> {
+        let names = self.text.lines().filter_map(|line| line.strip_prefix("module:name=")?.split(',').next());
+        names.filter(|name| !segue_redis::rdb::is_bundled(name))
     }
 
     pub fn is_master(&self) -> bool {

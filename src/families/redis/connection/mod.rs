@@ -36,8 +36,9 @@ pub enum StoreError {
     Dial(#[from] io::Error),
     #[error(transparent)]
     Tls(#[from] TlsError),
-    #[error(transparent)]
-    Redis(#[from] redis::RedisError),
+    /// Its own source would only repeat the message.
+    #[error("{0}")]
+    Redis(redis::RedisError),
     /// Authentication failed. Any credentials that the server echoed back are stripped from the message.
     #[error("{0}")]
     Login(String),
@@ -45,6 +46,12 @@ pub enum StoreError {
     TimedOut(Duration),
     #[error("its INFO names no version; expected Redis, Redict or Valkey")]
     Unnamed,
+}
+
+impl From<redis::RedisError> for StoreError {
+    fn from(error: redis::RedisError) -> Self {
+        Self::Redis(error)
+    }
 }
 
 impl StoreError {

@@ -50,7 +50,8 @@ pub struct Effective {
     pub has_config: bool,
     /// The `ACL LIST` line of each user, or `None` if that command is unavailable.
     pub users: Option<BTreeMap<String, String>>,
-    /// The path and arguments of each module that isn't built in. Releases before 7.0 report neither.
+    /// The path and arguments of each module that isn't built in. Releases before 7.0 report neither, and nor does a replica
+    /// that has lost its link and serves no stale data.
     pub modules: BTreeMap<String, Vec<Word>>,
 }
 
@@ -60,9 +61,7 @@ impl Effective {
         let (settings, has_config) = read_settings(server, config).await?;
         let users: Option<Vec<String>> = answered(server.ask(redis::cmd("ACL").arg("LIST")).await)?;
         let named = |line: String| (line.split(' ').nth(1).unwrap_or_default().to_owned(), line);
-        let modules: Option<Vec<HashMap<String, Value>>> =
-            answered(server.ask(redis::cmd("MODULE").arg("LIST")).await)?;
-        let modules = modules.into_iter().flatten().filter_map(module).collect();
+        let modules = read_modules(server).await?;
         Ok(Self {
             settings,
             has_config,
@@ -146,6 +145,14 @@ fn answered<T>(answer: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
         }
         answer => answer.map(Some),
     }
+}
+
+async fn read_modules(server: &mut Connection) -> Result<BTreeMap<String, Vec<Word>>, StoreError> {
+    let listed: Result<Vec<HashMap<String, Value>>, _> = server.ask(redis::cmd("MODULE").arg("LIST")).await;
+    if matches!(&listed, Err(error) if error.reply() == Some(ReplyKind::MasterDown)) {
+        return Ok(server.info().await?.added_modules().map(|name| (name.to_owned(), Vec::new())).collect());
+    }
+    Ok(answered(listed)?.into_iter().flatten().filter_map(module).collect())
 }
 
 fn module(mut fields: HashMap<String, Value>) -> Option<(String, Vec<Word>)> {
