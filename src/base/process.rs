@@ -6,7 +6,7 @@ use std::{
     future::pending,
     io,
     os::fd::AsFd,
-    path::Path,
+    path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
     time::Duration,
 };
@@ -210,6 +210,13 @@ pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> Com
     run_with(program, arguments, &[], &|| time_max, None).await.0
 }
 
+/// Returns the path of this process's binary, or of the one that an update has put in its place.
+fn own_binary() -> Option<PathBuf> {
+    let own = std::env::current_exe().ok()?;
+    let replaced = own.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
+    Some(replaced.unwrap_or(own)).filter(|path| path.exists())
+}
+
 async fn run_with(
     program: &str,
     arguments: &[String],
@@ -221,9 +228,7 @@ async fn run_with(
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.envs(variables.iter().copied());
     // The sample hooks call back into this binary.
-    if let Some(own) =
-        std::env::current_exe().ok().filter(|own| own.exists() && std::env::var_os("SEGUE").is_none())
-    {
+    if let Some(own) = own_binary().filter(|_| std::env::var_os("SEGUE").is_none()) {
         command.env("SEGUE", own);
     }
     let (mut child, mut group) = match ProcessGroup::spawn(&mut command) {
