@@ -1,10 +1,11 @@
-//! Reports what only a node's own sidecar can see of a standby or another successor: content that it can't hold, and reasons not to
+//! Reports what only a node's own sidecar can see of a standby or another replica: content that it can't hold, and reasons not to
 //! promote it.
 
 use std::time::{Duration, Instant};
 
 use segue_core::PeerName;
 use segue_upgrade::{
+    plan::recovery,
     roles::TIMERS,
     rollback::{outages::ServerReport, queries::RepairQueries, repairs::PromotionBar},
     standby,
@@ -13,7 +14,13 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use crate::{PERIOD, environment::host::Rules, failures::report_server, mesh::Mesh, node::Node};
+use crate::{
+    PERIOD,
+    environment::host::Rules,
+    failures::{report_about, report_server},
+    mesh::Mesh,
+    node::Node,
+};
 
 /// The reasons of the refusals that are about content, which no retry can overcome.
 const OUTDATING_REFUSALS: [&str; 3] = ["loss", "newer-snapshot", "undescribed"];
@@ -44,17 +51,22 @@ pub(crate) async fn run(node: &Node, mesh: &Mesh) {
             let outdated = Proposal::StandbyOutdated { transaction: running.id, node: standby.clone(), why };
             let _logged = mesh.propose(outdated).await;
         }
+        for replica in recovery::awaiting_link(running, &node.name) {
+            if let Some(why) = missed_content(node, running, replica) {
+                report_about(replica, mesh, running, ServerReport::Outgrown(why)).await;
+            }
+        }
         watch.report(running).await;
     }
 }
 
-/// Describes the content that this sidecar has kept from a standby. Either end of its link may be the one that translates.
-fn missed_content(node: &Node, running: &Transaction, standby: &PeerName) -> Option<String> {
-    let master = running.topology.master_of(standby)?;
+/// Describes the content that this sidecar has kept from an old replica. Either end of its link may be the one that translates.
+fn missed_content(node: &Node, running: &Transaction, replica: &PeerName) -> Option<String> {
+    let master = running.topology.master_of(replica)?;
     if !is_upgraded(running, master) {
         return None;
     }
-    let peer = if *standby == node.name { master } else { standby };
+    let peer = if *replica == node.name { master } else { replica };
     let refusal = node.relay.refused_peers(REFUSAL_AGE_MAX).into_iter().find(|refusal| {
         refusal.peer.as_deref() == Some(peer)
             && OUTDATING_REFUSALS.contains(&&*refusal.reason)

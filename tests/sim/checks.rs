@@ -40,6 +40,8 @@ pub enum Seen {
     ShardFailover,
     StrayMaster,
     StrayDemoted,
+    /// One of two servers was elected with the writes that it had accepted as a stray master.
+    StrayElected,
     /// A command reached a server after its session was closed.
     Fenced,
     RestoredByAnother,
@@ -374,6 +376,7 @@ impl World {
         // If one of only two servers has accepted writes as a stray master, either choice loses some.
         let data = self.servers[at].data;
         if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
+            self.seen.insert(Seen::StrayElected);
             self.forgive(at, data);
         }
         // The same holds if a replica has been down since its master restarted without its data.

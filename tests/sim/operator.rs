@@ -69,7 +69,9 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let whim = if is_troubled && world.now < TROUBLE_ENDS_AT { world.rng.u8(..150) } else { u8::MAX };
     let is_returning =
         |node: &NodeState| node.progress.is_some_and(|progress| progress.to == Generation::Old);
-    let has_returning_node = world.transaction().unwrap().nodes.values().any(is_returning);
+    // Only older sidecars insist on recovering a node that can't sync any more.
+    let has_returning_node =
+        !world.setup.has(Feature::Repairs) && world.transaction().unwrap().nodes.values().any(is_returning);
     let is_stalled = (matches!(phase, Phase::RollingBack { .. }) || has_returning_node)
         && world.newer_write.is_some()
         && !world.operator.accepts_losses;

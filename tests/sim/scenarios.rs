@@ -174,6 +174,23 @@ fn the_writes_of_a_stray_master_do_not_win_an_election() {
 }
 
 #[test]
+fn a_stray_master_does_not_win_an_election_by_its_higher_offset() {
+    let setup = unsaved_roles! {
+        At(Announce) => Nothing Actor, 0;
+        At(Propose) => CutMesh Actor, 12;
+        After(1500) => KillServer Node(0), 0;
+        After(0) => KillServer Master, 16;
+    };
+    let setup = Setup { shape: Shape { servers: 2, shards: 1 }, ..setup };
+    assert_never(&run(&setup, Seen::Elected), Seen::StrayElected);
+    // Older sidecars don't record the master's history.
+    run(
+        &Setup { format: FormatRules::first_with(Feature::Repairs).level() - 1, ..setup },
+        Seen::StrayElected,
+    );
+}
+
+#[test]
 fn servers_with_snapshots_from_before_a_switchover_do_not_outvote_the_newest() {
     let setup = unsaved_roles! {
         At(Announce) => Nothing Actor, 0;

@@ -18,16 +18,15 @@ impl World {
     /// Returns the standby whose link this server's sidecar is refusing because of newer content.
     pub fn refusal_by(&self, source: usize) -> Option<RefusalStatus> {
         let is_refused = |at: &usize| {
-            self.standby(*at).is_some()
-                && self.servers[*at].role == Role::ReplicaOf(source)
+            self.servers[*at].role == Role::ReplicaOf(source)
                 && self.is_lossy(source, *at)
                 && !self.sidecars[source].accepts_losses
         };
-        let standby = (0..self.servers.len()).find(is_refused)?;
+        let replica = (0..self.servers.len()).find(is_refused)?;
         Some(RefusalStatus {
             at_unix_s: u64::MAX,
             listen: String::new(),
-            peer: Some(self.names[standby].to_string()),
+            peer: Some(self.names[replica].to_string()),
             reason: "loss".to_owned(),
             detail: "newer content".to_owned(),
             count: 1,

@@ -90,6 +90,7 @@ impl Failures {
                 continue;
             };
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
+            round.report_served_history().await;
             round.report_restart(&mut judged_restart).await;
             round.report_outage().await;
             let is_awaited =
@@ -107,6 +108,16 @@ impl Failures {
 impl Round<'_> {
     async fn report(&self, report: ServerReport) -> bool {
         report_server(self.node, self.mesh, self.transaction, report).await
+    }
+
+    /// Records the master's replication history for a later election, even if that server has failed since the poll.
+    async fn report_served_history(&self) {
+        let Self { node, mesh, transaction, .. } = self;
+        let seen = node.sightings.lock().served.clone();
+        let news = seen.filter(|(id, served)| *id == transaction.id && served.is_news(transaction));
+        if let Some(((_, served), master)) = news.zip(transaction.topology.master()) {
+            report_about(master, mesh, transaction, ServerReport::Served(served)).await;
+        }
     }
 
     /// Reports a restart of the master that may have lost writes, unless it is the one that was `judged` last.
@@ -307,6 +318,16 @@ pub(crate) async fn report_server(
     transaction: &Transaction,
     report: ServerReport,
 ) -> bool {
-    let entry = Proposal::Server { transaction: transaction.id, node: node.name.clone(), report };
+    report_about(&node.name, mesh, transaction, report).await
+}
+
+/// Like [`report_server`], for the server of any node.
+pub(crate) async fn report_about(
+    node: &PeerName,
+    mesh: &Mesh,
+    transaction: &Transaction,
+    report: ServerReport,
+) -> bool {
+    let entry = Proposal::Server { transaction: transaction.id, node: node.clone(), report };
     mesh.propose(entry).await == Ok(EntryResponse::Done)
 }

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use segue_store::driver::StoreStatus;
+use segue_upgrade::roles::tenure::ServedHistory;
 
 /// Number of restarts within [`RESTARTS_PERIOD`] from which a master counts as crashing repeatedly.
 const RESTARTS_MAX: usize = 3;
@@ -23,6 +24,8 @@ pub struct Sightings {
     led_as_agreed_at: Option<Duration>,
     /// When it was last seen linked to a master that answered, and the run ID of that master.
     pub followed: Option<(Duration, Option<String>)>,
+    /// The last poll that found the agreed master accepting writes, with the ID of the transaction.
+    pub served: Option<(u64, ServedHistory)>,
     /// The latest times at which the master has come back although no step had stopped it.
     restarts: VecDeque<Duration>,
 }

@@ -21,7 +21,9 @@ use segue_store::{
 use segue_upgrade::{
     compat::{Feature, FormatRules, own_version},
     roles::TIMERS,
+    roles::tenure::ServedHistory,
     state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
+    transaction::Transaction,
 };
 use tokio::sync::watch;
 
@@ -345,12 +347,12 @@ impl Reporter {
             is_held: running.is_held(name),
             is_restarting: running.is_changing(name) && running.keeps_role(name) || running.keeps_down(name),
         });
-        self.node.sightings.lock().observe(
-            own,
-            master,
-            expected.unwrap_or_default(),
-            self.node.clock.uptime(),
-        );
+        let mut sightings = self.node.sightings.lock();
+        sightings.observe(own, master, expected.unwrap_or_default(), self.node.clock.uptime());
+        let Some(running) = state.running() else { return };
+        if let Some(served) = served_history(running, name, own, master) {
+            sightings.served = Some((running.id, served));
+        }
     }
 
     /// Returns the master that this node's server should replicate from: the one in the running transaction, or otherwise the
@@ -388,4 +390,19 @@ impl Reporter {
 /// Returns the highest epoch among the managers (such as Sentinel groups) that consider this node's server the master.
 fn appointed(managers: &[Manager]) -> Option<u64> {
     managers.iter().filter(|manager| manager.names_own_store).map(|manager| manager.epoch).max()
+}
+
+/// Returns the history of the agreed master while it has that role, if this node is to report that. Replicas do so too, because the
+/// master's sidecar may be cut off.
+fn served_history(
+    running: &Transaction,
+    node: &PeerName,
+    own: Option<&StoreStatus>,
+    of_master: Option<&StoreStatus>,
+) -> Option<ServedHistory> {
+    let topology = &running.topology;
+    let master = topology.master().filter(|_| !topology.has_shards())?;
+    let status = if master == node { own } else { of_master.filter(|_| !topology.is_large()) };
+    let status = status.filter(|status| status.is_master && !status.loading)?;
+    Some(ServedHistory { master_moves: topology.master_moves, history: status.replication_id.clone() })
 }

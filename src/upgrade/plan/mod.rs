@@ -23,6 +23,8 @@ pub mod members;
 pub(crate) mod observed;
 pub mod options;
 pub mod order;
+#[doc(hidden)]
+pub mod recovery;
 mod role_moves;
 pub mod routes;
 pub(crate) mod schedule;

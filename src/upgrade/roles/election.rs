@@ -29,8 +29,8 @@ pub(super) fn elect(
     if let Some(successor) = undecidable_successor(view, memory, agreed) {
         return (kind(Some(successor.clone())), None);
     }
-    let expected = choose(memory, &candidates, &[view.decided().unwrap_or(agreed)]);
-    let elected = choose(memory, &candidates, &recent_masters(view, memory, agreed));
+    let expected = choose(view, memory, &candidates, &[view.decided().unwrap_or(agreed)]);
+    let elected = choose(view, memory, &candidates, &recent_masters(view, memory, agreed));
     let Some(elected) = elected else { return (kind(None), None) };
 
     // Older sidecars expect a server to be promoted by its own sidecar, or by that of the manager's master. After the
@@ -96,11 +96,19 @@ fn undecidable_successor<'a>(view: &'a View, memory: &Memory, agreed: &PeerName)
 }
 
 /// Returns the best candidate, given the recent `masters` from the oldest to the newest.
-fn choose<'a>(memory: &Memory, candidates: &[Candidate<'a>], masters: &[&PeerName]) -> Option<&'a PeerName> {
+fn choose<'a>(
+    view: &View,
+    memory: &Memory,
+    candidates: &[Candidate<'a>],
+    masters: &[&PeerName],
+) -> Option<&'a PeerName> {
     // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
     // restarted as the master anyway.
     let has_log = |node: &&PeerName| masters.last() == Some(node) && memory.restarts.from_log.contains(*node);
-    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters))
+    // The agreed master's histories are outdated if another server may have replaced it.
+    let is_undisputed = masters.iter().all(|node| view.transaction.topology.is_master(node));
+    let served = if is_undisputed { view.transaction.served_histories() } else { &[] };
+    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters, served))
 }
 
 /// Returns the nodes that may have been master last, with the most likely one at the end. After an unfenced switchover, the old
@@ -119,21 +127,33 @@ fn recent_masters<'a>(view: &'a View, memory: &Memory, agreed: &'a PeerName) -> 
 }
 
 /// Returns the candidate with the newest data, judged by replication offset. A candidate normally qualifies only if it has the
-/// most common replication ID or shares the ID of one of the recent `masters`, of which the last wins a tie.
+/// main replication ID or shares the ID of one of the recent `masters`, of which the last wins a tie.
 ///
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
-fn newest<'a>(candidates: &[Candidate<'a>], masters: &[&PeerName]) -> Option<&'a PeerName> {
+fn newest<'a>(
+    candidates: &[Candidate<'a>],
+    masters: &[&PeerName],
+    served: &[String],
+) -> Option<&'a PeerName> {
+    let main = newest_of_main_history(candidates, served)?;
+    let recent = || candidates.iter().filter(|(node, _)| masters.contains(node));
+    let continues = |it: &Server| it.branch_offset >= Some(main.1.offset);
+    let is_trusted =
+        |it: &Server| continues(it) || recent().chain([&main]).any(|of| of.1.history == it.history);
+    let trusted = candidates.iter().filter(|(_, it)| is_trusted(it));
+    trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
+}
+
+/// Returns the candidate that has got furthest in a history in which the master has `served`, or else in the most common one.
+fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], served: &[String]) -> Option<Candidate<'a>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;
     }
-    let usual = candidates.iter().max_by_key(|(_, server)| (counts.get(&*server.history), server.offset))?;
-    let recent = || candidates.iter().filter(|(node, _)| masters.contains(node));
-    let continues = |it: &Server| it.branch_offset >= Some(usual.1.offset);
-    let is_trusted =
-        |it: &Server| continues(it) || recent().chain([usual]).any(|of| of.1.history == it.history);
-    let trusted = candidates.iter().filter(|(_, it)| is_trusted(it));
-    trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
+    let of_master = candidates.iter().filter(|(_, server)| served.contains(&server.history));
+    let most_common =
+        || candidates.iter().max_by_key(|(_, server)| (counts.get(&*server.history), server.offset));
+    of_master.max_by_key(|(_, server)| server.offset).or_else(most_common).copied()
 }

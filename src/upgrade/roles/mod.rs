@@ -5,6 +5,8 @@
 
 mod election;
 pub mod outage;
+#[doc(hidden)]
+pub mod tenure;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -11,6 +11,7 @@ use super::{
     Action::{Appoint, Follow, Promote},
     Situation::*,
     outage::Outage,
+    tenure::{HISTORIES_MAX, ServedHistory},
     *,
 };
 use crate::{
@@ -90,6 +91,19 @@ impl Sidecar {
         self = self.scheduled();
         let action = self.transaction.move_action().unwrap().id;
         self.changed(RoleChange::Begin { action, run: Some(1.to_string()), manager_epoch: Some(0) })
+    }
+
+    /// Records that the agreed master has served with each of these histories.
+    fn served(mut self, histories: &[&str]) -> Self {
+        let Self { transaction, .. } = &mut self;
+        transaction.observed.get_or_insert_default().repairs.get_or_insert_default();
+        let master = transaction.topology.master().unwrap().clone();
+        for history in histories {
+            let master_moves = transaction.topology.master_moves;
+            transaction
+                .note_served_history(&master, ServedHistory { master_moves, history: (*history).to_owned() });
+        }
+        self
     }
 
     fn changed(mut self, change: RoleChange) -> Self {
@@ -311,6 +325,37 @@ fn the_server_with_the_newest_data_is_elected_once_all_answer() {
     let mut sidecar = Sidecar::of(2, 3).managed(1, 0);
     sidecar.manager.as_mut().unwrap().is_busy = true;
     assert_eq!(sidecar.outcome("2 1 1"), (ManagerBusy, None));
+}
+
+#[test]
+fn the_history_in_which_the_master_has_served_beats_a_majority_and_a_higher_offset() {
+    for (served, servers, newest, case) in [
+        (&["s"][..], "2h105 1s112 1h96", 2, "two stale snapshots"),
+        (&["s"], "2s22 1h18 1x27", 1, "a second master has had more writes"),
+        (&["s"], "2s22 1x27 1x27", 1, "a second master has had a replica"),
+        (&["h", "s"], "2s5 1h90 1h80", 2, "the master has restarted empty"),
+        (&["h"], "2x0 1h50 1b90", 3, "a promotion has continued the history"),
+        (&["s"], "2x0 1h90 1h80", 2, "no server has the history any more"),
+    ] {
+        let action = Sidecar::of(2, 3).served(served).outcome(servers).1;
+        assert_eq!(action, Some((Promote(n(newest)), 5)), "{case}");
+    }
+}
+
+#[test]
+fn only_the_latest_histories_of_the_present_master_count() {
+    let histories: Vec<_> = (0..=HISTORIES_MAX).map(|number| number.to_string()).collect();
+    let histories: Vec<_> = histories.iter().map(String::as_str).collect();
+    let sidecar = Sidecar::of(2, 3).served(&histories);
+    assert!(sidecar.transaction.served_histories().iter().rev().eq(&histories[1..]));
+
+    let mut moved = sidecar.changed(RoleChange::Appoint(n(2))).transaction;
+    let delayed = ServedHistory { master_moves: 0, history: "s".to_owned() };
+    moved.note_served_history(&n(2), delayed);
+    assert!(moved.served_histories().is_empty());
+
+    let mut replaced = Sidecar::of(2, 3).served(&["s"]).managed(2, 1);
+    assert_eq!(replaced.outcome("2s22 1x0 1y30").1, Some((Promote(n(3)), 5)), "Sentinel has replaced it");
 }
 
 #[test]

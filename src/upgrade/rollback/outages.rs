@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::repairs::{DataCopy, PromotionBar, Repairs, ServerOutage};
 use crate::{
     plan::{Event, index::Index},
+    roles::tenure::ServedHistory,
     rollback::queries::RepairQueries,
     state::EntryResponse,
     steps::{Step, Timestamp},
     transaction::{PauseCause, Transaction},
 };
 
-/// What only a node's own sidecar can find out about its server.
+/// What a sidecar has found out about a node's server. Unless noted otherwise, only the node's own sidecar can.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServerReport {
@@ -32,6 +33,10 @@ pub enum ServerReport {
     Omitted(String),
     /// The server shouldn't be promoted, or may be again if this is `None`.
     Barred(Option<PromotionBar>),
+    /// The master has accepted writes. Its replicas' sidecars see that too.
+    Served(ServedHistory),
+    /// The replica runs the old release, and can't hold this content of its master. The master's sidecar may be the one to see that.
+    Outgrown(String),
 }
 
 impl Transaction {
@@ -54,6 +59,8 @@ impl Transaction {
             ServerReport::CopyChanged { revival } => self.discard_choice(&node, revival),
             ServerReport::Barred(Some(bar)) => drop(repairs.promotion_bars.insert(node, bar)),
             ServerReport::Barred(None) => drop(repairs.promotion_bars.remove(&node)),
+            ServerReport::Served(served) => self.note_served_history(&node, served),
+            ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());

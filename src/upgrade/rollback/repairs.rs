@@ -6,6 +6,7 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::relief::Relief;
+use crate::roles::tenure::Tenure;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -57,6 +58,9 @@ pub struct Repairs {
     /// How far the rollback is in returning the master roles to the old release.
     #[serde(skip_serializing_if = "Relief::is_unused")]
     pub relief: Relief,
+    /// What an election needs to know about the latest master that was seen to serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenure: Option<Tenure>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

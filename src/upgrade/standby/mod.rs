@@ -260,9 +260,9 @@ impl Transaction {
         }
     }
 
-    /// Marks the evidence of a standby's shard, whose servers' counters would show that content only at their next reading.
-    fn note_newer_content(&mut self, standby: &PeerName) {
-        let Some(master) = self.topology.master_of(standby).cloned() else { return };
+    /// Marks the evidence of an old replica's shard, whose servers' counters would show that content only at their next reading.
+    pub(crate) fn note_newer_content(&mut self, replica: &PeerName) {
+        let Some(master) = self.topology.master_of(replica).cloned() else { return };
         if let Some(evidence) = self.facts_mut().and_then(|facts| facts.evidence.get_mut(&master)) {
             evidence.may_have_newer_content = true;
         }

@@ -73,7 +73,7 @@ pub enum Proposal {
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     Demoted { node: PeerName, writes: Option<u64> },
-    /// Records what a node has found out about its own server.
+    /// Records what a sidecar has found out about a node's server.
     Server { transaction: u64, node: PeerName, report: ServerReport },
     /// Records how a node's upgraded server fares.
     Health { transaction: u64, node: PeerName, report: HealthReport },
