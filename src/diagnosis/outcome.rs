@@ -65,18 +65,18 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
             format!("{rollback}; finalize is refused until the findings have cleared or are waived"),
         ));
     }
-    let choice = format!("segue upgrade finalize (no rollback is possible afterwards), or {rollback}");
-    Some((state, advice_on_silent_nodes(status) + &choice + &automatic.unwrap_or_default()))
+    Some((state, choice(status, rollback) + &automatic.unwrap_or_default()))
 }
 
-/// Returns what has to precede the decision if a server doesn't answer. The new release may be the cause.
-fn advice_on_silent_nodes(status: &FullStatus) -> String {
+/// Describes the two ways on. The rollback comes first if a server doesn't answer, because the new release may be the cause.
+fn choice(status: &FullStatus, rollback: &str) -> String {
+    let finalize = "segue upgrade finalize (no rollback is possible afterwards)";
     let is_silent = |node: &&UpgradeNode| !node.reachable && node.role != NodeRole::Witness;
     let silent: Vec<_> = status.nodes.iter().filter(is_silent).map(|node| &node.id).collect();
     if silent.is_empty() {
-        return String::new();
+        return format!("{finalize}, or {rollback}");
     }
-    format!("before you finalize, find out why there is no answer from {}; then ", names(silent))
+    format!("{rollback}, or find out why there is no answer from {} before you run {finalize}", names(silent))
 }
 
 /// Describes the master roles that the plan was to return, and hasn't.

@@ -274,7 +274,9 @@ fn the_operators_choice_is_explained() {
     degraded.nodes[1].reachable = false;
     let text = render::status(&degraded);
     assert!(
-        text.contains("what to do: before you finalize, find out why there is no answer from n2; then"),
+        text.contains(
+            "what to do: segue upgrade rollback, or find out why there is no answer from n2 before"
+        ),
         "{text}"
     );
     let mut status = status_of(&control);
