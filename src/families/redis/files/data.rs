@@ -43,6 +43,10 @@ impl DataFiles {
         }
     }
 
+    pub(crate) fn has_log(&self, dir: &Path) -> bool {
+        !self.append_only(dir).is_empty()
+    }
+
     /// Like [`Self::of`], but for incomplete `settings`. If a name isn't set and the default file doesn't exist, the newest file
     /// of that kind in `dir` is used.
     #[must_use]

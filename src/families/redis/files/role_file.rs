@@ -152,8 +152,10 @@ pub fn turn_on_log(main: &Path, settings: &Settings) -> Result<bool> {
         return Ok(false);
     }
     let dir = settings.get("dir").context("the server's directory is unknown")?;
-    let has_log = !DataFiles::of(settings).append_only(path_of(dir)).is_empty();
-    ensure!(has_log, "there is no such file, so the server would start empty");
+    ensure!(
+        DataFiles::of(settings).has_log(path_of(dir)),
+        "there is no such file, so the server would start empty"
+    );
     files.set_value("appendonly", b"yes");
     replace_changed(&files, &Account::own(), false)?;
     Ok(true)

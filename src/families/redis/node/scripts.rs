@@ -209,7 +209,7 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
         command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)
     };
     let is_switch = release_of(config).as_deref().unwrap_or(from) != release;
-    let appended = read(config)?.is_on("appendonly");
+    let had_log = has_log(&read(config)?);
     if is_switch {
         let acl = read(config)?.path("aclfile");
         for file in [config].into_iter().chain(acl.as_deref()).filter(|file| file.exists()) {
@@ -223,9 +223,8 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     }
     fs::write(suffixed(config, "release"), format!("{release}\n"))?;
     let mut files = read(config)?;
-    // The backup may predate the append-only file, which has the newest data. Without that file, the server would start empty.
-    let has_log = |dir: PathBuf| !DataFiles::of(&Settings::new()).append_only(&dir).is_empty();
-    if appended && !files.is_on("appendonly") && files.path("dir").is_some_and(has_log) {
+    // The backup may predate the append-only file, which has the newest data.
+    if had_log && !files.is_on("appendonly") {
         files.set_value("appendonly", b"yes");
     }
     // Until 6.2, users without rules for channels may use all; from 7.0 on, none.
@@ -236,6 +235,13 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     }
     files.set_role(master.filter(|_| !files.is_on("cluster-enabled")).as_ref());
     write(&files)
+}
+
+/// Returns whether the server is configured to load an append-only file that exists. Without that file, it would start empty.
+fn has_log(files: &ConfigFiles) -> bool {
+    let configured = |name: &str| Some((name.to_owned(), files.value(name)?));
+    let names: Settings = ["appendfilename", "appenddirname"].into_iter().filter_map(configured).collect();
+    files.is_on("appendonly") && files.path("dir").is_some_and(|dir| DataFiles::of(&names).has_log(&dir))
 }
 
 fn fit_sentinel(release: &str, file: &Path) -> Result<()> {
@@ -338,13 +344,15 @@ mod tests {
     fn a_restored_config_keeps_the_append_only_file_on_only_if_that_exists() {
         for has_log in [false, true] {
             let dir = tempfile::tempdir().unwrap();
-            let (config, original) =
-                (dir.path().join("redis.conf"), format!("dir {}\n", dir.path().display()));
+            let (config, original) = (
+                dir.path().join("redis.conf"),
+                format!("dir {}\nappendfilename shop.aof\n", dir.path().display()),
+            );
             fs::write(&config, &original).unwrap();
             select_files("redis-8.0", "redis-7.0", None, &config).unwrap();
             fs::write(&config, original + "appendonly yes\n").unwrap();
             if has_log {
-                fs::write(dir.path().join("appendonly.aof"), "").unwrap();
+                fs::write(dir.path().join("shop.aof"), "").unwrap();
             }
             select_files("redis-7.0", "redis-7.0", None, &config).unwrap();
             assert_eq!(read(&config).unwrap().is_on("appendonly"), has_log);
