@@ -20,6 +20,7 @@ use segue_upgrade::{
 };
 
 use super::{StepContext, StepRun};
+use crate::evidence::Assessor;
 use crate::{evidence::rehearsal, node::change::is_rolling_back};
 
 /// How old the sample of an assessment may be for a stop to rely on it.
@@ -104,7 +105,8 @@ impl StepContext<'_> {
     /// Returns whether the old release has room for the data that the server had when it last answered. The files of a failed
     /// server may allow no estimate.
     pub(super) fn had_room_when_last_seen(&self) -> bool {
-        let evidence = self.transaction.facts().and_then(|facts| facts.evidence.get(&self.node.name));
+        let assessor = self.steps.evidence.assessor(&self.transaction);
+        let evidence = assessor.as_ref().and_then(Assessor::recorded);
         let known = self.node.upkeep().and_then(|upkeep| upkeep.last_known());
         let Some((evidence, known)) = evidence.zip(known) else { return false };
         // The evidence isn't refreshed during a rollback, so the data may have grown since.

@@ -251,9 +251,14 @@ impl Transaction {
     }
 
     fn pass_first_gate(&mut self, name: &PeerName) {
-        if self.next_step_of(name) != Some(Step::GateBefore) {
-            return;
+        if self.next_step_of(name) == Some(Step::GateBefore) {
+            self.continue_at_stop(name);
         }
+    }
+
+    /// Has a standby's upgrade skip its first gate. That could only wait for the link that the standby has lost, and a pause holds no
+    /// node beyond it.
+    fn continue_at_stop(&mut self, name: &PeerName) {
         self.pending.retain(|pending| pending.action.node != *name);
         if let Some(node) = self.nodes.get_mut(name) {
             node.progress = Some(NodeProgress::at(Generation::New, Step::Stop));
@@ -304,10 +309,7 @@ impl Transaction {
         let Some((name, why)) = outdated else { return };
         self.set_standby(&name, Standby::GivenUp(why));
         self.return_to_rollout();
-        // Its first gate could only wait for the link that it has lost, and a pause holds no node beyond that gate.
-        if let Some(node) = self.nodes.get_mut(&name) {
-            node.progress = Some(NodeProgress::at(Generation::New, Step::Stop));
-        }
+        self.continue_at_stop(&name);
         index.batch = vec![name];
     }
 
