@@ -75,8 +75,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["newer-snapshot"], "The master is newer than this Segue, which can't read its snapshot. The replica keeps its data.",
         "install a newer Segue, which knows the master's release, or give the replica the master's release"),
     advice(&["loss"], "The master has content that the replica can't hold, and `loss` is `\"refuse\"`.",
-        "delete that content on the master, or accept that it is omitted: repeat a rollback with --accept-losses, \
-         or else run segue translate --loss degrade on the \
+        "upgrade the replica, as segue upgrade resume does after a failed step; delete that content on the master; or accept that it \
+         is omitted: repeat a rollback with --accept-losses, or else run segue translate --loss degrade on the \
          refusing node (--node selects it). An open upgrade then waits until you raise losses_max on every node"),
     advice(&["empty-master"], "During an upgrade, the master has restarted empty. The replica keeps its data.",
         "stop the empty master, and let Sentinel or the Redis Cluster fail over; if nothing does, promote the replica with the \

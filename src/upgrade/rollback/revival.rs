@@ -242,6 +242,12 @@ impl Transaction {
                     self.cancel_restart(node);
                 }
             }
+            if matches!(ended, Progress::Overtaken) {
+                self.notice(
+                    &chosen.node,
+                    "its copy is not used, because another server has become master".to_owned(),
+                );
+            }
         }
         let Some(repairs) = self.repairs_mut() else { return };
         repairs.revivals.retain(|open| open.number != number);

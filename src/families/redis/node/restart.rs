@@ -204,11 +204,12 @@ impl Node<'_> {
         loop {
             match launch.as_ref().map(Launch::state).transpose()? {
                 Some(LaunchState::Exited) => {
-                    bail!(
-                        "{} exited while it started{}",
-                        build.name(),
-                        server.log_tail(&launch.map(Launch::abandon).unwrap_or_default())
-                    );
+                    let log = server.log_tail(&launch.map(Launch::abandon).unwrap_or_default());
+                    // If another command of the unit has failed, the log is still that of the previous process.
+                    let unit = server.service.unit.as_ref();
+                    let hint =
+                        unit.map(|unit| format!("; if that shows no cause, see journalctl -u {}", unit.0));
+                    bail!("{} exited while it started{log}{}", build.name(), hint.unwrap_or_default());
                 }
                 None if !server.service.is_listening() => {
                     bail!("the server has exited{}", server.log_tail(""))
