@@ -2,7 +2,7 @@
 
 use std::{ffi::OsStr, path::Path};
 
-use segue_config::{Config, KnownProtocol};
+use segue_config::{KnownProtocol, Settings};
 use segue_core::Release;
 use segue_ops::check::{self, CheckOutcome, CheckResult};
 
@@ -37,8 +37,9 @@ pub async fn run_for(
     to: Option<&Release>,
     json: bool,
 ) -> Result<(), Failure> {
-    let config = Config::load(file, protocols)?;
-    let findings = check::live(&config, &store_access::servers(&config), search_path, to).await?;
+    let Settings { config, additions } = Settings::load(file, protocols)?;
+    let servers = store_access::servers(&config);
+    let findings = check::live(&config, &servers, search_path, to, &additions.standby).await?;
     let failures = findings.iter().filter(|finding| finding.result == CheckOutcome::Failed).count();
     if json {
         let answer = serde_json::json!({ "ok": failures == 0, "checks": findings });

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use segue_agent::checks::{Outline, Server};
+use segue_api::standby::StandbyChoice;
 use segue_config::{Config, Upgrade};
 use segue_core::{PeerName, Release};
 use segue_store::{
@@ -11,7 +12,11 @@ use segue_store::{
 };
 use segue_upgrade::{
     plan::order,
+    standby,
+    steps::Timestamp,
+    strategy::UpgradeStrategy,
     topology::{NodeView, Role, Topology},
+    transaction::Transaction,
 };
 
 /// The observed state of a server that responded.
@@ -59,6 +64,7 @@ impl Layout {
         &self,
         config: &Config,
         Upgrade { strategy, .. }: &Upgrade,
+        standby: &StandbyChoice,
         driver: &'a dyn Store,
         own: &'a StoreStatus,
     ) -> Server<'a> {
@@ -66,15 +72,34 @@ impl Layout {
             let _reported_by_its_check = driver.managers().find().await;
         }
         let topology = self.topology(&driver.managers().hosts().await);
+        let batches = self.batches_with_standbys(&topology, strategy, standby);
         let outline = Outline {
             topology: &topology,
-            batches: &order::batches(&topology, strategy),
+            batches: &batches.unwrap_or_else(|| order::batches(&topology, strategy)),
             chained: self.chained(&topology),
             master_keeps_role: strategy.master_restart.is_some(),
         };
         let planned = Server::in_outline(&outline, &config.node.id, driver, own);
         let is_group_partial = self.seen.len() <= config.peers.len();
         Server { has_shards: self.shards.is_some(), is_watched: self.is_watched, is_group_partial, ..planned }
+    }
+
+    /// Returns `None` if the upgrade would have no standbys, or couldn't begin.
+    fn batches_with_standbys(
+        &self,
+        topology: &Topology,
+        strategy: &UpgradeStrategy,
+        choice: &StandbyChoice,
+    ) -> Option<Vec<Vec<PeerName>>> {
+        let StandbyChoice::Among(named) = choice else { return None };
+        // The releases have no influence on the batches.
+        let release = self.seen.iter().find_map(|server| server.release.clone())?;
+        let releases = (release.clone(), release);
+        let (mut plan, _) =
+            Transaction::begin(0, releases, strategy.clone(), topology.clone(), Timestamp(0)).ok()?;
+        let standbys = standby::choice::choose(&plan, named, &BTreeSet::new()).ok()?;
+        standby::schedule_last(&mut plan, &standbys);
+        Some(plan.batches)
     }
 
     fn chained(&self, topology: &Topology) -> BTreeSet<&PeerName> {

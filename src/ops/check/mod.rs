@@ -27,6 +27,7 @@ use segue_agent::{
     checks::{Check, CheckStage, Subject},
     environment::host::LocalHost,
 };
+use segue_api::standby::StandbyChoice;
 use segue_config::{Config, LinkTarget, ReleaseSetting};
 use segue_core::{Protocol, Release};
 use segue_store::{
@@ -47,6 +48,7 @@ pub async fn live(
     servers: &Servers,
     search_path: Option<&OsStr>,
     to: Option<&Release>,
+    standby: &StandbyChoice,
 ) -> Result<Vec<CheckResult>, Error> {
     let driver = (servers.driver)(config)?;
     let driver = driver.as_deref();
@@ -61,7 +63,7 @@ pub async fn live(
     let mut subject = None;
     if let (Some(_), Some(upgrade)) = (&config.node.store, &config.upgrade) {
         let server = match &status {
-            Ok((driver, own)) => Ok(observed.layout.own_part(config, upgrade, *driver, own).await),
+            Ok((driver, own)) => Ok(observed.layout.own_part(config, upgrade, standby, *driver, own).await),
             Err(error) => Err(error.clone()),
         };
         subject = Some(Subject::new(CheckStage::Live, (config, upgrade), &host, to, server));

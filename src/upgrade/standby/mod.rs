@@ -37,7 +37,11 @@ pub fn keep(transaction: &mut Transaction, standbys: &BTreeSet<PeerName>) {
     }
     let Some(facts) = transaction.facts_mut() else { return };
     facts.standbys = standbys.iter().map(|node| (node.clone(), Standby::Kept)).collect();
+    schedule_last(transaction, standbys);
+}
 
+/// Gives these nodes batches of their own, after all others.
+pub fn schedule_last(transaction: &mut Transaction, standbys: &BTreeSet<PeerName>) {
     let Transaction { batches, strategy, topology, .. } = transaction;
     batches.iter_mut().for_each(|batch| batch.retain(|node| !standbys.contains(node)));
     batches.retain(|batch| !batch.is_empty());

@@ -82,7 +82,11 @@ impl<'a> Deployment<'a> {
         // Segue can't know how long a hook takes to convert the only copy.
         let needs_deadline = self.case.means == Means::SampleHooks && self.case.layout == Layout::Single;
         let deadline = if needs_deadline { "restart_master_within = \"60s\"" } else { "" };
-        self.site.init(&options, &format!("batch = {}\n{deadline}", self.case.batch))
+        let standbys = (0..self.site.nodes.len()).filter(|node| self.case.is_standby(*node));
+        let standbys: Vec<_> = standbys.map(|node| format!("n{}", node + 1)).collect();
+        // The check takes no options, so only the config can tell it about them.
+        let standby = if standbys.is_empty() { String::new() } else { format!("standby = {standbys:?}\n") };
+        self.site.init(&options, &format!("batch = {}\n{standby}{deadline}", self.case.batch))
     }
 
     fn hooks(&self) -> Vec<String> {

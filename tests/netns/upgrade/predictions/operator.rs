@@ -235,9 +235,7 @@ impl<'a> Operator<'a> {
         let Deployment { case, site, .. } = self.deployment;
         let check = format!("check --live --to {}", case.new);
         let objection = (0..site.nodes.len()).find_map(|node| site.segue(node, &check).err());
-        let standbys = (0..site.nodes.len()).filter(|node| case.is_standby(*node));
-        let standbys: String = standbys.map(|node| format!(" --standby n{}", node + 1)).collect();
-        let answer = self.transaction(&format!("start --to {}{standbys}", case.new))?;
+        let answer = self.transaction(&format!("start --to {}", case.new))?;
         match (&answer, objection) {
             // The check takes no waivers.
             (Answer::Done, Some(objection)) if self.waivers().is_empty() => {
