@@ -360,6 +360,9 @@ impl HandOver<'_> {
                         "if {master} gets a fixed replicaof from its command line or an include, remove it, or that server will \
                          start as a replica again"
                     )));
+                    (self.progress)(Event::Step(
+                        "if a server's config has an include, check its save lines, whose meaning CONFIG REWRITE can change".to_owned()
+                    ));
                 }
                 continue;
             }

@@ -220,7 +220,10 @@ impl<'a> Judge<'a> {
                 let earlier = &before[node][name];
                 // A replica no longer needs what it was given as master.
                 let is_own_again = !masters.contains(&node) && is_same(name, &self.wanted[node][name], value);
-                if !is_same(name, earlier, value) && !is_own_again && !self.may_revert(node, name) {
+                // A hand-over warns that the servers' own rewrite can do this to a config with an include.
+                let is_rewritten = name == "save" && self.deployment.case.means == Means::HandOver;
+                let may_differ = is_own_again || is_rewritten || self.may_revert(node, name);
+                if !is_same(name, earlier, value) && !may_differ {
                     wrong.push(format!("node {node} has {name} {value:?} instead of {earlier:?}"));
                 }
             }
