@@ -17,7 +17,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
-    roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage},
+    roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage, tenure::ServedHistory},
     state::{authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
 };
@@ -163,6 +163,7 @@ impl RoleLoop<'_> {
         let is_replica = view.masters().all(|node| node != master);
         if is_replica {
             session.promote().await?;
+            self.note_new_history(&mut **session, master).await;
         }
         require(self.node.is_within_lease(view.at))?;
         session.release().await?;
@@ -181,6 +182,19 @@ impl RoleLoop<'_> {
             self.journal_promotion(master, diverged).await;
         }
         announced
+    }
+
+    /// Has the history that a promotion has begun recorded, even if the server fails before the next poll.
+    async fn note_new_history(&self, session: &mut dyn Session, master: &PeerName) {
+        let state = self.mesh.state();
+        let Some(running) = state.running().filter(|running| running.topology.is_master(master)) else {
+            return;
+        };
+        if let Ok(status) = session.status().await {
+            let served =
+                ServedHistory { master_moves: running.topology.master_moves, history: status.replication_id };
+            self.node.sightings.lock().served = Some((running.id, served));
+        }
     }
 
     /// Promotes a server through a driver without sessions, which can change only this node's server, if any. Electing another one

@@ -146,14 +146,16 @@ fn newest<'a>(
     trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
 }
 
-/// Returns the candidate that has got furthest in a history in which the master has `served`, or else in the most common one.
+/// Returns the candidate that has got furthest in a history in which the master has `served`, or in one that several servers share.
+/// The record may lack the master's very last history. If there is neither, any history counts.
 fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], served: &[String]) -> Option<Candidate<'a>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;
     }
+    let count_of = |server: &Server| counts.get(&*server.history).copied();
+    let most_common = candidates.iter().max_by_key(|(_, server)| (count_of(server), server.offset))?;
+    let shared = Some(most_common).filter(|(_, server)| count_of(server) > Some(1));
     let of_master = candidates.iter().filter(|(_, server)| served.contains(&server.history));
-    let most_common =
-        || candidates.iter().max_by_key(|(_, server)| (counts.get(&*server.history), server.offset));
-    of_master.max_by_key(|(_, server)| server.offset).or_else(most_common).copied()
+    Some(*shared.into_iter().chain(of_master).max_by_key(|(_, server)| server.offset).unwrap_or(most_common))
 }

@@ -328,11 +328,11 @@ fn the_server_with_the_newest_data_is_elected_once_all_answer() {
 }
 
 #[test]
-fn the_history_in_which_the_master_has_served_beats_a_majority_and_a_higher_offset() {
+fn the_history_in_which_the_master_has_served_beats_a_stale_majority_and_a_second_master() {
     for (served, servers, newest, case) in [
         (&["s"][..], "2h105 1s112 1h96", 2, "two stale snapshots"),
         (&["s"], "2s22 1h18 1x27", 1, "a second master has had more writes"),
-        (&["s"], "2s22 1x27 1x27", 1, "a second master has had a replica"),
+        (&["s"], "2s26 1x28 1x27", 2, "the master has failed before its last history was recorded"),
         (&["h", "s"], "2s5 1h90 1h80", 2, "the master has restarted empty"),
         (&["h"], "2x0 1h50 1b90", 3, "a promotion has continued the history"),
         (&["s"], "2x0 1h90 1h80", 2, "no server has the history any more"),
