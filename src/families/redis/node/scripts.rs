@@ -199,7 +199,8 @@ async fn check_start(release: &str, config: &str, mut build: Build, account: &Ac
     })?;
     build.version = builds::number(&release.parse()?);
     let setup = TrialSetup { build: &build, given: &[], account, reporter: &Reporter::plain() };
-    setup.settings_with(&files).await.map(drop)
+    let started = setup.settings_with(&files).await;
+    started.map(drop).map_err(|why| anyhow!("{why:#}; correct or remove any line that it rejects"))
 }
 
 /// Prepares the config and ACL files for starting `release`. An upgrade backs up the files of the old release `from`, and a

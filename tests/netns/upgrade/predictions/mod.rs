@@ -67,6 +67,10 @@ fn run(seed: u64) -> Result<Outcome> {
             Ok(()) => break true,
             Err(Interruption::HarmAccepted) => break false,
             Err(Interruption::NeedsCommands(commands)) => case.enable(&commands),
+            Err(Interruption::RejectsOption(option)) => {
+                let removed = case.settings.extract_if(.., |setting| setting.name == option).count();
+                ensure!(removed > 0, "seed {seed}: the rejected option {option} isn't the operator's");
+            }
         }
     };
     Ok(Outcome { path: case.path, was_refused: !remedies.is_empty(), is_completed })

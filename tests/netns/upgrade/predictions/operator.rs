@@ -34,6 +34,8 @@ pub enum Interruption {
     HarmAccepted,
     /// The servers have to be set up again with these commands.
     NeedsCommands(Vec<&'static str>),
+    /// They have to be set up again without this option.
+    RejectsOption(String),
 }
 
 /// The result of a command that is neither a fault nor a success.
@@ -199,6 +201,7 @@ impl<'a> Operator<'a> {
                 self.judge.ignore(&name);
             }
             Remedy::Enable(commands) => return Ok(Err(Interruption::NeedsCommands(commands))),
+            Remedy::Remove(option) => return Ok(Err(Interruption::RejectsOption(option))),
             // These become part of the next command.
             Remedy::Waive(_) | Remedy::Variable { .. } => {}
         }

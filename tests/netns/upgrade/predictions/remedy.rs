@@ -27,6 +27,8 @@ pub enum Remedy {
     },
     /// Remove `rename-command` for these.
     Enable(Vec<&'static str>),
+    /// Remove the line with this option, which the new release rejects.
+    Remove(String),
 }
 
 impl Remedy {
@@ -56,6 +58,7 @@ impl Remedy {
                 let commands: Vec<_> = hidden.iter().copied().filter(|name| listed.contains(&name)).collect();
                 (!commands.is_empty()).then_some(Self::Enable(commands))
             }
+            [">>>", option, ..] => Some(Self::Remove(option.trim_matches('\'').to_owned())),
             [assignment, ..] if assignment.starts_with("SEGUE_") => {
                 let (name, value) = assignment.split_once('=')?;
                 Some(Self::Variable { name: name.to_owned(), value: value.to_owned() })
@@ -74,7 +77,7 @@ impl Remedy {
             Self::Waive(_) => self.waives_any(&HARMFUL),
             Self::Ignore(name) => HARMFUL.contains(&name.as_str()),
             Self::Variable { .. } => true,
-            Self::Set { .. } | Self::Enable(_) => false,
+            Self::Set { .. } | Self::Enable(_) | Self::Remove(_) => false,
         }
     }
 }
@@ -99,7 +102,7 @@ fn split(message: &str) -> Vec<&str> {
 fn every_form_of_remedy_is_found() {
     let refusal = "run CONFIG SET save \"900 1\", or add \"save\" to ignore_settings; run CONFIG SET timeout 0 there; add\n  \
                    `--waive memory`, or run segue upgrade waive probe. Set SEGUE_LOSS=degrade, or remove rename-command for \
-                   SAVE, BGSAVE and restart without DEBUG";
+                   SAVE, BGSAVE and restart without DEBUG; at line 4 >>> 'gopher-enabled yes'";
     let set = |name: &str, value: &str| Remedy::Set { name: name.into(), value: value.into() };
     let expected = [
         set("save", "900 1"),
@@ -109,6 +112,7 @@ fn every_form_of_remedy_is_found() {
         Remedy::Waive("probe".into()),
         Remedy::Variable { name: "SEGUE_LOSS".into(), value: "degrade".into() },
         Remedy::Enable(vec!["BGSAVE"]),
+        Remedy::Remove("gopher-enabled".into()),
     ];
     assert_eq!(Remedy::find_all(refusal, &["BGSAVE", "DEBUG"]), expected);
 }
