@@ -48,13 +48,9 @@ fn the_label_makes_no_pod_worse() -> Result<()> {
     for (name, _) in PODS.iter().filter(|(name, _)| name.starts_with("server-")) {
         cluster.kubectl(&format!("exec {name} -c segue -- /segue/segue status"))?;
     }
-    expect_survey(
-        &cluster,
-        "-n default",
-        0,
-        &["server-undeclared-port master", "server-no-info can't be queried"],
-    )?;
-    Ok(())
+    let listed = ["server-undeclared-port master", "server-no-info can't be queried"];
+    expect_survey(&cluster, "-n default", 1, &listed)?;
+    expect_survey(&cluster, "-n default --allow-unchecked", 0, &listed)
 }
 
 /// Runs `segue pods`, and checks its exit code and parts of its output.
