@@ -244,10 +244,11 @@ impl Round<'_> {
             return;
         };
         let own = node.query_status(*driver, &node.name).await;
-        if own.is_some_and(|own| {
-            !own.is_master && !own.loading && revival.has_lost_chosen_copy(own.run_id.as_deref())
-        }) {
+        let Some(own) = own.filter(|own| !own.is_master && !own.loading) else { return };
+        if revival.has_lost_chosen_copy(own.run_id.as_deref()) {
             self.report(ServerReport::CopyChanged { revival: revival.number }).await;
+        } else if let Some(run) = own.run_id.filter(|_| revival.awaits_loader()) {
+            self.report(ServerReport::Loaded { revival: revival.number, run }).await;
         }
     }
 

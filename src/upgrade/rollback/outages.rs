@@ -23,6 +23,8 @@ pub enum ServerReport {
     Copy { revival: u64, copy: Box<DataCopy> },
     /// Since the revival with that number has made its choice, that copy has lost data, or the failed master has got some.
     CopyChanged { revival: u64 },
+    /// The process with this run ID has loaded the copy that the revival with that number has chosen.
+    Loaded { revival: u64, run: String },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
@@ -57,6 +59,7 @@ impl Transaction {
             ServerReport::Outage(None) => drop(repairs.outages.remove(&node)),
             ServerReport::Copy { revival, copy } => self.note_copy(node, revival, *copy),
             ServerReport::CopyChanged { revival } => self.discard_choice(&node, revival),
+            ServerReport::Loaded { revival, run } => self.note_loader(revival, run),
             ServerReport::Barred(Some(bar)) => drop(repairs.promotion_bars.insert(node, bar)),
             ServerReport::Barred(None) => drop(repairs.promotion_bars.remove(&node)),
             ServerReport::Served(served) => self.note_served_history(&node, served),

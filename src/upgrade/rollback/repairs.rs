@@ -117,6 +117,9 @@ pub struct DataCopy {
     /// The run ID of the server, if that answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
+    /// The run ID of the process that the rollback has started on a chosen copy, if no log protects that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loaded_by: Option<String>,
     /// It has no write from after this time.
     pub written_at_ms: Option<u64>,
     /// It has its master's writes up to this time, except for the replication lag.
@@ -198,12 +201,23 @@ impl DataCopy {
 }
 
 impl Revival {
-    /// Returns whether the chosen copy was only in the memory of a process that the one with this run ID has replaced.
+    /// Returns whether the chosen copy was in the memory of a process that the one with this run ID has replaced, and in no log.
+    /// A snapshot may not have outlasted that process.
     #[must_use]
     pub fn has_lost_chosen_copy(&self, run: Option<&str>) -> bool {
         self.chosen.as_ref().is_some_and(|ChosenCopy { copy, .. }| {
             let is_only_in_memory = copy.source == CopySource::Memory && !copy.restarts && !copy.had_log;
-            is_only_in_memory && copy.run.as_deref() != run
+            let has_restarted_since_load = copy.loaded_by.is_some() && copy.loaded_by.as_deref() != run;
+            is_only_in_memory && copy.run.as_deref() != run || has_restarted_since_load
+        })
+    }
+
+    /// Returns whether the process that starts on the chosen copy has yet to be recorded.
+    #[must_use]
+    pub fn awaits_loader(&self) -> bool {
+        self.chosen.as_ref().is_some_and(|ChosenCopy { copy, .. }| {
+            let has_log = copy.source == CopySource::Log || copy.had_log;
+            copy.restarts && !has_log && copy.loaded_by.is_none()
         })
     }
 }

@@ -302,6 +302,12 @@ impl Transaction {
         }
     }
 
+    pub(super) fn note_loader(&mut self, number: u64, run: String) {
+        if let Some(chosen) = self.revival_mut(number).and_then(|revival| revival.chosen.as_mut()) {
+            chosen.copy.loaded_by.get_or_insert(run);
+        }
+    }
+
     /// Ends a revival whose choice is outdated, so that the next one compares the copies anew.
     pub(super) fn discard_choice(&mut self, node: &PeerName, number: u64) {
         let Some(revival) = self.revival_mut(number).cloned() else { return };

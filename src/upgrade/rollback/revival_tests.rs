@@ -162,6 +162,15 @@ fn a_chosen_replica_without_a_log_has_lost_its_copy_once_it_restarts() {
 }
 
 #[test]
+fn a_chosen_snapshot_is_in_doubt_once_the_process_that_has_loaded_it_is_replaced() {
+    let mut window = Window::with_failed_master(&[snapshot(3), snapshot(2), snapshot(1)]);
+    assert!(window.upgrade.revival_of(&window.nodes[0]).unwrap().awaits_loader());
+    window.report(0, ServerReport::Loaded { revival: 1, run: "first".to_owned() });
+    let revival = window.upgrade.revival_of(&window.nodes[0]).unwrap();
+    assert!(revival.has_lost_chosen_copy(Some("second")) && !revival.has_lost_chosen_copy(Some("first")));
+}
+
+#[test]
 fn a_master_that_comes_back_ends_the_revival() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2), memory(3)]);
     window.report(0, ServerReport::Outage(None));
