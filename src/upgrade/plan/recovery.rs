@@ -39,10 +39,7 @@ impl Transaction {
         if let Some(node) = self.nodes.get_mut(name) {
             node.progress = Some(NodeProgress::new(Generation::New));
         }
-        if let Some(observed) = &mut self.observed {
-            observed.stranded.insert(name.clone());
-        }
-        self.note_newer_content(name);
+        self.strand_by_newer_content(name);
         self.notice(
             name,
             format!(

@@ -246,10 +246,7 @@ impl Transaction {
         } else {
             return EntryResponse::Stale;
         }
-        self.note_newer_content(node);
-        if let Some(observed) = &mut self.observed {
-            observed.stranded.insert(node.clone());
-        }
+        self.strand_by_newer_content(node);
         self.handle(Event::Tick, now);
         EntryResponse::Done
     }
@@ -269,8 +266,12 @@ impl Transaction {
         }
     }
 
-    /// Marks the evidence of an old replica's shard, whose servers' counters would show that content only at their next reading.
-    pub(crate) fn note_newer_content(&mut self, replica: &PeerName) {
+    /// Records that an old replica can't sync any more. Also marks the evidence of its shard, whose servers' counters would show the
+    /// newer content only at their next reading.
+    pub(crate) fn strand_by_newer_content(&mut self, replica: &PeerName) {
+        if let Some(observed) = &mut self.observed {
+            observed.stranded.insert(replica.clone());
+        }
         let Some(master) = self.topology.master_of(replica).cloned() else { return };
         if let Some(evidence) = self.facts_mut().and_then(|facts| facts.evidence.get_mut(&master)) {
             evidence.may_have_newer_content = true;
