@@ -186,7 +186,10 @@ impl<'a> Judge<'a> {
             (true, false) => [own, of_first_master],
             (false, _) => [own, None],
         };
-        values.into_iter().flatten().collect()
+        // The operator has accepted that a restart changes it.
+        let is_ignored = self.ignored.contains(&canonical(name));
+        let in_file = self.deployment.settings_in_files[node].get(name).filter(|_| is_ignored);
+        values.into_iter().chain([in_file]).flatten().collect()
     }
 
     /// Returns whether a restart may undo a setting that the operator has set only at run time, as it would without Segue. Only
