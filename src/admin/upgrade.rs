@@ -1,6 +1,6 @@
 //! Handlers for the mesh-wide routes `/v1/upgrade` and `PUT /v1/translation/all`.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use hyper::StatusCode;
 use segue_agent::{
@@ -34,6 +34,7 @@ use segue_upgrade::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
 
 use super::{
     access::{Client, author},
@@ -47,6 +48,10 @@ use crate::{
     diagnosis::{data, diagnose},
     registry,
 };
+
+/// Time after which a plan is returned without the checks that are still running. Each of their queries has a timeout of its own,
+/// but with a stalled server those add up to more than the 10 s for which the command waits.
+pub(super) const PLAN_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// The action selected by the last path segment of `/v1/upgrade/…`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,8 +208,12 @@ pub(super) async fn run_action(
             let wanted = terms.options()?;
             check_target(&request, &sidecar.status().node.protocol)?;
             if action == UpgradeAction::Plan {
+                let deadline = Instant::now() + PLAN_TIME_MAX;
                 let transaction = commands.plan(&request, &wanted).await?;
-                return Ok(json(StatusCode::OK, &plan(control, &transaction, &wanted.waivers).await));
+                return Ok(json(
+                    StatusCode::OK,
+                    &plan(control, &transaction, &wanted.waivers, deadline).await,
+                ));
             }
             let who = of_start(author(request.who.clone(), client), request.force);
             commands.start(who, &request, wanted).await?
@@ -239,10 +248,11 @@ pub(super) fn commands(control: &dyn UpgradeControl) -> Commands<'_> {
     Commands { control, clock: &SystemClock }
 }
 
-async fn plan(
+pub(super) async fn plan(
     control: &dyn UpgradeControl,
     transaction: &Transaction,
     waivers: &[CauseCode],
+    deadline: Instant,
 ) -> Remarked<PlanStatus> {
     let plan = PlanStatus {
         managers: control.managers(),
@@ -255,8 +265,16 @@ async fn plan(
     let any_standby = StandbyChoice::Among(BTreeSet::new());
     remarked.remarks.allows_standby =
         remarked.remarks.standbys.is_empty() && control.standbys(transaction, Some(&any_standby)).is_ok();
-    remarked.remarks.checks = control.failing_checks(transaction, waivers).await;
-    control.add_routes(transaction, waivers, &mut remarked.remarks).await;
+    let check = async {
+        remarked.remarks.checks = control.failing_checks(transaction, waivers).await;
+        control.add_routes(transaction, waivers, &mut remarked.remarks).await;
+    };
+    if timeout_at(deadline, check).await.is_err() {
+        remarked.remarks.notes.push(format!(
+            "the checks have not finished within {PLAN_TIME_MAX:?}, so this plan may omit problems and routes: run segue check --live \
+             to find the server that is slow to answer"
+        ));
+    }
     let is_exception = |route: &Route| {
         matches!((&route.way, route.outlook), (RouteKind::Address(_), Outlook::Stranded | Outlook::Untried))
     };

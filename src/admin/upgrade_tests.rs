@@ -1,8 +1,11 @@
 //! HTTP tests of `/v1/upgrade`, using a local state instead of a mesh.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -10,6 +13,8 @@ use parking_lot::Mutex;
 use segue_agent::control::UpgradeControl;
 use segue_api::{
     AuditStatus,
+    cause_code::CauseCode,
+    remarks::PlannedCheck,
     upgrade::{NodeProblem, NodeRole, PlanStatus, UpgradeNode, UpgradeStatus},
 };
 use segue_consensus::{ConsensusStatus, MemberStatus, ProposeError, StateMachine};
@@ -20,11 +25,14 @@ use segue_upgrade::{
     steps::{Outcome, Timestamp},
     strategy::UpgradeStrategy,
     topology::{Role, Topology},
+    transaction::Transaction,
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
     Routes,
     tests::{Answer, FakeBackend, FakeServer, start},
+    upgrade::{PLAN_TIME_MAX, plan},
 };
 
 /// A fake upgrade controller for three nodes, without a mesh. Its clock advances by one second each time it is read.
@@ -38,6 +46,8 @@ pub(crate) struct FakeControl {
     has_left_out: AtomicBool,
     /// How many more times the replicas will be reported as out of sync.
     late_reports: AtomicU64,
+    /// How long the checks of a plan take.
+    check_time: Mutex<Duration>,
     /// What every node reports.
     pub problems: Mutex<Vec<NodeProblem>>,
 }
@@ -158,6 +168,12 @@ impl UpgradeControl for FakeControl {
         Vec::from_iter(self.has_left_out.load(Relaxed).then(|| "n2".into()))
     }
 
+    async fn failing_checks(&self, _: &Transaction, _: &[CauseCode]) -> Vec<PlannedCheck> {
+        let time = *self.check_time.lock();
+        sleep(time).await;
+        Vec::new()
+    }
+
     async fn propose(&self, entry: Entry) -> Result<state::EntryResponse, ProposeError> {
         if self.no_majority.load(Relaxed) {
             return Err(ProposeError::NoMajority("1 of 3 answers".to_owned()));
@@ -195,6 +211,22 @@ async fn a_sidecar_without_a_mesh_answers_404() {
     for answer in [server.get("/v1/upgrade").await, post(&server, "start", TO_8).await] {
         assert_eq!(answer.status(), "404");
         assert!(answer.error().contains("add [mesh] and [upgrade]"), "{}", answer.body);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_is_returned_at_its_deadline_and_says_that_its_checks_are_incomplete() {
+    let control = FakeControl::new();
+    control.start("redis-8.0");
+    let state = control.state();
+    for (check_time, is_incomplete) in
+        [(PLAN_TIME_MAX, false), (PLAN_TIME_MAX + Duration::from_millis(1), true)]
+    {
+        *control.check_time.lock() = check_time;
+        let deadline = Instant::now() + PLAN_TIME_MAX;
+        let notes = plan(&*control, state.running().unwrap(), &[], deadline).await.remarks.notes;
+        assert_eq!(Instant::now(), deadline);
+        assert_eq!(notes.iter().any(|note| note.contains("have not finished")), is_incomplete, "{notes:?}");
     }
 }
 
