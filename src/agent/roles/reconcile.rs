@@ -17,7 +17,11 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
-    roles::{self, Action, Memory, Restarts, Situation, TIMERS, View, outage::Outage, tenure::ServedHistory},
+    roles::{
+        self, Action, Memory, Restarts, Situation, TIMERS, View,
+        outage::Outage,
+        tenure::{ServedHistory, StrayHistory},
+    },
     state::{authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
 };
@@ -109,6 +113,7 @@ impl RoleLoop<'_> {
         require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
         self.roles.confirm(transaction).await?;
         require(self.node.is_within_lease(view.at))?;
+        self.note_stray_history(&view);
         let demoted =
             session.as_mut().map_or_else(|| driver.follow(&dial), |opened| opened.follow(&dial)).await?;
         if let Some(mut session) = session
@@ -129,6 +134,20 @@ impl RoleLoop<'_> {
             self.journal(Proposal::Demoted { node: self.node.name.clone(), writes }).await;
         }
         Ok(())
+    }
+
+    /// Has the history of this node's server recorded if it is a second master. This precedes the demotion, whose reply may be lost.
+    fn note_stray_history(&self, view: &View) {
+        let Transaction { id, topology, .. } = &view.transaction;
+        // The agreed master is demoted only for a successor that the agreed state doesn't have yet.
+        let is_expected = topology.is_master(&view.node) || view.transaction.is_held(&view.node);
+        let Some(own) = view.server(&view.node).filter(|own| own.is_master && !is_expected) else { return };
+        let stray = StrayHistory {
+            master_moves: topology.master_moves,
+            history: own.history.clone(),
+            branch_offset: own.branch_offset,
+        };
+        self.node.sightings.lock().strayed = Some((*id, stray));
     }
 
     async fn promote(&self, before: &View, master: &PeerName) -> Result {

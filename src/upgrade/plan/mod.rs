@@ -398,30 +398,36 @@ impl Transaction {
             Step::Notify => self.note_restored(&action.node),
             _ => {}
         }
+        if let (Step::MoveMaster, Some(new_master)) = (action.step, &action.new_master)
+            && self.nodes.contains_key(&action.node)
+        {
+            self.finish_move(new_master, index);
+        }
         let original = self.original(&action.node);
         let Some(node) = self.nodes.get_mut(&action.node) else { return };
-        match (action.step, action.generation, &action.new_master) {
-            (Step::Notify, Some(generation), _) => {
+        match (action.step, action.generation) {
+            (Step::Notify, Some(generation)) => {
                 node.generation = generation;
                 node.touched = generation != original;
             }
-            (Step::MoveMaster, _, Some(new_master)) => {
-                let shard = index.shard_of(new_master, &self.topology);
-                let masters = shard.iter().filter(|name| self.topology.is_master(name)).count();
-                self.topology.master_moves += 1;
-                self.topology.set_master_among(shard, new_master);
-                // A second master has lost its role too, and with it its place in the queue.
-                if masters > 1 {
-                    index.queue.clear();
-                }
-            }
-            (Step::Finalize, ..) => node.finalized = true,
+            (Step::Finalize, _) => node.finalized = true,
             _ => {}
         }
         if let Some(progress) = &mut node.progress {
             progress.done += 1;
             progress.attempts = 0;
             progress.waits_since = None;
+        }
+    }
+
+    fn finish_move(&mut self, new_master: &PeerName, index: &mut Index) {
+        let shard = index.shard_of(new_master, &self.topology);
+        let masters = shard.iter().filter(|name| self.topology.is_master(name)).count();
+        self.count_switchover(new_master);
+        self.topology.set_master_among(shard, new_master);
+        // A second master has lost its role too, and with it its place in the queue.
+        if masters > 1 {
+            index.queue.clear();
         }
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
 
-use super::{Action, Memory, Restarts, RoleDiagnosis, Server, Situation, View};
+use super::{Action, Memory, Restarts, RoleDiagnosis, Server, Situation, View, tenure::Tenure};
 use crate::compat::Feature;
 use crate::rollback::queries::RepairQueries;
 
@@ -107,8 +107,8 @@ fn choose<'a>(
     let has_log = |node: &&PeerName| masters.last() == Some(node) && memory.restarts.from_log.contains(*node);
     // The agreed master's histories are outdated if another server may have replaced it.
     let is_undisputed = masters.iter().all(|node| view.transaction.topology.is_master(node));
-    let served = if is_undisputed { view.transaction.served_histories() } else { &[] };
-    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters, served))
+    let tenure = if is_undisputed { view.transaction.tenure() } else { Tenure::UNKNOWN };
+    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters, tenure))
 }
 
 /// Returns the nodes that may have been master last, with the most likely one at the end. After an unfenced switchover, the old
@@ -132,30 +132,31 @@ fn recent_masters<'a>(view: &'a View, memory: &Memory, agreed: &'a PeerName) -> 
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
-fn newest<'a>(
-    candidates: &[Candidate<'a>],
-    masters: &[&PeerName],
-    served: &[String],
-) -> Option<&'a PeerName> {
-    let main = newest_of_main_history(candidates, served)?;
+fn newest<'a>(candidates: &[Candidate<'a>], masters: &[&PeerName], tenure: &Tenure) -> Option<&'a PeerName> {
+    let main = newest_of_main_history(candidates, tenure)?;
     let recent = || candidates.iter().filter(|(node, _)| masters.contains(node));
-    let continues = |it: &Server| it.branch_offset >= Some(main.1.offset);
+    let branch_offset =
+        |it: &Server| tenure.stray(&it.history).map_or(it.branch_offset, |stray| stray.branch_offset);
+    let continues = |it: &Server| branch_offset(it) >= Some(main.1.offset);
     let is_trusted =
         |it: &Server| continues(it) || recent().chain([&main]).any(|of| of.1.history == it.history);
     let trusted = candidates.iter().filter(|(_, it)| is_trusted(it));
     trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
 }
 
-/// Returns the candidate that has got furthest in a history in which the master has `served`, or in one that several servers share.
-/// The record may lack the master's very last history. If there is neither, any history counts.
-fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], served: &[String]) -> Option<Candidate<'a>> {
+/// Returns the candidate that has got furthest in a history in which the master has served, or in one that several servers share,
+/// because the record may lack the master's very last history. That of a second master counts only if there is neither.
+fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], tenure: &Tenure) -> Option<Candidate<'a>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;
     }
     let count_of = |server: &Server| counts.get(&*server.history).copied();
-    let most_common = candidates.iter().max_by_key(|(_, server)| (count_of(server), server.offset))?;
-    let shared = Some(most_common).filter(|(_, server)| count_of(server) > Some(1));
-    let of_master = candidates.iter().filter(|(_, server)| served.contains(&server.history));
+    let rank = |(_, server): &&Candidate<'_>| (count_of(server), server.offset);
+    let most_common = candidates.iter().max_by_key(rank)?;
+    let may_be_rightful =
+        |server: &Server| count_of(server) > Some(1) && tenure.stray(&server.history).is_none();
+    let shared = candidates.iter().filter(|(_, server)| may_be_rightful(server)).max_by_key(rank);
+    let of_master = candidates.iter().filter(|(_, server)| tenure.has_served(&server.history));
     Some(*shared.into_iter().chain(of_master).max_by_key(|(_, server)| server.offset).unwrap_or(most_common))
 }

@@ -11,7 +11,7 @@ use super::{
     Action::{Appoint, Follow, Promote},
     Situation::*,
     outage::Outage,
-    tenure::{HISTORIES_MAX, ServedHistory},
+    tenure::{HISTORIES_MAX, ServedHistory, StrayHistory},
     *,
 };
 use crate::{
@@ -103,6 +103,14 @@ impl Sidecar {
             transaction
                 .note_served_history(&master, ServedHistory { master_moves, history: (*history).to_owned() });
         }
+        self
+    }
+
+    /// Records that n3 has been demoted as a second master, with history `x`.
+    fn strayed(mut self, branch_offset: Option<u64>) -> Self {
+        let master_moves = self.transaction.topology.master_moves;
+        let stray = StrayHistory { master_moves, history: "x".to_owned(), branch_offset };
+        self.transaction.note_stray_history(&n(3), stray);
         self
     }
 
@@ -343,16 +351,49 @@ fn the_history_in_which_the_master_has_served_beats_a_stale_majority_and_a_secon
 }
 
 #[test]
+fn a_demoted_second_master_and_its_replica_compete_only_with_the_writes_from_before_it() {
+    for (branch_offset, servers, newest, case) in [
+        (Some(20), "2s26 1x27 1x28", 1, "the master has had writes since"),
+        (None, "2s26 1x27 1x28", 1, "the second master had started without an offset"),
+        (Some(20), "2s15 1x27 1x28", 3, "the master has restarted from an older snapshot"),
+        (None, "2e0 1x27 1x28", 3, "the master has restarted empty"),
+    ] {
+        let action = Sidecar::of(2, 3).served(&["s"]).strayed(branch_offset).outcome(servers).1;
+        assert_eq!(action, Some((Promote(n(newest)), 5)), "{case}");
+    }
+    let mut of_five = Sidecar::of(2, 5).served(&["s"]).strayed(Some(20));
+    assert_eq!(
+        of_five.outcome("2y26 1x27 1x28 1x27 1y25").1,
+        Some((Promote(n(1)), 5)),
+        "y is not recorded yet"
+    );
+}
+
+#[test]
+fn the_record_of_a_successor_outlasts_the_step_of_its_switchover() {
+    let ended = |mut sidecar: Sidecar| {
+        let step = sidecar.transaction.move_action().unwrap().id;
+        sidecar.transaction.handle(Event::Ended(step, Outcome::Done), Timestamp(0));
+        sidecar.transaction
+    };
+    let committed = Sidecar::of(2, 3).switching().changed(RoleChange::Appoint(n(2)));
+    assert!(ended(committed.served(&["s"])).tenure().has_served("s"));
+    let unfenced = Sidecar::of(2, 3).unfenced().scheduled();
+    assert!(!ended(unfenced.served(&["h"])).tenure().has_served("h"), "that is the old master's");
+}
+
+#[test]
 fn only_the_latest_histories_of_the_present_master_count() {
     let histories: Vec<_> = (0..=HISTORIES_MAX).map(|number| number.to_string()).collect();
     let histories: Vec<_> = histories.iter().map(String::as_str).collect();
     let sidecar = Sidecar::of(2, 3).served(&histories);
-    assert!(sidecar.transaction.served_histories().iter().rev().eq(&histories[1..]));
+    let is_recorded = |history: &&str| sidecar.transaction.tenure().has_served(history);
+    assert!(histories[1..].iter().all(is_recorded) && !is_recorded(&histories[0]));
 
     let mut moved = sidecar.changed(RoleChange::Appoint(n(2))).transaction;
     let delayed = ServedHistory { master_moves: 0, history: "s".to_owned() };
     moved.note_served_history(&n(2), delayed);
-    assert!(moved.served_histories().is_empty());
+    assert!(!moved.tenure().has_served("s") && !moved.tenure().has_served(histories[1]));
 
     let mut replaced = Sidecar::of(2, 3).served(&["s"]).managed(2, 1);
     assert_eq!(replaced.outcome("2s22 1x0 1y30").1, Some((Promote(n(3)), 5)), "Sentinel has replaced it");
