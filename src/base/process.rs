@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::atomic_file;
+use crate::{atomic_file, procfs};
 
 #[doc(hidden)]
 pub use crate::legacy::process::*;
@@ -197,7 +197,7 @@ struct Noted {
 impl Noted {
     fn of(group: Pid) -> Option<Self> {
         let group = group.as_raw_pid();
-        Some(Self { group, started: crate::procfs::Stat::of(group)?.started })
+        Some(Self { group, started: procfs::Stat::of(group)?.started })
     }
 
     fn runs(self) -> bool {
@@ -212,9 +212,7 @@ pub async fn run(program: &str, arguments: &[String], time_max: Duration) -> Com
 
 /// Returns the path of this process's binary, or of the one that an update has put in its place.
 fn own_binary() -> Option<PathBuf> {
-    let own = std::env::current_exe().ok()?;
-    let replaced = own.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
-    Some(replaced.unwrap_or(own)).filter(|path| path.exists())
+    std::env::current_exe().ok().map(procfs::original_path).filter(|path| path.exists())
 }
 
 async fn run_with(

@@ -6,6 +6,7 @@
 use std::{
     fs, io,
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
 };
 
 use rustix::param::{clock_ticks_per_second, page_size};
@@ -57,6 +58,13 @@ impl Stat {
     pub fn resident_bytes(&self) -> u64 {
         self.resident_pages.saturating_mul(page_size() as u64)
     }
+}
+
+/// Returns the path that a link in `/proc` had before its file was deleted or replaced, which the kernel marks with a suffix.
+#[must_use]
+pub fn original_path(target: PathBuf) -> PathBuf {
+    let original = target.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
+    original.unwrap_or(target)
 }
 
 /// Returns the host's available memory (`MemAvailable`).

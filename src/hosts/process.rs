@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use segue_base::{
     net::listening::accepts,
-    procfs::{Stat, TcpSocket, TcpState, available_bytes, tcp_sockets},
+    procfs::{Stat, TcpSocket, TcpState, available_bytes, original_path, tcp_sockets},
 };
 
 use crate::{
@@ -122,11 +122,17 @@ impl Process {
         fs::read_link(self.path(name)).ok()
     }
 
+    /// Returns the path from which the process was started. An update may have replaced or deleted that file.
+    #[must_use]
+    pub fn binary(self) -> Option<PathBuf> {
+        self.link("exe").map(original_path)
+    }
+
     /// Returns the device and inode of the binary that the process would run if it were restarted.
     #[must_use]
     pub fn program(self) -> Option<(u64, u64)> {
-        let running = self.link("exe")?;
-        let path = running.to_str()?.trim_end_matches(" (deleted)");
+        let binary = self.binary()?;
+        let path = binary.to_str()?;
         let file = fs::metadata(self.path(&format!("root{path}"))).ok().filter(fs::Metadata::is_file)?;
         Some((file.dev(), file.ino()))
     }

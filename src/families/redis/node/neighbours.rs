@@ -52,9 +52,7 @@ fn file_id(file: &Path) -> Option<(u64, u64)> {
 pub fn is_of_product(program: &Path) -> bool {
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     PRODUCTS.iter().any(|product| name.starts_with(&format!("{product}-")))
-        && ["-server", "-check-rdb", "-sentinel"]
-            .iter()
-            .any(|end| name.trim_end_matches(" (deleted)").ends_with(end))
+        && ["-server", "-check-rdb", "-sentinel"].iter().any(|end| name.ends_with(end))
 }
 
 /// Lists the servers on this host other than `own`. Systemd units are checked as well as processes, because a server may be in
@@ -73,8 +71,7 @@ pub fn find(own: Option<&Server>, known: &[Unit]) -> Result<Vec<Neighbour>> {
         }
     }
     for process in Process::all() {
-        let Some(program) = process.link("exe").filter(|program| is_of_product(program)) else { continue };
-        let program = PathBuf::from(program.to_string_lossy().trim_end_matches(" (deleted)"));
+        let Some(program) = process.binary().filter(|program| is_of_product(program)) else { continue };
         let ports: Vec<_> = process.addresses().iter().map(|address| address.port()).collect();
         // A child that has just been forked still has the server's sockets, and a container has other files at the same paths.
         let is_own = own.is_some_and(|own| {

@@ -402,10 +402,10 @@ pub(crate) fn servers_in(dir: &Path) -> impl Iterator<Item = Process> {
 
 pub(crate) fn is_data_server(process: Process) -> bool {
     let title = process.title();
-    let program = process.link("exe").unwrap_or_default();
+    let program = process.binary().unwrap_or_default();
     let program = program.file_name().unwrap_or_default().to_string_lossy();
     // A server may have changed its title, or be started through the dynamic loader.
     let words_max = if program.starts_with("ld-") { usize::MAX } else { 1 };
     let is_named = title.split(' ').take(words_max).any(|word| is_server(word.as_ref()));
-    (is_named || is_server(program.trim_end_matches(" (deleted)").as_ref())) && !title.contains("[sentinel]")
+    (is_named || is_server((*program).as_ref())) && !title.contains("[sentinel]")
 }
