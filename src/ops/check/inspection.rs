@@ -154,6 +154,7 @@ impl Queried<'_> {
             release,
             is_master: status.is_master,
             is_linked: status.link_up,
+            is_reserve: status.is_reserve,
             source,
         })
     }

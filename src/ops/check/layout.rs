@@ -25,6 +25,8 @@ pub struct Seen {
     pub release: Option<Release>,
     pub is_master: bool,
     pub is_linked: bool,
+    /// Whether its settings exclude it from failovers.
+    pub is_reserve: bool,
     /// The node from which it replicates, if this node's config identifies that.
     pub source: Option<PeerName>,
 }
@@ -97,7 +99,8 @@ impl Layout {
         let releases = (release.clone(), release);
         let (mut plan, _) =
             Transaction::begin(0, releases, strategy.clone(), topology.clone(), Timestamp(0)).ok()?;
-        let standbys = standby::choice::choose(&plan, named, &BTreeSet::new()).ok()?;
+        let reserves = self.seen.iter().filter(|server| server.is_reserve).map(|server| server.node.clone());
+        let standbys = standby::choice::choose(&plan, named, &reserves.collect()).ok()?;
         standby::schedule_last(&mut plan, &standbys);
         Some(plan.batches)
     }
