@@ -36,6 +36,8 @@ pub enum Seen {
     Restarted,
     /// A rollback was refused because only the new release can read the master's data.
     NoReturn,
+    /// The interrupted start of such a master has succeeded after all, so that it can't be taken back.
+    StartedLate,
     Failover,
     ShardFailover,
     StrayMaster,

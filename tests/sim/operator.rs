@@ -90,6 +90,11 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let command = match (&phase, pause) {
         _ if phase.is_over() => return world.await_health(),
         _ if is_busy => return Next::Wait,
+        // The operator won't give up the writes, which leaves the master serving with the new release.
+        (_, Some(pause)) if pause.why.contains("to give that up, stop it yourself") => {
+            world.seen.insert(Seen::StartedLate);
+            return Next::End;
+        }
         // The operator knows that the faults, and not the release, have restarted the server.
         _ if is_held && !world.has_bad_release_begun() => return waive_crashes(&mut world, at),
         (Phase::Upgraded { .. }, _)

@@ -237,6 +237,16 @@ fn a_rollback_waits_for_a_crashed_server_that_an_operator_has_promoted() {
 }
 
 #[test]
+fn a_one_way_master_is_not_started_once_its_time_has_run_out() {
+    let master_restart = Some(MasterRestart { time_max: Duration::from_secs(14), is_one_way: true });
+    let freeze = Fault { trigger: At(Hook), kind: FreezeSidecar, victim: Node(0), time: 12_700 };
+    let setup = Setup::with(vec![freeze]);
+    let strategy = UpgradeStrategy { order: Order::MasterFirst, master_restart, ..setup.strategy.clone() };
+    let setup = Setup { strategy, has_application: true, waives_probe: true, ..setup };
+    assert_never(&run(&setup, Seen::Restarted), Seen::StartedLate);
+}
+
+#[test]
 fn an_old_master_that_boots_first_does_not_overwrite_its_successor() {
     let setup = faults! { At(Announce) => Reboot Target, 6; After(0) => Reboot Node(0), 1; };
     for config_writer in [ConfigWriter::Sidecar, ConfigWriter::Server] {

@@ -93,15 +93,16 @@ impl Steps {
         let mut waited = Duration::ZERO;
         loop {
             // Only the deadline interrupts a try, so that a running hook is not killed for less.
-            if self.mesh.time_left(&action).is_none() {
-                return;
-            }
+            let Some(time_left) = self.mesh.time_left(&action) else { return };
             let reserve = self.time_to_return(&action) / 2;
-            let (outcome, code) = match self
-                .mesh
-                .before_deadline(&action, reserve, self.try_step(&mut run))
-                .await
-            {
+            // A hook that is interrupted at once may still start the server, whose writes would rule out taking it back.
+            let is_too_late = !reserve.is_zero() && time_left <= reserve;
+            let tried = if is_too_late {
+                None
+            } else {
+                self.mesh.before_deadline(&action, reserve, self.try_step(&mut run)).await
+            };
+            let (outcome, code) = match tried {
                 Some(tried) => tried,
                 None if !reserve.is_zero() => {
                     let serves = self.node.clock.timeout(reserve / 2, self.serves_for_good(&action)).await;
