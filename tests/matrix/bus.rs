@@ -1,7 +1,7 @@
 //! Tests the cluster bus over explicit links, between Redis and Valkey and with TLS.
 
 use anyhow::{Context, Result, ensure};
-use segue_lab::test_ca::TestCa;
+use segue_lab::{child::Frozen, stores::Store, test_ca::TestCa};
 use serde_json::Value;
 
 use crate::nodes::{self, Node};
@@ -41,6 +41,30 @@ fn the_bus_between_redis_and_valkey_omits_extensions_on_explicit_links() -> Resu
         "MOVED does not name the other node's link: {moved}"
     );
     Ok(())
+}
+
+#[test]
+fn a_bus_link_is_renewed_if_its_silent_server_turns_out_to_run_another_release() -> Result<()> {
+    let mut nodes = nodes::start(["redis-8.0", "redis-8.0"], None)?;
+    nodes[0].meet(&nodes[1])?;
+    let changed = &mut nodes[1];
+    let all_are = |node: &Node, verdict: &str| {
+        let bus = node.links(true)?;
+        Ok(!bus.is_empty() && bus.iter().all(|link| link["verdict"] == verdict))
+    };
+    changed.await_condition("the bus passes unchanged", || all_are(changed, "same"))?;
+
+    // The sidecar must not get an answer from the new server, as if that were busy loading its data.
+    let frozen_sidecar = Frozen::new(changed.sidecar.pid())?;
+    changed.server.kill9()?;
+    changed.server.restart_as(&Store::want("valkey-9.1")?)?;
+    let frozen_server = Frozen::new(changed.server.pid())?;
+    drop(frozen_sidecar);
+    changed.await_condition("a link presumes the last known release", || {
+        Ok(changed.sidecar.log_text().contains("can't be queried") && all_are(changed, "same")?)
+    })?;
+    drop(frozen_server);
+    changed.await_condition("the bus is rewritten", || all_are(changed, "rewrite"))
 }
 
 /// The commands printed by `segue leave` make the servers connect to each other directly.

@@ -6,6 +6,7 @@ pub(crate) mod connect;
 pub(crate) mod drain;
 pub(crate) mod listeners;
 mod nonce;
+pub(crate) mod presumed_release;
 pub(crate) mod route;
 pub(crate) mod workers;
 

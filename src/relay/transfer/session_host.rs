@@ -19,7 +19,7 @@ use segue_store::directory::ResolvedRelease;
 use super::stream_state::Journal;
 use crate::{
     context::{RelayContext, unix_now_s},
-    link::{Link, admission::Limit, route::has_peer_at},
+    link::{Link, admission::Limit, presumed_release, route::has_peer_at},
     replication::{
         followed::Followed,
         refusals::LastRefusal,
@@ -263,11 +263,15 @@ impl SessionHost {
     }
 
     /// Identifies the two servers of a bus link. For a server that doesn't respond, its last known release is used, because
-    /// refusing the bus link would make its peers mark it as failed.
+    /// refusing the bus link would make its peers mark it as failed. That is checked once the server responds.
     async fn bus(&self, link: &Link, listening_port: Option<u16>, address: Option<String>) -> Answer {
         let stores = self.stores(link, listening_port, address, true).await;
         let stores = stores.map(|(name, known)| {
-            let known = known.or_else(|| self.context.directory.last_known(&name));
+            let known = known.or_else(|| {
+                let presumed = self.context.directory.last_known(&name)?;
+                presumed_release::verify(&self.context, link, name.clone(), presumed.release.clone());
+                Some(presumed)
+            });
             (name, known)
         });
         let hidden = self.hides_dialer.then(|| link.dialer_address().ip().to_canonical().to_string());
