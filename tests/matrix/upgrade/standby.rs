@@ -132,6 +132,22 @@ fn all_shards_return_to_their_standbys_before_a_server_is_stopped() -> Result<()
     writers.assert_nothing_lost().map(drop)
 }
 
+/// The standbys were elected for the restarts of their masters, and servers hold no other election for four node timeouts.
+#[test]
+fn the_standbys_of_a_cluster_take_over_again_right_after_their_elections() -> Result<()> {
+    let lab = Cluster::start(with_shards())?;
+    let writers = shard_writes::Writers::start(lab.sites().map(|site| site.address()).collect());
+    let standbys = || lab.sites().skip(lab.plan.masters());
+    for standby in standbys() {
+        command!("CONFIG", "SET", "cluster-node-timeout", 600_000).exec(&mut standby.connect()?)?;
+    }
+    upgrade_with_standby(&lab)?;
+    roll_back_to_standbys(&lab)?;
+    let journal = lab.command(&["report"])?;
+    ensure!(!journal.contains("was not confirmed"), "{journal}");
+    writers.assert_nothing_lost().map(drop)
+}
+
 /// Stores a field with a TTL, which 7.0 can't hold, on whichever master accepts the key.
 fn store_newer_content(lab: &Cluster, key: &str) -> Result<()> {
     let store = |master: &Site| {

@@ -4,11 +4,10 @@
 //! master announces on the cluster bus. If a sidecar rewrites the replica's stream, the two offsets diverge. The sidecar corrects
 //! the announced offset when the master's bus messages pass through it. When they don't, as with explicit links, the replica
 //! would never see a match. In that case the sidecar pauses writes itself, waits for the replica to catch up, and sends `CLUSTER
-//! FAILOVER FORCE`.
+//! FAILOVER FORCE`. It does the same with `TAKEOVER` for a replica that can't hold another election yet.
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use segue_config::StoreAddress;
 use segue_core::StreamPosition;
 use segue_store::{
@@ -18,7 +17,8 @@ use segue_store::{
 
 use super::{
     super::connection::{Connection, connect, not_yet},
-    View, client, read_view,
+    client, read_view,
+    votes::{self, Votes},
 };
 use crate::{
     info::{Info, ReplicaLine},
@@ -31,8 +31,6 @@ const FAILOVER_TIME_DEFAULT: Duration = Duration::from_secs(5);
 const FAILOVER_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for the replica to catch up after the sidecar has paused writes.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(2);
-/// Maximum number of masters whose view is checked before a failover. Each reply lists every node.
-const VOTERS_ASKED_MAX: usize = 9;
 /// Polling interval for the servers' roles during a switchover.
 const LOOK_PERIOD: Duration = Duration::from_millis(5);
 
@@ -97,12 +95,14 @@ impl Pair<'_> {
     async fn move_role(&mut self) -> Result<(), DriverError> {
         let own_view = read_view(self.own_options).await?;
         let view = read_view(self.replica_options).await?;
-        let followed = view.myself().and_then(|replica| replica.follows.as_deref());
         // Asked to take over, the replica of another shard would move the role there.
-        if followed.is_none() || followed != own_view.myself().map(|own| &*own.id) {
+        let own_id = own_view.myself().map(|own| &own.id);
+        let Some(successor) = view.myself().filter(|it| own_id.is_some() && it.follows.as_ref() == own_id)
+        else {
             return Err(self.wait("it does not replicate from this node's server"));
-        }
-        if self.would_lack_votes(&own_view, &view).await {
+        };
+        let votes = Votes::poll(&own_view, &successor.id, self.own_options).await;
+        if votes.are_denied() {
             return Err(
                 self.wait("the other masters don't know yet that it replicates from this node's server")
             );
@@ -110,11 +110,18 @@ impl Pair<'_> {
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         let counts_differently = own.replication_id() != replica.replication_id();
-        let holds_writes = counts_differently && self.must_hold_writes(&own)?;
+        let can_hold_writes = own.can_pause_writes_only() && (!counts_differently || self.can_tell_receipt());
+        let skips_election = can_hold_writes && votes::may_be_spent(&mut self.replica, &own).await;
+        // Otherwise a majority behind a partition might elect another replica at the same time.
+        if skips_election && !votes.are_certain() {
+            return Err(self.wait("too few masters confirm that it replicates from this node's server"));
+        }
+        let holds_writes = skips_election || counts_differently && self.must_hold_writes(&own)?;
         if !self.control.still_wanted().await {
             return Err(self.wait("the upgrade no longer wants this server to take over"));
         }
-        let has_moved = if holds_writes { self.force().await? } else { self.request().await? };
+        let option = if skips_election { "TAKEOVER" } else { "FORCE" };
+        let has_moved = if holds_writes { self.force(option).await? } else { self.request().await? };
         if has_moved {
             return Ok(());
         }
@@ -123,26 +130,6 @@ impl Pair<'_> {
             why += &self.reconnect_replica().await;
         }
         Err(self.wait(&why))
-    }
-
-    /// Returns whether half of the masters still see the replica in another role, as they do shortly after a failover. They would
-    /// deny it their votes while writes are paused.
-    async fn would_lack_votes(&self, own_view: &View, replica_view: &View) -> bool {
-        let (Some(own), Some(replica)) = (own_view.myself(), replica_view.myself()) else { return false };
-        let mut voters = own_view.masters();
-        voters.truncate(VOTERS_ASKED_MAX);
-        let disagrees = async |address: &StoreAddress| {
-            let view =
-                read_view(&ConnectOptions { address: address.clone(), ..self.own_options.clone() }).await;
-            view.is_ok_and(|view| {
-                view.node(&replica.id).is_none_or(|known| known.follows.as_ref() != Some(&own.id))
-            })
-        };
-        let others =
-            voters.iter().filter(|voter| !voter.is_myself).filter_map(|voter| voter.address.as_ref());
-        let answers = join_all(others.map(&disagrees).collect::<Vec<_>>()).await;
-        let against = answers.into_iter().filter(|disagrees| *disagrees).count();
-        against > 0 && against * 2 >= voters.len()
     }
 
     /// Forces the replica to reconnect to its master, and returns a note for the operator. A replication link that was
@@ -161,9 +148,7 @@ impl Pair<'_> {
     /// Returns whether the sidecar itself must pause writes on the master. Translation can make a replica's offsets differ from
     /// the master's, and the pause is needed if, as a result, only the sidecar can detect when the replica has caught up.
     fn must_hold_writes(&self, own: &Info) -> Result<bool, DriverError> {
-        let can_tell =
-            self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements();
-        if self.control.corrects_bus() || !can_tell {
+        if self.control.corrects_bus() || !self.can_tell_receipt() {
             return Ok(false);
         }
         if own.can_pause_writes_only() {
@@ -176,6 +161,11 @@ impl Pair<'_> {
         )))
     }
 
+    /// Returns whether the sidecar can detect that a replica with offsets of its own has caught up.
+    fn can_tell_receipt(&self) -> bool {
+        self.control.secondary_position().is_some() || self.control.relies_on_acknowledgements()
+    }
+
     /// Runs a regular `CLUSTER FAILOVER`, coordinated with the master. Returns false if it times out.
     async fn request(&mut self) -> Result<bool, DriverError> {
         let started = Instant::now();
@@ -186,9 +176,9 @@ impl Pair<'_> {
         has_moved
     }
 
-    /// Pauses writes on the master, waits for the replica to catch up, and runs `CLUSTER FAILOVER FORCE`. Returns false if the
-    /// failover times out.
-    async fn force(&mut self) -> Result<bool, DriverError> {
+    /// Pauses writes on the master, waits for the replica to catch up, and runs `CLUSTER FAILOVER` with `option`. Returns false
+    /// if the failover times out.
+    async fn force(&mut self, option: &str) -> Result<bool, DriverError> {
         // The replica gives up before writes go on by themselves. So it never takes over without the latest ones.
         let time_max = RECEIPT_TIME_MAX + self.replica_options.limit + self.time_max;
         let mut pause = redis::cmd("CLIENT");
@@ -204,7 +194,7 @@ impl Pair<'_> {
             self.control.writes_paused(started.elapsed().min(time_max));
             return Err(error);
         }
-        let has_moved = match self.ask_replica(&["FAILOVER", "FORCE"]).await {
+        let has_moved = match self.ask_replica(&["FAILOVER", option]).await {
             Ok(()) => self.await_move().await,
             Err(error) => Err(error),
         };
@@ -283,9 +273,14 @@ impl Pair<'_> {
 /// Returns whether a replica has caught up with a master whose writes are paused. `position` pairs an offset in the master's
 /// stream with the corresponding offset in the translated stream that the replica receives.
 fn has_everything(replica: &Info, master: &Info, position: Option<StreamPosition>) -> bool {
-    position.is_some_and(|position| {
-        master.offset() == Some(position.master) && replica.offset() >= Some(position.replica)
-    })
+    let counts_alike =
+        master.replication_id().is_some() && replica.replication_id() == master.replication_id();
+    match position {
+        Some(position) => {
+            master.offset() == Some(position.master) && replica.offset() >= Some(position.replica)
+        }
+        None => counts_alike && master.offset().is_some() && replica.offset() >= master.offset(),
+    }
 }
 
 /// Returns whether the replica at the address `replica` has acknowledged the master's entire stream. If the master lists no
@@ -315,5 +310,15 @@ mod tests {
         assert!(!has_everything(619, Some((500, 620))), "a write is on its way to the replica");
         assert!(!has_everything(620, Some((499, 620))), "a write is on its way to the sidecar");
         assert!(!has_everything(620, None));
+    }
+
+    #[test]
+    fn a_replica_with_its_master_s_history_has_everything_at_the_same_offset() {
+        let master = Info::from("role:master\r\nmaster_replid:a\r\nmaster_repl_offset:500\r\n".to_owned());
+        let has_everything = |history: &str, offset: u64| {
+            let replica = format!("role:slave\r\nmaster_replid:{history}\r\nslave_repl_offset:{offset}\r\n");
+            has_everything(&replica.into(), &master, None)
+        };
+        assert!(has_everything("a", 500) && !has_everything("a", 499) && !has_everything("b", 500));
     }
 }

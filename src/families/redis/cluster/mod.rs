@@ -8,6 +8,7 @@ mod failover;
 mod health;
 mod takeover;
 mod view;
+mod votes;
 
 use std::{
     collections::{BTreeMap, HashMap},
