@@ -331,7 +331,7 @@ fn is_about(finding: &Finding, settings: &[&str]) -> bool {
 
 fn correction(setting: &str, wanted: &str) -> String {
     let quote = if wanted.is_empty() || wanted.contains(' ') { "\"" } else { "" };
-    format!("run CONFIG SET {setting} {quote}{wanted}{quote} there")
+    format!("run CONFIG SET {setting} {quote}{wanted}{quote} there, and correct its config file")
 }
 
 #[cfg(test)]

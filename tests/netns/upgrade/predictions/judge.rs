@@ -53,16 +53,13 @@ pub struct Judge<'a> {
     wanted: Vec<Settings>,
     /// The settings whose difference between the nodes the operator has accepted, or has been warned of.
     excused: Vec<String>,
-    /// The settings that the operator has changed at run time, as a remedy.
-    changed: Vec<String>,
     /// The entries of `ignore_settings`.
     ignored: Vec<String>,
 }
 
 impl<'a> Judge<'a> {
     pub fn new(deployment: &'a Deployment<'a>) -> Result<Self> {
-        let (excused, changed, ignored) = Default::default();
-        Ok(Self { deployment, wanted: deployment.settings()?, excused, changed, ignored })
+        Ok(Self { deployment, wanted: deployment.settings()?, excused: Vec::new(), ignored: Vec::new() })
     }
 
     /// Records that the operator has changed a setting on all servers.
@@ -70,7 +67,6 @@ impl<'a> Judge<'a> {
         for (wanted, now) in self.wanted.iter_mut().zip(self.deployment.settings()?) {
             wanted.extend(now.into_iter().filter(|(own, _)| canonical(own) == canonical(name)));
         }
-        self.changed.push(canonical(name));
         Ok(())
     }
 
@@ -206,9 +202,7 @@ impl<'a> Judge<'a> {
         let is_left_alone = matches!(case.means, Means::SampleHooks | Means::HandOver)
             || case.is_standby(node)
             || self.ignored.contains(&canonical(name));
-        // An earlier `CONFIG REWRITE` may have saved the value that the operator has replaced.
-        let is_changed = self.changed.contains(&canonical(name));
-        is_left_alone && (is_unsaved(node) || is_copied || is_changed)
+        is_left_alone && (is_unsaved(node) || is_copied)
     }
 
     /// A server that has turned its append-only file off only at run time would restart from that outdated file, which is the

@@ -12,7 +12,7 @@ use super::{
     deployment::{Deployment, SEGUE},
     judge::{Judge, Untouched},
     remedy::Remedy,
-    settings::Setting,
+    settings::{Setting, config_line},
 };
 
 /// More refusals than this in one case mean that the remedies go round in circles.
@@ -193,7 +193,12 @@ impl<'a> Operator<'a> {
         let site = &self.deployment.site;
         match remedy {
             Remedy::Set { name, value } => {
-                site.nodes.iter().try_for_each(|node| self.deployment.set(node, &name, &value))?;
+                for node in &site.nodes {
+                    self.deployment.set(node, &name, &value)?;
+                    // Save points would add to those of the earlier lines.
+                    let reset = if name == "save" && !value.is_empty() { "save \"\"\n" } else { "" };
+                    node.configure(&format!("{reset}{}", config_line(&name, &value)))?;
+                }
                 self.judge.record_change(&name)?;
             }
             Remedy::Ignore(name) => {

@@ -123,12 +123,14 @@ impl Setting {
     }
 
     pub fn line(&self) -> String {
-        let Self { name, value, .. } = self;
-        let is_list =
-            ["save", "client-output-buffer-limit", "latency-tracking-info-percentiles"].contains(&&**name);
-        let needs_quotes = value.is_empty() || value.contains(' ') && !is_list;
-        if needs_quotes { format!("{name} {value:?}\n") } else { format!("{name} {value}\n") }
+        config_line(&self.name, &self.value)
     }
+}
+
+pub fn config_line(name: &str, value: &str) -> String {
+    let is_list = ["save", "client-output-buffer-limit", "latency-tracking-info-percentiles"].contains(&name);
+    let needs_quotes = value.is_empty() || value.contains(' ') && !is_list;
+    if needs_quotes { format!("{name} {value:?}\n") } else { format!("{name} {value}\n") }
 }
 
 impl fmt::Debug for Setting {
@@ -164,6 +166,10 @@ pub fn draw(case: &Case, rng: &mut Rng) -> Result<Vec<Setting>> {
             drawn.push(Setting { name: name.clone(), value, place: pick(rng, places), nodes });
         }
     }
+    // Such a master answers the newlines that a loading replica sends, which corrupts the stream, with or without Segue. In a
+    // file, the option only gets an upgrade refused.
+    let is_refused = |setting: &Setting| setting.place != Place::RunTime && case.means != Means::HandOver;
+    drawn.retain(|setting| setting.name != "gopher-enabled" || is_refused(setting));
     Ok(drawn)
 }
 
