@@ -46,6 +46,7 @@ pub(crate) struct FakeControl {
     has_left_out: AtomicBool,
     /// How many more times the replicas will be reported as out of sync.
     late_reports: AtomicU64,
+    is_master_silent: AtomicBool,
     /// How long the checks of a plan take.
     check_time: Mutex<Duration>,
     /// What every node reports.
@@ -157,6 +158,10 @@ impl UpgradeControl for FakeControl {
         if self.late_reports.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             topology.members.values_mut().for_each(|member| member.in_sync = member.role == Role::Master);
         }
+        if self.is_master_silent.load(Relaxed) {
+            let master = topology.members.get_mut("n1").unwrap();
+            (master.role, master.reachable) = (Role::Secondary, false);
+        }
         Ok(topology)
     }
 
@@ -228,6 +233,15 @@ async fn a_plan_is_returned_at_its_deadline_and_says_that_its_checks_are_incompl
         assert_eq!(Instant::now(), deadline);
         assert_eq!(notes.iter().any(|note| note.contains("have not finished")), is_incomplete, "{notes:?}");
     }
+}
+
+#[tokio::test]
+async fn a_plan_without_a_master_identifies_the_node_that_does_not_answer() {
+    let (server, control) = start_with_control().await;
+    control.is_master_silent.store(true, Relaxed);
+    let answer = post(&server, "plan", TO_8).await;
+    assert_eq!(answer.status(), "409");
+    assert!(answer.error().contains("of n1 does not answer"), "{}", answer.body);
 }
 
 #[tokio::test]

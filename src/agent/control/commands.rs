@@ -8,7 +8,7 @@ use segue_core::{LossPolicy, Mode, PeerName, Protocol, Release};
 use segue_relay::ChangeError;
 use segue_upgrade::{
     compat::{Feature, FormatRules, wire},
-    plan::{Command, options::Options},
+    plan::{Command, Rejected, options::Options},
     request::{RequestError, UpgradeRequest, ValidatedRequest},
     rollback::consent::{Terms, Verdict},
     standby,
@@ -72,7 +72,8 @@ impl Commands<'_> {
     /// # Errors
     /// It couldn't begin.
     pub async fn plan(&self, request: &UpgradeRequest, wanted: &StartOptions) -> Result<Transaction> {
-        Ok(self.draft(request, wanted).await?.transaction)
+        let draft = self.draft(request, wanted).await;
+        Ok(draft.map_err(|error| self.blame_silent_nodes(error))?.transaction)
     }
 
     /// Starts an upgrade.
@@ -88,7 +89,7 @@ impl Commands<'_> {
                 {
                     self.clock.sleep(REPORTED_CHECK_PERIOD).await;
                 }
-                draft => break draft?,
+                draft => break draft.map_err(|error| self.blame_silent_nodes(error))?,
             }
         };
         let mut entry = match (request.entry(who.clone(), self.control.now()), options) {
@@ -127,6 +128,26 @@ impl Commands<'_> {
             standby::keep(&mut transaction, &standbys);
         }
         Ok(Draft { request: validated, options, standbys, transaction })
+    }
+
+    /// Replaces the advice to change the roles if the missing master may be a server that doesn't answer.
+    fn blame_silent_nodes(&self, error: CommandError) -> CommandError {
+        let shard = match error {
+            CommandError::Request(RequestError::Rejected(Rejected::NoMaster)) => None,
+            CommandError::Request(RequestError::Rejected(Rejected::NoShardMaster(shard))) => Some(shard),
+            _ => return error,
+        };
+        let members = self.control.topology().map(|topology| topology.members).unwrap_or_default();
+        let silent = members.iter().filter(|(_, member)| member.shard == shard && !member.reachable);
+        let silent: Vec<_> = silent.map(|(node, _)| &**node).collect();
+        if silent.is_empty() {
+            return error;
+        }
+        let of_shard = shard.map(|shard| format!(" in shard {shard}")).unwrap_or_default();
+        CommandError::Refused(format!(
+            "no single master is known{of_shard}, and the server or the sidecar of {} does not answer: see segue upgrade explain",
+            silent.join(", ")
+        ))
     }
 
     fn validate(&self, request: &UpgradeRequest, restarts_master: bool) -> Result<ValidatedRequest> {
