@@ -45,6 +45,11 @@ pub trait Upkeep: FailureControl + HealthControl {
     /// Checks that the server can replicate from each peer and can take over from its master.
     async fn readiness(&self, roles: &Roles<'_>) -> Result<Vec<Finding>, DriverError>;
 
+    /// Returns whether the server would get the master role even if it is a reserve, because no other replica is eligible.
+    async fn is_last_resort(&self, _roles: &Roles<'_>) -> bool {
+        false
+    }
+
     /// Judges the server's settings and users as a rollback's switchover from `master` would. `ignored` are the entries of
     /// `ignore_settings`.
     async fn obstacle_to_relief(

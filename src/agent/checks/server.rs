@@ -145,8 +145,7 @@ fn describe_roles(Roles { peers, replaces, .. }: &Roles<'_>) -> String {
 /// Applies the precondition of a stop to the largest batch of the plan.
 pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let &Server { driver, status, replicas, leaving, .. } = server;
-    let may_succeed = server.replaces().is_some() && !status.is_reserve;
-    if leaving == 0 || !(status.is_master || may_succeed) {
+    if leaving == 0 || !(status.is_master || may_succeed(subject, server).await) {
         return Ok(Vec::new());
     }
     // The current master also counts replicas outside the deployment.
@@ -157,6 +156,15 @@ pub(super) async fn quorum(subject: &Subject<'_>, server: &Server<'_>) -> Checke
     let remedy = format!("{smaller_batch}add a replica, or lower that setting on all servers");
     let finding = preconditions::judge_quorum(&subject.config.node.id, &quorum, &remedy);
     Ok(Vec::from_iter(finding.map(|finding| if server.is_group_partial { without_peers() } else { finding })))
+}
+
+async fn may_succeed(subject: &Subject<'_>, server: &Server<'_>) -> bool {
+    let Some(master) = server.replaces() else { return false };
+    if !server.status.is_reserve {
+        return true;
+    }
+    let Some(upkeep) = server.driver.setup().upkeep() else { return false };
+    upkeep.is_last_resort(&roles(subject.config, server.group.iter(), Some(master), subject.to, false)).await
 }
 
 /// Runs the check that the stop step will repeat.

@@ -187,6 +187,10 @@ impl Upkeep for RedisDriver {
         readiness::check(self, roles).await
     }
 
+    async fn is_last_resort(&self, roles: &Roles<'_>) -> bool {
+        readiness::is_last_resort(self, roles).await
+    }
+
     async fn obstacle_to_relief(
         &self,
         master: &StoreAddress,

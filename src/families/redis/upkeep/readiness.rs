@@ -7,6 +7,7 @@ use segue_config::StoreAddress;
 use segue_core::Release;
 use segue_redis::{JSON_CAVEAT, releases};
 use segue_store::{
+    control::Store,
     driver::{ConnectOptions, DriverError},
     finding::{Finding, Occasion},
     upkeep::{Roles, Source},
@@ -43,8 +44,11 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
     let own = observe(&options).await?;
     let mut found = Vec::from_iter(failed_saves::judge(driver, &own.info));
     found.extend(failed_saves::judge_without_config(&own.effective));
+    let may_lead =
+        !own.info.status().is_some_and(|status| status.is_reserve) || is_last_resort(driver, roles).await;
     if roles.replaces.is_some() {
         found.extend(check_switchover(&options, &own).await?);
+        found.extend(own.judge_demotion("the server").filter(|_| may_lead));
     }
     if own.effective.has_config && !is_ignored("masterauth", roles.ignored) {
         found.extend(check_logins(driver, roles, &own).await?);
@@ -66,7 +70,7 @@ pub async fn check(driver: &RedisDriver, roles: &Roles<'_>) -> Result<Vec<Findin
     }
     found.retain(|finding| !is_exempt(finding, roles.ignored));
     if let Some(master) = roles.peers.iter().find(|peer| Some(&peer.node) == roles.replaces.as_ref())
-        && may_lead(&own)
+        && may_lead
     {
         let promotion = Promotion {
             master: observe(&driver.directory.connect_options(&master.store).await).await?,
@@ -96,19 +100,22 @@ pub async fn obstacle_to_relief(
     Ok(promotion.permit(Occasion::Rollback, false).err().map(|objection| objection.into_cause().to_string()))
 }
 
-fn may_lead(server: &Observed) -> bool {
-    server.info.get("slave_priority") != Some("0")
+/// Returns whether no other replica is eligible for promotion, in which case even one with priority 0 gets the master role.
+pub async fn is_last_resort(driver: &RedisDriver, roles: &Roles<'_>) -> bool {
+    for peer in roles.peers.iter().filter(|peer| Some(&peer.node) != roles.replaces.as_ref()) {
+        if driver.status_of(&peer.store).await.is_ok_and(|status| !status.is_reserve) {
+            return false;
+        }
+    }
+    true
 }
 
-/// Checks for problems that would block a switchover to or from this node's server, or cause it to lose writes.
+/// Checks for problems that would block a switchover to or from this node's server.
 async fn check_switchover(options: &ConnectOptions, own: &Observed) -> Result<Vec<Finding>, DriverError> {
     let mut found = Vec::from_iter(judge_rights(options, &own.info, "the server").await?);
     if let Some(reason) = write_refusal::reason(options).await.map_err(not_yet(options))? {
         let problem = format!("the master refuses writes, so no switchover could be confirmed: {reason}");
         found.push(unfit(problem, "fix that first"));
-    }
-    if may_lead(own) {
-        found.extend(own.judge_demotion("the server"));
     }
     Ok(found)
 }
