@@ -102,7 +102,8 @@ impl Transaction {
             // A node that somebody else has returned to its original release is untouched, even if a revival has stopped it.
             let is_changed =
                 self.nodes.get(*node).is_some_and(|node| node.touched) || repairs.fenced.contains(*node);
-            has_master && is_changed && !self.is_changing(node) && !self.is_paused_by_operator()
+            let is_needed = is_changed || self.is_only_successor(node);
+            has_master && is_needed && !self.is_changing(node) && !self.is_paused_by_operator()
         };
         let due: Vec<_> = repairs.outages.keys().filter(is_due).cloned().collect();
 
@@ -117,6 +118,14 @@ impl Transaction {
         if !due.is_empty() || !recovered.is_empty() {
             *index = Index::new(self);
         }
+    }
+
+    /// Returns whether a standby is the only replica of a master that has yet to be rolled back.
+    pub(super) fn is_only_successor(&self, node: &PeerName) -> bool {
+        let in_shard = |other: &&PeerName| self.topology.shard_of(other) == self.topology.shard_of(node);
+        self.is_standby(node)
+            && self.topology.master_of(node).is_some_and(|master| self.awaits_relief(master))
+            && self.nodes.keys().filter(in_shard).count() == 2
     }
 
     /// Drops the outage of a server that has just been restarted. Its sidecar reports none during its own steps.

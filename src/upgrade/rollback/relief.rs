@@ -76,13 +76,16 @@ impl Transaction {
         !is_excluded && !self.is_doubtful_successor(replica) && self.source_of(replica).is_none()
     }
 
-    /// Returns whether a master is making an early switchover, and has another replica that could be restored to relieve it.
+    /// Returns whether a master is making an early switchover, and has a replica that could be restored to relieve it. That is
+    /// another one, or a standby that has failed meanwhile.
     pub(super) fn has_other_relief(&self, master: &PeerName) -> bool {
         let shard = self.topology.shard_of(master);
+        let is_failed_standby =
+            |node: &PeerName| self.outage_of(node).is_some() && self.is_only_successor(node);
         let is_candidate = |node: &PeerName| {
             node != master
                 && self.topology.shard_of(node) == shard
-                && self.has_left_old_release(node)
+                && (self.has_left_old_release(node) || is_failed_standby(node))
                 && self.may_relieve(node)
         };
         self.is_relieving(master) && self.nodes.keys().any(is_candidate)
@@ -105,7 +108,7 @@ impl Transaction {
         self.is_old_replica_in_sync(replica) && self.may_relieve(replica)
     }
 
-    fn awaits_relief(&self, master: &PeerName) -> bool {
+    pub(super) fn awaits_relief(&self, master: &PeerName) -> bool {
         self.topology.is_master(master) && self.has_left_old_release(master) && !self.keeps_role(master)
     }
 
