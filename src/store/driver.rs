@@ -408,6 +408,22 @@ pub trait ClusterDriver: Send + Sync {
         Err(DriverError::Failed("this driver can't replace a master that is down".to_owned()))
     }
 
+    /// Makes the cluster accept the local server as master, if it has kept ignoring that server's takeover from a failed one.
+    /// To be called about once a second.
+    ///
+    /// # Errors
+    /// The server doesn't answer, or refuses.
+    #[doc(hidden)]
+    async fn repair_takeover(&self) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    /// Returns why the start of another server of its shard could depose this `master`, with the remedy.
+    #[doc(hidden)]
+    async fn objection_to_start(&self, _master: &StoreAddress) -> Option<String> {
+        None
+    }
+
     /// Requests a cluster failover from the local server to its replica `to`. `control` is consulted immediately beforehand.
     async fn fail_over(
         &self,
@@ -491,6 +507,12 @@ pub trait SwitchoverControl: Send + Sync {
     #[doc(hidden)]
     fn has_waivers(&self) -> bool {
         true
+    }
+
+    /// Returns whether the successor is a standby, which may get the role again without having been restarted.
+    #[doc(hidden)]
+    fn promotes_standby(&self) -> bool {
+        false
     }
 
     /// Returns whether the switchover is part of a rollback.

@@ -102,6 +102,7 @@ impl Failures {
             round.report_lost_copy().await;
             round.keep_copy().await;
             round.take_over(&mut takeover_at).await;
+            round.repair_takeover().await;
         }
     }
 }
@@ -311,6 +312,20 @@ impl Round<'_> {
             if let Some(Err(error)) = node.clock.timeout(TIMERS.lease, cluster.take_over()).await {
                 tracing::warn!(%error, "the server can't take over from its failed master yet");
             }
+        }
+    }
+
+    /// Has a sharded cluster accept this node's server, if that has replaced a failed master in a way that the others ignore.
+    async fn repair_takeover(&self) {
+        let Self { node, driver, transaction: Transaction { topology, .. }, .. } = self;
+        let is_master = node.sightings.lock().last.as_ref().is_some_and(|(own, _)| own.is_master);
+        let Some(cluster) = driver.cluster().filter(|_| is_master && topology.has_shards()) else { return };
+        // The former master has left the shard in this server's view, so any silent node may be that one.
+        if topology.members.values().all(|member| member.reachable) {
+            return;
+        }
+        if let Err(error) = cluster.repair_takeover().await {
+            tracing::debug!(%error, "cannot check whether the cluster accepts this node's server as master");
         }
     }
 

@@ -21,6 +21,7 @@ use segue_upgrade::{
         revival::RevivalPart,
     },
     steps::Step,
+    transaction::Transaction,
 };
 
 use super::{StepContext, StepRun, old_store::OldStore};
@@ -273,7 +274,24 @@ impl StepContext<'_> {
         if !is_hung || self.serving_master().await.is_none() {
             return Err(StepError::waits(Code::StoreSilent, "the server is running, but doesn't answer"));
         }
+        // A supervisor may start it again.
+        self.check_master_would_stay().await?;
         self.kill(upkeep, run).await
+    }
+
+    /// Checks that a sharded cluster wouldn't return the slots to this node's server, and to the data that it starts with.
+    async fn check_master_would_stay(&self) -> Result<(), StepError> {
+        let Self { node, transaction: Transaction { topology, .. }, .. } = self;
+        let master =
+            topology.master_of(&node.name).filter(|master| topology.has_shards() && **master != node.name);
+        let Some((cluster, master)) = self.driver.cluster().zip(master.and_then(|it| node.store_of(it)))
+        else {
+            return Ok(());
+        };
+        match cluster.objection_to_start(&master).await {
+            Some(why) => Err(StepError::waits(CauseCode::ROLES_UNSETTLED, why)),
+            None => Ok(()),
+        }
     }
 
     /// Returns whether a replica that is being rolled back keeps failing at the rewrite that it must finish before it exits. Its
@@ -413,6 +431,7 @@ impl StepContext<'_> {
             }
             return Ok(());
         }
+        self.check_master_would_stay().await?;
         if !self.repairs_servers() || self.keeps_role() || self.serving_master().await.is_some() {
             return Ok(());
         }

@@ -16,6 +16,7 @@ use segue_upgrade::{
     compat::{Feature, FormatRules},
     roles::{self, TIMERS},
     rollback::queries::RepairQueries,
+    standby,
     state::authority::RoleChange,
     steps::Action,
     transaction::Transaction,
@@ -30,8 +31,8 @@ use crate::{
     routes::client_route::ClientRoute,
 };
 
-/// The settings that decide how a server keeps its data.
-const PERSISTENCE: [&str; 2] = ["appendonly", "save"];
+/// The settings that decide how a server keeps its data, and how many keys and clients it accepts.
+const POLICY: [&str; 4] = ["appendonly", "save", "maxmemory-policy", "maxclients"];
 
 /// How long a rollback's early switchover waits for its successor, if another replica could be restored instead.
 const RELIEF_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -180,6 +181,10 @@ enum Proof {
 }
 
 impl Mover<'_> {
+    fn is_standby(&self, node: &PeerName) -> bool {
+        standby::of_shard(&self.context.transaction, node) == Some(node)
+    }
+
     fn roles(&self) -> &Roles {
         &self.context.steps.roles
     }
@@ -431,11 +436,11 @@ impl SwitchoverControl for Mover<'_> {
 
     fn ignored_settings(&self) -> Vec<String> {
         let mut ignored = self.context.upgrade.ignore_settings.clone();
-        // A node that gets its role back has the persistence that it had as the master, whatever its stand-in has.
-        let is_return =
-            self.context.transaction.options().is_some_and(|options| options.return_to.contains(self.target));
-        if is_return && !self.is_rolling_back() {
-            ignored.extend(PERSISTENCE.map(str::to_owned));
+        let transaction = &self.context.transaction;
+        // The preflight has compared the successor with the original master, whose policy applies whatever a stand-in has.
+        let is_return = transaction.options().is_some_and(|options| options.return_to.contains(self.target));
+        if (is_return || self.is_standby(&self.node.name)) && !self.is_rolling_back() {
+            ignored.extend(POLICY.map(str::to_owned));
         }
         ignored
     }
@@ -451,6 +456,10 @@ impl SwitchoverControl for Mover<'_> {
     fn passes_settings_on(&self) -> bool {
         let StepContext { transaction, node, .. } = self.context;
         transaction.repairs().is_none_or(|repairs| !repairs.revived.contains_key(&node.name))
+    }
+
+    fn promotes_standby(&self) -> bool {
+        self.is_standby(self.target)
     }
 
     fn is_rolling_back(&self) -> bool {

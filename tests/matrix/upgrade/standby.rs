@@ -8,13 +8,21 @@ use segue_lab::{
 use serde_json::Value;
 
 use super::await_condition;
+use crate::cluster::WAIT_MS;
+
+/// Until a poll has been reported and agreed, a standby that has just handed the role back is still known as in sync.
+const REPORT_TIME_MS: u64 = 2500;
+/// The default timeout of a step.
+const STEP_TIME_MS: u64 = 300_000;
 
 fn upgrade_with_standby(lab: &Cluster) -> Result<()> {
     lab.command(&["start", "--to", lab.plan.to, "--standby"])?;
-    lab.await_phase("upgraded")?;
+    let upgraded_at_ms = lab.await_phase("upgraded")?["at_ms"].as_u64().context("no time")?;
     lab.await_status("the standbys are ready", |status| {
         let standbys = status["standbys"].as_array().map_or(&[][..], Vec::as_slice);
-        standbys.len() == lab.plan.masters() && standbys.iter().all(|standby| standby["state"] == "ready")
+        let is_current = status["at_ms"].as_u64() >= Some(upgraded_at_ms + REPORT_TIME_MS);
+        let are_ready = standbys.iter().all(|standby| standby["state"] == "ready");
+        is_current && standbys.len() == lab.plan.masters() && are_ready
     })
     .map(drop)
 }
@@ -132,19 +140,74 @@ fn all_shards_return_to_their_standbys_before_a_server_is_stopped() -> Result<()
     writers.assert_nothing_lost().map(drop)
 }
 
-/// The standbys were elected for the restarts of their masters, and servers hold no other election for four node timeouts.
-#[test]
-fn the_standbys_of_a_cluster_take_over_again_right_after_their_elections() -> Result<()> {
-    let lab = Cluster::start(with_shards())?;
+/// Upgrades a cluster under writes. Its standbys, which stand in for their masters, can hold only one election during the test.
+fn upgrade_shards_from(from: &'static str) -> Result<(Cluster, shard_writes::Writers)> {
+    let lab = Cluster::start(Plan { from, bus_links: true, ..with_shards() })?;
     let writers = shard_writes::Writers::start(lab.sites().map(|site| site.address()).collect());
-    let standbys = || lab.sites().skip(lab.plan.masters());
-    for standby in standbys() {
+    for standby in lab.sites().skip(lab.plan.masters()) {
         command!("CONFIG", "SET", "cluster-node-timeout", 600_000).exec(&mut standby.connect()?)?;
     }
     upgrade_with_standby(&lab)?;
+    Ok((lab, writers))
+}
+
+fn elections_of(server: &Site) -> Result<u64> {
+    let info: String = server.cluster(&["INFO"])?;
+    let requests = info.lines().find_map(|line| line.strip_prefix("cluster_stats_messages_auth-req_sent:"));
+    Ok(requests.map_or(Ok(0), str::parse)?)
+}
+
+#[test]
+fn the_standbys_of_a_cluster_stand_in_without_an_election() -> Result<()> {
+    let (lab, writers) = upgrade_shards_from("redis-7.0")?;
+    for standby in lab.sites().skip(lab.plan.masters()) {
+        ensure!(elections_of(standby)? == 0, "a standby has held an election");
+    }
+    writers.assert_nothing_lost().map(drop)
+}
+
+/// A 6.0 master can't pause only its writes, so its standby has to be elected.
+#[test]
+fn the_standbys_of_a_cluster_take_over_again_right_after_their_elections() -> Result<()> {
+    let (lab, writers) = upgrade_shards_from("redis-6.0")?;
+    ensure!(elections_of(&lab.stores[3])? > 0, "the standby has held no election");
     roll_back_to_standbys(&lab)?;
     let journal = lab.command(&["report"])?;
     ensure!(!journal.contains("was not confirmed"), "{journal}");
+    writers.assert_nothing_lost().map(drop)
+}
+
+#[test]
+fn a_standby_that_replaces_a_crashed_master_with_its_old_votes_keeps_its_writes() -> Result<()> {
+    let (lab, writers) = upgrade_shards_from("redis-6.0")?;
+    let history = writers.finish()?;
+    let (master, standby) = (&lab.stores[0], &lab.stores[3]);
+    let mut to_master = master.connect()?;
+    // The tag belongs to the first shard. A restart of the master would bring back a snapshot without this key.
+    command!("SAVE").exec(&mut to_master)?;
+    command!("SET", "{b}:unsaved", 1).exec(&mut to_master)?;
+    ensure!(command!("WAIT", 1, WAIT_MS).query::<u64>(&mut to_master)? == 1, "the standby lags");
+    let elections = elections_of(standby)?;
+    ensure!(master.kill());
+
+    await_condition("the standby takes over", || {
+        Ok(standby.info("replication")?.get("role") == Some("master"))
+    })?;
+    ensure!(elections_of(standby)? == elections, "the standby has held a proper election");
+    println!("{}", lab.command(&["rollback", "--wait"])?);
+    lab.assert_all_run("6.0.")?;
+    ensure!(command!("EXISTS", "{b}:unsaved").query::<bool>(&mut standby.connect()?)?, "the write is lost");
+    history.assert_nothing_lost().map(drop)
+}
+
+#[test]
+fn a_rollback_restarts_a_crashed_standby_that_is_its_master_s_only_replica() -> Result<()> {
+    let (lab, writers) = upgrade_shards_from("redis-7.0")?;
+    ensure!(lab.stores[3].kill() && lab.stores[4].kill());
+    println!("{}", lab.command(&["rollback", "--wait"])?);
+    let relief_ms = lab.await_phase("rolled-back")?["facts"]["relief_ms"].as_u64().context("no relief")?;
+    ensure!(relief_ms < STEP_TIME_MS, "the rollback has waited for a step's timeout");
+    lab.assert_all_run("7.0.")?;
     writers.assert_nothing_lost().map(drop)
 }
 

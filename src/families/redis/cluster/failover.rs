@@ -4,7 +4,10 @@
 //! master announces on the cluster bus. If a sidecar rewrites the replica's stream, the two offsets diverge. The sidecar corrects
 //! the announced offset when the master's bus messages pass through it. When they don't, as with explicit links, the replica
 //! would never see a match. In that case the sidecar pauses writes itself, waits for the replica to catch up, and sends `CLUSTER
-//! FAILOVER FORCE`. It does the same with `TAKEOVER` for a replica that can't hold another election yet.
+//! FAILOVER FORCE`.
+//!
+//! A server can't hold a proper election soon after another one, and a standby isn't restarted between two promotions. It is
+//! therefore promoted without one: in the same way, but with `TAKEOVER`.
 
 use std::time::{Duration, Instant};
 
@@ -111,9 +114,11 @@ impl Pair<'_> {
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         let counts_differently = own.replication_id() != replica.replication_id();
         let can_hold_writes = own.can_pause_writes_only() && (!counts_differently || self.can_tell_receipt());
-        let skips_election = can_hold_writes && votes::may_be_spent(&mut self.replica, &own).await;
-        // Otherwise a majority behind a partition might elect another replica at the same time.
-        if skips_election && !votes.are_certain() {
+        let cannot_elect = can_hold_writes && votes::may_be_spent(&mut self.replica, &own).await;
+        // Without a majority, the masters behind a partition might elect another replica at the same time.
+        let skips_election =
+            votes.are_certain() && (cannot_elect || can_hold_writes && self.control.promotes_standby());
+        if cannot_elect && !skips_election {
             return Err(self.wait("too few masters confirm that it replicates from this node's server"));
         }
         let holds_writes = skips_election || counts_differently && self.must_hold_writes(&own)?;

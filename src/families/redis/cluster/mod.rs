@@ -3,6 +3,7 @@
 //! Cluster nodes elect their own masters. A switchover is also an election, triggered by sending `CLUSTER FAILOVER` to a replica.
 //! Its master then pauses writes until the replica has caught up.
 
+mod claim;
 mod client;
 mod failover;
 mod health;
@@ -36,6 +37,7 @@ use segue_store::{
 use tokio::time::timeout;
 
 use super::connection::{Connection, connect, not_yet};
+use claim::Claim;
 pub use client::own_key;
 pub use failover::fail_over;
 use health::Answer;
@@ -54,6 +56,7 @@ pub struct RedisCluster {
     /// Cached cluster node IDs by server address. An ID survives server restarts.
     ids: Mutex<HashMap<StoreAddress, String>>,
     empty_masters: Mutex<Vec<PeerName>>,
+    repair: claim::Repair,
 }
 
 #[async_trait]
@@ -141,6 +144,20 @@ impl ClusterDriver for RedisCluster {
         takeover::take_over(&self.directory.own_options().await?).await
     }
 
+    async fn repair_takeover(&self) -> Result<(), DriverError> {
+        self.repair.run(&self.directory.own_options().await?).await
+    }
+
+    async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
+        let claim = Claim::of(&self.directory.connect_options(master).await).await.ok()?;
+        (claim != Claim::Uncontested).then(|| {
+            format!(
+                "{master} may have taken over with an outdated epoch, and would then lose its data to the former master: if this \
+                 lasts, run CLUSTER BUMPEPOCH there"
+            )
+        })
+    }
+
     async fn fail_over(
         &self,
         to: &StoreAddress,
@@ -160,6 +177,7 @@ impl RedisCluster {
             is_node: AtomicBool::new(false),
             ids: Mutex::default(),
             empty_masters: Mutex::default(),
+            repair: claim::Repair::default(),
         }
     }
 

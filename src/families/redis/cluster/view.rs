@@ -30,6 +30,8 @@ pub struct NodeLine {
     pub problem: Option<String>,
     /// Whether it has not answered within the node timeout.
     pub is_failing: bool,
+    /// The configuration epoch. Of two masters that claim a slot, the one with the higher epoch gets it.
+    pub epoch: u64,
     /// The lowest slot that the node serves, if any.
     pub first_slot: Option<u32>,
     /// Whether the node is migrating or importing a slot. `CLUSTER NODES` reports this only for the queried node.
@@ -78,7 +80,7 @@ impl NodeLine {
         let master = fields.next()?;
         let _ping = fields.next()?;
         let _pong = fields.next()?;
-        let _epoch = fields.next()?;
+        let epoch = fields.next()?;
         let link = fields.next()?;
         let slots: Vec<_> = fields.collect();
         // Behind `@` are the port of the bus and, from 7.0 on, a host name and more.
@@ -97,6 +99,7 @@ impl NodeLine {
             follows: (master != "-").then(|| master.to_owned()),
             problem: problem.map(str::to_owned),
             is_failing: has_flag("fail") || has_flag("fail?"),
+            epoch: epoch.parse().unwrap_or_default(),
             first_slot: firsts.min(),
             moves_slots: slots.iter().any(|slots| slots.starts_with('[')),
         })

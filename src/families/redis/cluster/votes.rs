@@ -10,7 +10,7 @@ use super::{View, read_view};
 use crate::{connection::Connection, info::Info};
 
 /// Maximum number of masters whose view is checked before a failover. Each reply lists every node.
-const VOTERS_ASKED_MAX: usize = 9;
+pub const VOTERS_ASKED_MAX: usize = 9;
 const NODE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 /// A server begins a new election only after this many node timeouts, and no sooner than [`ELECTION_GAP_MIN`].
 const ELECTION_GAP_TIMEOUTS: u32 = 4;
@@ -56,7 +56,7 @@ impl Votes {
 /// Returns whether a replica may have held an election too recently to begin another. Most releases then either do nothing, or take
 /// over with the old votes and their outdated epoch, which the cluster rejects and follows with a full sync.
 ///
-/// That happens to a standby, which had the role while its `master` was restarted. Its election was therefore before that start.
+/// In an upgrade, that is a replica that had the role while its `master` was restarted, so the election was before that start.
 pub async fn may_be_spent(replica: &mut Connection, master: &Info) -> bool {
     let timeout_ms = replica.announced("cluster-node-timeout").await.and_then(|ms| ms.parse().ok());
     let node_timeout = timeout_ms.map_or(NODE_TIMEOUT_DEFAULT, Duration::from_millis);
