@@ -14,18 +14,23 @@ use crate::mesh::report::{ReceivedReport, StoreReport};
 /// the number that it had there, identified by its master.
 pub fn place(topology: &mut Topology, shards: &[Shard], before: Option<&Topology>) {
     let mut places = BTreeMap::new();
-    for (number, shard) in (1..).zip(shards) {
+    for (position, shard) in (1..).zip(shards) {
+        let number = before.map_or(Some(position), |before| earlier_number(shard, shards, before));
         for node in shard.replicas.iter().chain([&shard.master]) {
-            places.entry(node).or_insert((number, &shard.master));
+            places.entry(node).or_insert(number);
         }
     }
     for (name, member) in &mut topology.members {
-        let (number, master) = places.get(name).copied().unzip();
-        member.shard = match before {
-            None => number,
-            Some(before) => master.and_then(|name| before.shard_of(name)).or_else(|| before.shard_of(name)),
-        };
+        member.shard = places.get(name).copied().flatten().or_else(|| before?.shard_of(name));
     }
+}
+
+/// Returns the number that one of the `shards` had `before`. A master that was elected right after it had joined has none yet, and
+/// takes that of its replicas, unless they have come from a shard that still has a master.
+fn earlier_number(shard: &Shard, shards: &[Shard], before: &Topology) -> Option<u32> {
+    let is_vacant = |number: &u32| shards.iter().all(|other| before.shard_of(&other.master) != Some(*number));
+    let of_replicas = || shard.replicas.iter().filter_map(|replica| before.shard_of(replica)).find(is_vacant);
+    before.shard_of(&shard.master).or_else(of_replicas)
 }
 
 /// Updates `topology` with the masters that the cluster has elected. `is_settled` means that the reports postdate the last master

@@ -39,6 +39,21 @@ fn a_shard_keeps_its_number_while_its_nodes_change() {
 }
 
 #[test]
+fn a_node_that_is_elected_right_after_joining_takes_the_number_of_its_shard() {
+    let mut before = Topology::of_shards(2, 2);
+    before.members.get_mut("n3").unwrap().shard = None;
+    let number_of_n3 = |shards: &[Shard]| {
+        let mut topology = before.clone();
+        place(&mut topology, shards, Some(&before));
+        topology.members["n3"].shard
+    };
+    assert_eq!(number_of_n3(&[shard("n3", "n1"), shard("n2", "n4")]), Some(1));
+    let without_replica = |master: &str| Shard { master: master.into(), replicas: Vec::new() };
+    let with_new_shard = [without_replica("n1"), without_replica("n2"), shard("n3", "n4")];
+    assert_eq!(number_of_n3(&with_new_shard), None, "n4 has moved there from a shard that still exists");
+}
+
+#[test]
 fn what_the_cluster_has_decided_is_adopted_at_once() {
     let before = Topology::of_shards(2, 2);
     let adopt = |reports: &[ReceivedReport], is_settled| {
