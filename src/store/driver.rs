@@ -408,22 +408,6 @@ pub trait ClusterDriver: Send + Sync {
         Err(DriverError::Failed("this driver can't replace a master that is down".to_owned()))
     }
 
-    /// Makes the cluster accept the local server as master, if it has kept ignoring that server's takeover from a failed one.
-    /// To be called about once a second.
-    ///
-    /// # Errors
-    /// The server doesn't answer, or refuses.
-    #[doc(hidden)]
-    async fn repair_takeover(&self) -> Result<(), DriverError> {
-        Ok(())
-    }
-
-    /// Returns why the start of another server of its shard could depose this `master`, with the remedy.
-    #[doc(hidden)]
-    async fn objection_to_start(&self, _master: &StoreAddress) -> Option<String> {
-        None
-    }
-
     /// Requests a cluster failover from the local server to its replica `to`. `control` is consulted immediately beforehand.
     async fn fail_over(
         &self,

@@ -50,6 +50,17 @@ pub trait Upkeep: FailureControl + HealthControl {
         false
     }
 
+    /// Makes a sharded cluster accept the local server as master, if it has kept ignoring that server's takeover from a failed one.
+    /// To be called about once a second.
+    async fn repair_takeover(&self) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    /// Returns why the start of another server of its shard could depose this `master`, with the remedy.
+    async fn objection_to_start(&self, _master: &StoreAddress) -> Option<String> {
+        None
+    }
+
     /// Judges the server's settings and users as a rollback's switchover from `master` would. `ignored` are the entries of
     /// `ignore_settings`.
     async fn obstacle_to_relief(

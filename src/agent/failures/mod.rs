@@ -317,14 +317,14 @@ impl Round<'_> {
 
     /// Has a sharded cluster accept this node's server, if that has replaced a failed master in a way that the others ignore.
     async fn repair_takeover(&self) {
-        let Self { node, driver, transaction: Transaction { topology, .. }, .. } = self;
+        let Self { node, upkeep, transaction: Transaction { topology, .. }, .. } = self;
         let is_master = node.sightings.lock().last.as_ref().is_some_and(|(own, _)| own.is_master);
-        let Some(cluster) = driver.cluster().filter(|_| is_master && topology.has_shards()) else { return };
         // The former master has left the shard in this server's view, so any silent node may be that one.
-        if topology.members.values().all(|member| member.reachable) {
+        let has_silent_node = topology.members.values().any(|member| !member.reachable);
+        if !(is_master && topology.has_shards() && has_silent_node) {
             return;
         }
-        if let Err(error) = cluster.repair_takeover().await {
+        if let Err(error) = upkeep.repair_takeover().await {
             tracing::debug!(%error, "cannot check whether the cluster accepts this node's server as master");
         }
     }

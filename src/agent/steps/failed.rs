@@ -284,11 +284,10 @@ impl StepContext<'_> {
         let Self { node, transaction: Transaction { topology, .. }, .. } = self;
         let master =
             topology.master_of(&node.name).filter(|master| topology.has_shards() && **master != node.name);
-        let Some((cluster, master)) = self.driver.cluster().zip(master.and_then(|it| node.store_of(it)))
-        else {
+        let Some((upkeep, master)) = node.upkeep().zip(master.and_then(|it| node.store_of(it))) else {
             return Ok(());
         };
-        match cluster.objection_to_start(&master).await {
+        match upkeep.objection_to_start(&master).await {
             Some(why) => Err(StepError::waits(CauseCode::ROLES_UNSETTLED, why)),
             None => Ok(()),
         }

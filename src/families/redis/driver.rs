@@ -73,7 +73,7 @@ pub struct RedisDriver {
     pub(crate) backoff: PauseBackoff,
     pub(crate) call_offs: CallOffs,
     pub(crate) sentinels: SentinelWatch,
-    cluster: RedisCluster,
+    pub(crate) cluster: RedisCluster,
     pub(crate) foreign_orders: ForeignOrders,
     pub(crate) full_syncs: FullSyncs,
     pub(crate) persistence: parking_lot::Mutex<PersistenceWatch>,

@@ -144,20 +144,6 @@ impl ClusterDriver for RedisCluster {
         takeover::take_over(&self.directory.own_options().await?).await
     }
 
-    async fn repair_takeover(&self) -> Result<(), DriverError> {
-        self.repair.run(&self.directory.own_options().await?).await
-    }
-
-    async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
-        let claim = Claim::of(&self.directory.connect_options(master).await).await.ok()?;
-        (claim != Claim::Uncontested).then(|| {
-            format!(
-                "{master} may have taken over with an outdated epoch, and would then lose its data to the former master: if this \
-                 lasts, run CLUSTER BUMPEPOCH there"
-            )
-        })
-    }
-
     async fn fail_over(
         &self,
         to: &StoreAddress,
@@ -179,6 +165,20 @@ impl RedisCluster {
             empty_masters: Mutex::default(),
             repair: claim::Repair::default(),
         }
+    }
+
+    pub async fn repair_takeover(&self) -> Result<(), DriverError> {
+        self.repair.run(&self.directory.own_options().await?).await
+    }
+
+    pub async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
+        let claim = Claim::of(&self.directory.connect_options(master).await).await.ok()?;
+        (claim != Claim::Uncontested).then(|| {
+            format!(
+                "{master} may have taken over with an outdated epoch, and would then lose its data to the former master: if this \
+                 lasts, run CLUSTER BUMPEPOCH there"
+            )
+        })
     }
 
     /// Records whether this node's server is in cluster mode, so that standalone servers aren't sent cluster queries.

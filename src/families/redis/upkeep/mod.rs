@@ -191,6 +191,14 @@ impl Upkeep for RedisDriver {
         readiness::is_last_resort(self, roles).await
     }
 
+    async fn repair_takeover(&self) -> Result<(), DriverError> {
+        self.cluster.repair_takeover().await
+    }
+
+    async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
+        self.cluster.objection_to_start(master).await
+    }
+
     async fn obstacle_to_relief(
         &self,
         master: &StoreAddress,
