@@ -523,7 +523,9 @@ impl World {
             transaction.restarts_out_of_turn(&self.names[at]) || self.is_revived(at)
         });
         self.servers[at].had_failed |= is_repair;
-        if is_repair {
+        // A failover may end the repair after it has stopped the server. Repeating that stop takes no other one down.
+        let is_down_for_repair = self.servers[at].had_failed && !self.servers[at].is_running;
+        if is_repair || is_down_for_repair {
             return;
         }
         let strategy = &self.setup.strategy;
