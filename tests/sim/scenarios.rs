@@ -510,6 +510,18 @@ fn a_rollback_asks_for_working_saves_if_only_the_master_s_memory_has_every_write
     assert!(outcomes.iter().all(|outcome| outcome.seen.contains(&Seen::RolledBack)));
 }
 
+/// Few interleavings have Sentinel promote a node between its start and its sync, so this takes a seed that does.
+#[test]
+fn a_master_that_cannot_save_is_revived_even_if_it_was_promoted_during_its_own_upgrade() {
+    let setup = Setup::random(3_056_247_300);
+    assert!(
+        matches!(setup.bad_release, Some(BadRelease { symptom: Symptom::CantSave, .. })),
+        "choose another seed"
+    );
+    let outcome = Runner::new().run(setup).unwrap();
+    assert!(outcome.seen.is_superset(&[Seen::Failover, Seen::RevivedByRestart].into()), "{outcome:?}");
+}
+
 #[test]
 fn a_release_that_keeps_crashing_is_finalized_neither_by_the_timer_nor_on_request() {
     let (symptom, onset) = (Symptom::Crashes, Onset::Upgraded);

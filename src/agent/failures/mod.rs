@@ -30,7 +30,7 @@ use segue_upgrade::{
 
 use crate::{
     mesh::Mesh,
-    node::{Node, change::is_rolling_back},
+    node::{Node, change::is_rolling_back, sightings::Sightings},
     steps::old_store::OldStore,
 };
 
@@ -201,9 +201,18 @@ impl Round<'_> {
             && self.transaction.is_changing(&self.node.name)
             && self.transaction.revival_of(&self.node.name).is_some_and(|revival| revival.chosen.is_some());
         let is_failing = is_being_cured || sightings.keeps_restarting(now) || self.blocks_rollback();
-        let runs_new = self.node.has_served(self.transaction) && self.is_changed();
+        let has_new_release = self.node.has_served(self.transaction) || self.is_promoted_early(&sightings);
+        let runs_new = has_new_release && self.is_changed();
         let is_curable = || self.obstacle().is_none();
         (is_master && runs_new && is_failing && is_curable()).then_some(ServerOutage::Failing)
+    }
+
+    /// Returns whether a manager has promoted the server after its start with the new release, and before its last step.
+    fn is_promoted_early(&self, sightings: &Sightings) -> bool {
+        let Self { node, transaction, .. } = self;
+        let release = sightings.last.as_ref().and_then(|(own, _)| node.release_of(own));
+        !transaction.keeps_role(&node.name)
+            && release.is_some_and(|release| release.belongs_to(&transaction.to))
     }
 
     fn is_reported_as_failing(&self) -> bool {
