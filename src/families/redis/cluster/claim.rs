@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use segue_store::driver::{ConnectOptions, DriverError};
 use tokio::time::Instant;
 
-use super::{View, read_view, view::NodeLine, votes::VOTERS_ASKED_MAX};
+use super::{View, read_view, read_view_of, view::NodeLine, votes::VOTERS_ASKED_MAX};
 use crate::connection::{not_yet, pool};
 
 /// How long another replica is given to replace the failed master in a proper election.
@@ -35,10 +35,8 @@ impl Claim {
             return Ok(Self::Uncontested);
         }
         let others = own.masters().into_iter().filter(|node| !node.is_myself);
-        let query = async |node: &NodeLine| {
-            read_view(&ConnectOptions { address: node.address.clone()?, ..master.clone() }).await.ok()
-        };
-        let views = join_all(others.take(VOTERS_ASKED_MAX).map(&query).collect::<Vec<_>>()).await;
+        let queries: Vec<_> = others.take(VOTERS_ASKED_MAX).map(|node| read_view_of(node, master)).collect();
+        let views = join_all(queries).await;
         Ok(Self::judge(&own, &views))
     }
 

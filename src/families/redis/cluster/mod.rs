@@ -229,6 +229,11 @@ async fn read_view(options: &ConnectOptions) -> Result<View, DriverError> {
     Ok(View::parse(&nodes))
 }
 
+/// Returns another node's view if it answers. It is queried with the login and the limits of `options`.
+async fn read_view_of(node: &view::NodeLine, options: &ConnectOptions) -> Option<View> {
+    read_view(&ConnectOptions { address: node.address.clone()?, ..options.clone() }).await.ok()
+}
+
 /// Groups the nodes of `view` into shards, listing those without slots last. `names` maps cluster node IDs to peer names.
 fn shards(view: &View, names: &HashMap<String, PeerName>) -> Vec<Shard> {
     let mut replicas: HashMap<&str, Vec<_>> = HashMap::new();

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use segue_config::StoreAddress;
 use segue_store::driver::ConnectOptions;
 
-use super::{View, read_view};
+use super::{View, read_view_of};
 use crate::{connection::Connection, info::Info};
 
 /// Maximum number of masters whose view is checked before a failover. Each reply lists every node.
@@ -31,15 +30,11 @@ impl Votes {
         let master = master_view.myself().map(|own| &own.id);
         let mut voters = master_view.masters();
         voters.truncate(VOTERS_ASKED_MAX);
-        let agrees = async |address: &StoreAddress| {
-            let view =
-                read_view(&ConnectOptions { address: address.clone(), ..options.clone() }).await.ok()?;
-            Some(view.node(replica).is_some_and(|known| known.follows.as_ref() == master))
-        };
-        let others =
-            voters.iter().filter(|voter| !voter.is_myself).filter_map(|voter| voter.address.as_ref());
-        let answers = join_all(others.map(&agrees).collect::<Vec<_>>()).await;
-        let count = |vote| answers.iter().filter(|answer| **answer == Some(vote)).count();
+        let others = voters.iter().filter(|voter| !voter.is_myself);
+        let queries: Vec<_> = others.map(|voter| read_view_of(voter, options)).collect();
+        let views = join_all(queries).await;
+        let agrees = |view: &View| view.node(replica).is_some_and(|known| known.follows.as_ref() == master);
+        let count = |vote| views.iter().flatten().filter(|view| agrees(view) == vote).count();
         let own_vote = usize::from(voters.iter().any(|voter| voter.is_myself));
         Self { voters: voters.len(), in_favour: own_vote + count(true), against: count(false) }
     }
