@@ -57,8 +57,8 @@ pub trait Upkeep: FailureControl + HealthControl {
     }
 
     /// Returns why the start of another server of its shard could depose this `master`, with the remedy.
-    async fn objection_to_start(&self, _master: &StoreAddress) -> Option<String> {
-        None
+    async fn objection_to_start(&self, _master: &StoreAddress) -> Result<Option<String>, DriverError> {
+        Ok(None)
     }
 
     /// Judges the server's settings and users as a rollback's switchover from `master` would. `ignored` are the entries of

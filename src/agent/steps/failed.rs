@@ -288,8 +288,10 @@ impl StepContext<'_> {
             return Ok(());
         };
         match upkeep.objection_to_start(&master).await {
-            Some(why) => Err(StepError::waits(CauseCode::ROLES_UNSETTLED, why)),
-            None => Ok(()),
+            Ok(Some(why)) => Err(StepError::waits(CauseCode::ROLES_UNSETTLED, why)),
+            Err(error) if self.serving_master().await.is_some() => Err(error.into()),
+            // The callers have their own rules for a master that doesn't serve.
+            Ok(None) | Err(_) => Ok(()),
         }
     }
 

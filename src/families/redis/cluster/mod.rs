@@ -171,14 +171,14 @@ impl RedisCluster {
         self.repair.run(&self.directory.own_options().await?).await
     }
 
-    pub async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
-        let claim = Claim::of(&self.directory.connect_options(master).await).await.ok()?;
-        (claim != Claim::Uncontested).then(|| {
+    pub async fn objection_to_start(&self, master: &StoreAddress) -> Result<Option<String>, DriverError> {
+        let claim = Claim::of(&self.directory.connect_options(master).await).await?;
+        Ok((claim != Claim::Uncontested).then(|| {
             format!(
                 "{master} may have taken over with an outdated epoch, and would then lose its data to the former master: if this \
                  lasts, run CLUSTER BUMPEPOCH there"
             )
-        })
+        }))
     }
 
     /// Records whether this node's server is in cluster mode, so that standalone servers aren't sent cluster queries.

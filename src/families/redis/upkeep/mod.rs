@@ -195,7 +195,7 @@ impl Upkeep for RedisDriver {
         self.cluster.repair_takeover().await
     }
 
-    async fn objection_to_start(&self, master: &StoreAddress) -> Option<String> {
+    async fn objection_to_start(&self, master: &StoreAddress) -> Result<Option<String>, DriverError> {
         self.cluster.objection_to_start(master).await
     }
 
