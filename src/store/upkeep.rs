@@ -50,8 +50,8 @@ pub trait Upkeep: FailureControl + HealthControl {
         false
     }
 
-    /// Makes a sharded cluster accept the local server as master, if it has kept ignoring that server's takeover from a failed one.
-    /// To be called about once a second.
+    /// Has the local server replace a failed master of a sharded cluster, if an earlier election keeps delaying its takeover or makes
+    /// the others ignore it. To be called about once a second.
     async fn repair_takeover(&self) -> Result<(), DriverError> {
         Ok(())
     }

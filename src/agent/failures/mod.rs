@@ -324,17 +324,24 @@ impl Round<'_> {
         }
     }
 
-    /// Has a sharded cluster accept this node's server, if that has replaced a failed master in a way that the others ignore.
+    /// Completes this server's takeover from a failed master, if a sharded cluster can't because of a switchover's election.
     async fn repair_takeover(&self) {
-        let Self { node, upkeep, transaction: Transaction { topology, .. }, .. } = self;
+        let Self { node, upkeep, transaction, .. } = self;
+        let topology = &transaction.topology;
         let is_master = node.sightings.lock().last.as_ref().is_some_and(|(own, _)| own.is_master);
-        // The former master has left the shard in this server's view, so any silent node may be that one.
-        let has_silent_node = topology.members.values().any(|member| !member.reachable);
-        if !(is_master && topology.has_shards() && has_silent_node) {
+        let may_be_needed = if is_master {
+            // The former master has left the shard in this server's view, so any silent node may be that one.
+            topology.members.values().any(|member| !member.reachable)
+        } else {
+            // A revival promotes the copy that it chooses.
+            topology.master_of(&node.name).is_some_and(|master| !topology.answers(master))
+                && transaction.revival_of(&node.name).is_none()
+        };
+        if !(topology.has_shards() && may_be_needed) {
             return;
         }
         if let Err(error) = upkeep.repair_takeover().await {
-            tracing::debug!(%error, "cannot check whether the cluster accepts this node's server as master");
+            tracing::debug!(%error, "cannot check whether this node's server is kept from replacing a master");
         }
     }
 

@@ -1,5 +1,7 @@
 //! Tests upgrades that leave a replica of each shard on the old release.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
     cluster::{Cluster, Plan, Site},
@@ -197,6 +199,36 @@ fn a_standby_that_replaces_a_crashed_master_with_its_old_votes_keeps_its_writes(
     println!("{}", lab.command(&["rollback", "--wait"])?);
     lab.assert_all_run("6.0.")?;
     ensure!(command!("EXISTS", "{b}:unsaved").query::<bool>(&mut standby.connect()?)?, "the write is lost");
+    history.assert_nothing_lost().map(drop)
+}
+
+#[test]
+fn a_standby_that_cannot_begin_another_election_yet_replaces_its_crashed_master() -> Result<()> {
+    // The standby's votes expire after two node timeouts, and it begins no election for as long again.
+    const VOTES_LAST: Duration = Duration::from_secs(30);
+    let (lab, writers) = upgrade_shards_from("redis-6.0")?;
+    let history = writers.finish()?;
+    let (master, standby) = (&lab.stores[0], &lab.stores[3]);
+    // The master was restarted right after the standby's election.
+    let since_election = || -> Result<Duration> {
+        Ok(Duration::from_secs(
+            master.info("server")?.get("uptime_in_seconds").context("no uptime")?.parse()?,
+        ))
+    };
+    std::thread::sleep(VOTES_LAST.saturating_sub(since_election()?));
+    let node_timeout_ms = u64::try_from(since_election()?.as_millis() / 2)?;
+    command!("CONFIG", "SET", "cluster-node-timeout", node_timeout_ms).exec(&mut standby.connect()?)?;
+    let elections = elections_of(standby)?;
+    ensure!(master.kill());
+
+    await_condition("the cluster serves again", || {
+        Ok(standby.info("replication")?.get("role") == Some("master")
+            && lab.stores[1].cluster::<String>(&["INFO"])?.contains("cluster_state:ok"))
+    })?;
+    ensure!(elections_of(standby)? == elections, "the standby has waited for a proper election");
+    ensure!(standby.log().contains("Taking over the master"), "{}", standby.log());
+    println!("{}", lab.command(&["rollback", "--wait"])?);
+    lab.assert_all_run("6.0.")?;
     history.assert_nothing_lost().map(drop)
 }
 

@@ -1,21 +1,13 @@
-//! Detects and repairs a takeover that the cluster ignores.
+//! Detects a takeover that the cluster ignores.
 //!
 //! For two node timeouts after an election, most releases count its votes again, and take over with its epoch. If the master that
 //! has failed was elected later, the other nodes keep assigning the slots to that one. The cluster then stays down, and once the
 //! failed master is started, its successor discards every write and syncs from it.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use segue_store::driver::{ConnectOptions, DriverError};
-use tokio::time::Instant;
 
 use super::{View, read_view, read_view_of, view::NodeLine, votes::VOTERS_ASKED_MAX};
-use crate::connection::{not_yet, pool};
-
-/// How long another replica is given to replace the failed master in a proper election.
-const REPAIR_DELAY: Duration = Duration::from_secs(3);
 
 /// How the other masters regard a master's claim to its slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,33 +54,6 @@ impl Claim {
 fn outranking(view: &View) -> impl Iterator<Item = &NodeLine> {
     let epoch = view.myself().filter(|own| own.first_slot.is_some()).map_or(u64::MAX, |own| own.epoch);
     view.empty_masters().filter(move |node| node.epoch > epoch)
-}
-
-/// Gives this node's server a new epoch once the cluster has ignored its takeover for a while.
-#[derive(Default)]
-pub struct Repair {
-    /// The first and the last of the latest checks that all found the takeover ignored.
-    ignored: Mutex<Option<(Instant, Instant)>>,
-}
-
-impl Repair {
-    pub async fn run(&self, own: &ConnectOptions) -> Result<(), DriverError> {
-        let began_at = Instant::now();
-        let earlier = self.ignored.lock().take();
-        if Claim::of(own).await? != Claim::Ignored {
-            return Ok(());
-        }
-        let is_continuous = |(_, last): &(Instant, Instant)| began_at.duration_since(*last) <= REPAIR_DELAY;
-        let since = earlier.filter(is_continuous).map_or(began_at, |(first, _)| first);
-        if began_at.duration_since(since) < REPAIR_DELAY {
-            *self.ignored.lock() = Some((since, Instant::now()));
-            return Ok(());
-        }
-        tracing::warn!(
-            "the server has replaced its failed master with an outdated epoch, so it gets a new one"
-        );
-        pool::ask::<String>(own, redis::cmd("CLUSTER").arg("BUMPEPOCH")).await.map(drop).map_err(not_yet(own))
-    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ mod claim;
 mod client;
 mod failover;
 mod health;
+mod repair;
+mod stall;
 mod takeover;
 mod view;
 mod votes;
@@ -41,6 +43,7 @@ use claim::Claim;
 pub use client::own_key;
 pub use failover::fail_over;
 use health::Answer;
+use repair::Repair;
 pub use view::{View, unserved};
 
 /// Timeout for fetching a node's cluster ID. Once fetched, the ID is cached.
@@ -56,7 +59,7 @@ pub struct RedisCluster {
     /// Cached cluster node IDs by server address. An ID survives server restarts.
     ids: Mutex<HashMap<StoreAddress, String>>,
     empty_masters: Mutex<Vec<PeerName>>,
-    repair: claim::Repair,
+    repair: Repair,
 }
 
 #[async_trait]
@@ -163,7 +166,7 @@ impl RedisCluster {
             is_node: AtomicBool::new(false),
             ids: Mutex::default(),
             empty_masters: Mutex::default(),
-            repair: claim::Repair::default(),
+            repair: Repair::default(),
         }
     }
 

@@ -30,6 +30,10 @@ pub struct NodeLine {
     pub problem: Option<String>,
     /// Whether it has not answered within the node timeout.
     pub is_failing: bool,
+    /// Whether a majority of the masters has found that.
+    pub has_failed: bool,
+    /// Whether it is a replica that is configured never to replace its master by itself.
+    pub is_barred: bool,
     /// The configuration epoch. Of two masters that claim a slot, the one with the higher epoch gets it.
     pub epoch: u64,
     /// The lowest slot that the node serves, if any.
@@ -99,6 +103,8 @@ impl NodeLine {
             follows: (master != "-").then(|| master.to_owned()),
             problem: problem.map(str::to_owned),
             is_failing: has_flag("fail") || has_flag("fail?"),
+            has_failed: has_flag("fail"),
+            is_barred: has_flag("nofailover"),
             epoch: epoch.parse().unwrap_or_default(),
             first_slot: firsts.min(),
             moves_slots: slots.iter().any(|slots| slots.starts_with('[')),

@@ -53,13 +53,18 @@ impl Votes {
 ///
 /// In an upgrade, that is a replica that had the role while its `master` was restarted, so the election was before that start.
 pub async fn may_be_spent(replica: &mut Connection, master: &Info) -> bool {
-    let timeout_ms = replica.announced("cluster-node-timeout").await.and_then(|ms| ms.parse().ok());
-    let node_timeout = timeout_ms.map_or(NODE_TIMEOUT_DEFAULT, Duration::from_millis);
-    let gap = node_timeout.saturating_mul(ELECTION_GAP_TIMEOUTS).max(ELECTION_GAP_MIN);
-    if Duration::from_secs(master.number("uptime_in_seconds")) > gap {
-        return false;
-    }
-    let statistics = replica.ask::<String>(redis::cmd("CLUSTER").arg("INFO")).await.map(Info::from);
+    let gap = node_timeout(replica).await.saturating_mul(ELECTION_GAP_TIMEOUTS).max(ELECTION_GAP_MIN);
+    Duration::from_secs(master.number("uptime_in_seconds")) <= gap && has_held_election(replica).await
+}
+
+pub async fn node_timeout(server: &mut Connection) -> Duration {
+    let timeout_ms = server.announced("cluster-node-timeout").await.and_then(|ms| ms.parse().ok());
+    timeout_ms.map_or(NODE_TIMEOUT_DEFAULT, Duration::from_millis)
+}
+
+/// Returns whether a server has requested votes since its start.
+pub async fn has_held_election(server: &mut Connection) -> bool {
+    let statistics = server.ask::<String>(redis::cmd("CLUSTER").arg("INFO")).await.map(Info::from);
     statistics.is_ok_and(|statistics| statistics.number("cluster_stats_messages_auth-req_sent") > 0)
 }
 
