@@ -61,12 +61,14 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
     if !(own.is_wiped_by(&offered) || was_empty && own.would_be_replaced_by(&offered)) {
         return None;
     }
-    if directory.store_of(&master).is_some() {
-        empty.lock().insert(master.clone(), offered);
-    }
+    // The replica may instead have been a second master, whose clients have written more than the rightful one has.
     let detail = format!(
-        "{master} has come up without the data of {replica}, which a full sync would delete; to accept that, run segue translate \
-         {release} --loss refuse --all --for 1m"
+        "{master} has come up without the data of {replica} (keys: {} against {}), which a full sync would delete; to accept that, run \
+         segue translate {release} --loss refuse --all --for 1m",
+        offered.keys, own.keys
     );
+    if directory.store_of(&master).is_some() {
+        empty.lock().insert(master, offered);
+    }
     Some((EMPTY, detail))
 }
