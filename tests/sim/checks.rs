@@ -517,11 +517,13 @@ impl World {
         }
     }
 
+    pub fn is_being_repaired(&self, at: usize) -> bool {
+        self.is_revived(at) || self.transaction().is_some_and(|it| it.restarts_out_of_turn(&self.names[at]))
+    }
+
     /// Checks that the upgrade stops no more servers at once than the strategy allows.
     pub fn check_stop(&mut self, at: usize) {
-        let is_repair = self.transaction().is_some_and(|transaction| {
-            transaction.restarts_out_of_turn(&self.names[at]) || self.is_revived(at)
-        });
+        let is_repair = std::mem::take(&mut self.sidecars[at].stops_for_repair) || self.is_being_repaired(at);
         self.servers[at].had_failed |= is_repair;
         // A failover may end the repair after it has stopped the server. Repeating that stop takes no other one down.
         let is_down_for_repair = self.servers[at].had_failed && !self.servers[at].is_running;

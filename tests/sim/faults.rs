@@ -222,6 +222,7 @@ impl World {
     }
 
     pub fn on_stop_hook(&mut self, node: usize) {
+        self.sidecars[node].stops_for_repair = self.is_being_repaired(node);
         if matches!(self.faults.left.front(), Some(Fault { trigger: Trigger::StopHook, .. })) {
             self.strike(node, node);
         }

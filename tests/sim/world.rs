@@ -84,6 +84,8 @@ pub struct Sidecar {
     pub clock_ahead_ms: i64,
     /// Number of times that a `master_moved` hook on its host would have been stopped.
     pub hook_stops: u32,
+    /// Whether its latest stop hook has begun for a repair. A server that comes back withdraws that, but not the hook.
+    pub stops_for_repair: bool,
     /// What its driver remembers of the server.
     pub last_known: Option<LastKnown>,
     pub last_run: Option<u32>,
