@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cause::{DriverError, StepError},
+    dataset::Dataset,
     failure::FailureControl,
     finding::Finding,
     health::HealthControl,
@@ -103,6 +104,9 @@ pub trait Upkeep: FailureControl + HealthControl {
 
     /// Closes the local replica's link to its master, so that it reconnects and resumes. This has no effect on a master.
     async fn reconnect_to_master(&self) -> Result<(), DriverError>;
+
+    /// Returns the size and the lineage of a server's data, if it answers. `None` selects the local server.
+    async fn dataset(&self, server: Option<&StoreAddress>) -> Option<Dataset>;
 
     /// Returns a server's use of memory. `None` selects the local server.
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError>;

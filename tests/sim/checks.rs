@@ -96,6 +96,8 @@ pub enum Seen {
     /// A step has killed a server that had failed.
     Killed,
     FilesKept,
+    /// An election has waited until a server's other writes were in kept files.
+    DivergedCopyKept,
     /// A rollback has reported that all masters run the old release again.
     Relieved,
     StandbyPromoted,
@@ -375,6 +377,7 @@ impl World {
             self.servers[at].is_stray = true;
             return;
         }
+        self.check_diverged_copies(at);
         // If one of only two servers has accepted writes as a stray master, either choice loses some.
         let data = self.servers[at].data;
         if self.servers.len() == 2 && self.ledger.common(self.ledger.shards[shard].kept, data) != data {
@@ -413,6 +416,30 @@ impl World {
         }
         self.servers[at].has_parked = false;
         self.ledger.set_master(shard, at);
+    }
+
+    /// Checks that the writes which an elected server lacks are kept, if another server still has them.
+    fn check_diverged_copies(&mut self, elected: usize) {
+        let is_election = self.setup.shape.shards == 1
+            && self.ledger.switching.is_none()
+            && !self.servers.iter().any(|server| server.role == Role::Parked)
+            && !self.is_revived(elected);
+        if !is_election || !self.setup.has(Feature::Repairs) || self.seen.contains(&Seen::PromotedByHand) {
+            return;
+        }
+        let may_finish_switchover = self.transaction().is_some_and(|it| it.is_held(&self.names[elected]));
+        for (at, server) in self.servers.iter().enumerate() {
+            let includes_writes = |copy: &Data| self.ledger.common(*copy, server.data) == server.data;
+            if !server.answers(self.now) || server.is_master() || includes_writes(&self.servers[elected].data)
+            {
+                continue;
+            }
+            if server.kept_files.iter().any(includes_writes) {
+                self.seen.insert(Seen::DivergedCopyKept);
+            } else if !may_finish_switchover {
+                return self.fail(format!("the election discards writes that {} has", self.names[at]));
+            }
+        }
     }
 
     fn has_other_master(&self, at: usize) -> bool {

@@ -176,8 +176,8 @@ fn promote_if_asked(leader: &Handle) {
     if !world.servers.iter().any(Server::is_master) {
         let at = world.names.iter().position(|name| Some(&**name) == asked.peer.as_deref()).unwrap();
         let now = world.now;
-        world.execute(at, server::Command::Promote, leader.node, now);
         world.seen.insert(Seen::PromotedByHand);
+        world.execute(at, server::Command::Promote, leader.node, now);
     }
 }
 

@@ -182,7 +182,7 @@ fn a_stray_master_does_not_win_an_election_by_its_higher_offset() {
         After(0) => KillServer Master, 16;
     };
     let setup = Setup { shape: Shape { servers: 2, shards: 1 }, ..setup };
-    assert_never(&run(&setup, Seen::Elected), Seen::StrayElected);
+    assert_never(&run(&setup, Seen::DivergedCopyKept), Seen::StrayElected);
     // Older sidecars don't record the master's history.
     run(
         &Setup { format: FormatRules::first_with(Feature::Repairs).level() - 1, ..setup },

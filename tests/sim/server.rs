@@ -86,6 +86,8 @@ pub struct Server {
     pub history: u32,
     /// The offset at which this process switched to its current replication history without a full sync.
     pub branch_offset: Option<u64>,
+    /// The history that it had until then.
+    pub earlier_history: u32,
     pub data: Data,
     /// The data in the last snapshot, and its replication history.
     pub saved: (Data, u32),
@@ -101,7 +103,7 @@ pub struct Server {
     pub file_times: FileTimes,
     /// The last time at which this process had a link.
     pub linked_at: Option<Ms>,
-    /// The data in the files that a rollback has kept.
+    /// The data in the files that a rollback or an election has kept.
     pub kept_files: Vec<Data>,
     /// True while no manager may promote the server.
     pub is_barred: bool,
@@ -139,6 +141,7 @@ impl Server {
             is_linked: true,
             history: 0,
             branch_offset: None,
+            earlier_history: 0,
             data: Data::EMPTY,
             saved: (Data::EMPTY, 0),
             is_stray: false,
@@ -181,6 +184,7 @@ impl Server {
     }
 
     const fn branch(&mut self, history: u32) {
+        self.earlier_history = self.history;
         (self.history, self.branch_offset) = (history, Some(self.data.offset));
     }
 

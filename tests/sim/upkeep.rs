@@ -18,6 +18,7 @@ use segue_store::{
     cause::{DriverError, StepError},
     clients::Clients,
     control::Setup,
+    dataset::Dataset,
     driver::Survey,
     finding::{Finding, Severity},
     upkeep::{Activity, KeyCount, Restart, Restored, Roles, Settings, Shortfall, Tolerance, Upkeep},
@@ -25,7 +26,7 @@ use segue_store::{
 
 use crate::{
     checks::Seen,
-    server::at_port,
+    server::{at_port, label},
     setup::OLD,
     world::{Handle, Ms, World},
 };
@@ -113,6 +114,21 @@ impl Upkeep for Handle {
             });
         }
         Reading { content: Ok(content), need: Err("no sample was taken".to_owned()) }
+    }
+
+    async fn dataset(&self, server: Option<&StoreAddress>) -> Option<Dataset> {
+        let at = server.map_or(self.node, |server| at_port(server.port()));
+        let dataset = |world: &mut World| {
+            let server = &world.servers[at];
+            let earlier_history = server.branch_offset.map(|_| label(server.earlier_history));
+            Dataset {
+                keys: server.data.offset,
+                history: label(server.history),
+                earlier_history,
+                ..Dataset::default()
+            }
+        };
+        self.read(at, dataset).await.ok()
     }
 
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError> {

@@ -12,11 +12,8 @@ use segue_store::{
 use segue_upgrade::rollback::repairs::{CopySource, DataCopy, Revival, ServerOutage};
 
 use super::{Round, files};
-use crate::node::{change::data_plan, is_release};
+use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
 use segue_upgrade::rollback::queries::RepairQueries;
-
-/// Depending on the release, a replica that has never synced reports 0 or 1.
-const EMPTY_OFFSET_MAX: u64 = 1;
 
 impl Round<'_> {
     /// Returns `None` while it isn't known whether the data is in the server or only in its files.

@@ -1,7 +1,10 @@
 //! Reaches a failed server's files and process, through the host's helper if there is one, because that may have more rights.
 
 use segue_hosts::helper::{Event, Task};
-use segue_store::{failure::StoredData, upkeep::Upkeep};
+use segue_store::{
+    failure::StoredData,
+    upkeep::{Settings, Upkeep},
+};
 use segue_upgrade::transaction::Transaction;
 
 use crate::{node::Node, steps::old_store::OldStore};
@@ -29,12 +32,27 @@ pub async fn examine(
     }
 }
 
-/// Returns the directory in which the files are kept, if there are any.
+/// Keeps the data that the running server has in memory, and returns the directory.
+pub async fn keep_running(
+    node: &Node,
+    upkeep: &dyn Upkeep,
+    transaction: &Transaction,
+) -> Result<String, String> {
+    if !upkeep.last_known().is_some_and(|known| known.has_current_log) {
+        node.while_saving(upkeep.save()).await.map_err(|error| error.to_string())?;
+    }
+    let recorded = || OldStore::read(&node.config().state.dir, transaction.id).map(|old| old.settings);
+    let settings = upkeep.settings().await.ok().or_else(recorded);
+    let directory = keep(node, upkeep, transaction, settings).await?;
+    directory.ok_or_else(|| "the sidecar finds no data files in the server's directory".to_owned())
+}
+
+/// Returns the directory in which the files of a server with these `settings` are kept, if there are any.
 pub async fn keep(
     node: &Node,
     upkeep: &dyn Upkeep,
     transaction: &Transaction,
-    old: Option<OldStore>,
+    settings: Option<Settings>,
 ) -> Result<Option<String>, String> {
     let mut directory = None;
     let mut note = |event| {
@@ -44,9 +62,7 @@ pub async fn keep(
     };
     let kept = match on_host(node, Task::KeepNewerFiles, transaction, &mut note).await {
         Some(kept) => kept.map(|()| directory),
-        None => {
-            upkeep.keep_newer_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string())
-        }
+        None => upkeep.keep_newer_files(&settings.ok_or(NO_RECORD)?).await.map_err(|error| error.to_string()),
     };
     Ok(kept?.map(|directory| directory.display().to_string()))
 }

@@ -3,6 +3,7 @@
 //! No other sidecar can tell a server that has crashed from one that is cut off, so a master is replaced only on this report.
 
 mod copy;
+mod diverged;
 pub(crate) mod files;
 
 use std::{
@@ -27,6 +28,8 @@ use segue_upgrade::{
     steps::{Action, Generation},
     transaction::{Phase, Transaction},
 };
+
+use diverged::CopyKeeper;
 
 use crate::{
     mesh::Mesh,
@@ -76,11 +79,16 @@ impl Failures {
 
     pub async fn run(&self) {
         let Self { node, mesh, .. } = self;
-        let (Some(driver), Some(upkeep)) = (node.driver.as_deref(), node.upkeep()) else { return };
+        let Some(driver) = node.driver.as_deref() else { return };
+        let mut keeper = CopyKeeper::new(node, mesh, driver);
         let mut states = mesh.states();
         let mut takeover_at = None;
         let mut judged_restart = None;
         while mesh.next_round(&mut states).await {
+            if let Some(latest) = mesh.state().transaction.as_ref().filter(|_| mesh.is_current()) {
+                keeper.round(latest).await;
+            }
+            let Some(upkeep) = node.upkeep() else { continue };
             let state = mesh.state();
             let is_open = |running: &&Transaction| {
                 FormatRules::of_upgrade(running).has(Feature::Repairs) && running.phase != Phase::Finalizing
@@ -285,13 +293,8 @@ impl Round<'_> {
             return;
         }
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
-        let kept = async {
-            if !upkeep.last_known().is_some_and(|known| known.has_current_log) {
-                upkeep.save().await.map_err(|error| error.to_string())?;
-            }
-            files::keep(node, *upkeep, transaction, self.old_store()).await
-        };
-        self.report(kept.await.map_or_else(ServerReport::CannotKeep, ServerReport::KeptFiles)).await;
+        let kept = files::keep_running(node, *upkeep, transaction).await.map(Some);
+        self.report(kept.map_or_else(ServerReport::CannotKeep, ServerReport::KeptFiles)).await;
     }
 
     /// Has a sharded cluster promote this node's server once it serves the chosen copy. Elsewhere, the role loop does that.

@@ -28,6 +28,9 @@ use sightings::Sightings;
 
 use crate::environment::{Environment, clock::Clock, host::Host, relay::Relay};
 
+/// Depending on the release, a replica that has never synced reports 0 or 1.
+pub const EMPTY_OFFSET_MAX: u64 = 1;
+
 pub(crate) struct Node {
     pub name: PeerName,
     pub clock: Arc<dyn Clock>,

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use futures_util::future::{OptionFuture, join_all};
+use futures_util::future::{OptionFuture, join, join_all};
 use segue_api::{cause_code::CauseCode, upgrade::NodeProblem};
 use segue_core::PeerName;
 use segue_store::{
@@ -19,6 +19,7 @@ use segue_upgrade::{
     compat::{Feature, FormatRules},
     roles::{
         self, Action, Memory, Restarts, Situation, TIMERS, View,
+        divergence::{self, DivergedCopy, Keeping},
         outage::Outage,
         tenure::{ServedHistory, StrayHistory},
     },
@@ -27,7 +28,10 @@ use segue_upgrade::{
 };
 
 use super::{Result, Roles, outdated, require};
-use crate::{mesh::Mesh, node::Node};
+use crate::{
+    mesh::Mesh,
+    node::{EMPTY_OFFSET_MAX, Node},
+};
 
 /// How long after an upgrade its last master is assumed to have kept the role. A host may be down for hours after a power failure.
 const AGREED_MASTER_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -58,6 +62,11 @@ impl RoleLoop<'_> {
         self.report(&view, &situation);
         OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
         let Some(action) = action else { return Ok(()) };
+        if let Action::Promote(elected) = &action
+            && let unkept @ [_, ..] = &*divergence::unkept(&view, &self.memory, elected)
+        {
+            return self.ask_to_keep(&view, unkept, elected).await;
+        }
         // A session would close those of whoever has acted since the poll.
         self.roles.check_epoch(&view.transaction)?;
         tracing::info!(?situation, ?action, "correcting the roles of the servers");
@@ -76,26 +85,41 @@ impl RoleLoop<'_> {
         let mut restarts = Restarts::default();
         let Transaction { topology, phase, .. } = &view.transaction;
         let agreed = topology.master().and_then(|master| view.server(master));
-        let is_adrift =
-            agreed.is_some_and(|server| !server.is_master && !server.is_parked && !server.is_linked);
+        let is_adrift = agreed.is_some_and(|server| !server.is_master && !server.is_linked);
         // Without fencing, the agreed state may lag behind a switchover, so a rival isn't necessarily wrong.
         let is_disputed = !view.is_fenced && view.masters().any(|node| !topology.is_master(node));
-        // An upgrade can end with a switchover. Later, the operator may have chosen another master.
-        let age = Duration::from_millis(self.mesh.now().0.saturating_sub(topology.seen_at.0));
-        if !(is_adrift || is_disputed) || phase.is_over() && age > AGREED_MASTER_AGE_MAX {
+        if !(is_adrift || is_disputed) {
             return restarts;
         }
+        // An upgrade can end with a switchover, so its last master is known for a while.
+        let age = Duration::from_millis(self.mesh.now().0.saturating_sub(topology.seen_at.0));
+        restarts.is_master_forgotten = phase.is_over() && age > AGREED_MASTER_AGE_MAX;
         let query = async |node: &PeerName| {
             let store = self.node.store_of(node);
-            Some((node.clone(), self.node.clock.timeout(TIMERS.probe, driver.origin(store.as_ref())).await?))
+            let dataset = async { self.node.upkeep()?.dataset(store.as_ref()).await };
+            let answers = join(driver.origin(store.as_ref()), dataset);
+            Some((node.clone(), self.node.clock.timeout(TIMERS.probe, answers).await?))
         };
         let answering: Vec<_> = view.servers.keys().filter(|node| view.server(node).is_some()).collect();
         let origins = join_all(answering.into_iter().map(&query)).await;
         let state = self.mesh.state();
-        for (node, origin) in origins.into_iter().flatten() {
-            if origin.has_configured_role && state.deposed_master() == Some(&node) {
+        let deposed = state.deposed_master().filter(|_| !restarts.is_master_forgotten);
+        for (node, (origin, dataset)) in origins.into_iter().flatten() {
+            if origin.has_configured_role && deposed == Some(&node) {
                 restarts.deposed = Some(node.clone());
             }
+            let is_empty = match self.node.upkeep() {
+                Some(_) => dataset.as_ref().is_some_and(|dataset| dataset.keys == 0),
+                // Such a driver counts no keys.
+                None => view.server(&node).is_some_and(|server| server.offset <= EMPTY_OFFSET_MAX),
+            };
+            if is_empty {
+                restarts.empty.insert(node.clone());
+            }
+            if let Some(earlier) = dataset.and_then(|dataset| dataset.earlier_history) {
+                restarts.earlier_histories.insert(node.clone(), earlier);
+            }
+            restarts.has_master_restarted |= origin.has_configured_role && topology.is_master(&node);
             if origin.has_data_from_log {
                 restarts.from_log.insert(node);
             }
@@ -150,6 +174,16 @@ impl RoleLoop<'_> {
         self.node.sightings.lock().strayed = Some((*id, stray));
     }
 
+    /// Asks the sidecars of these nodes to keep their servers' data, unless that request is already recorded.
+    async fn ask_to_keep(&self, view: &View, nodes: &[PeerName], elected: &PeerName) -> Result {
+        for node in nodes.iter().filter(|node| divergence::recorded_copy(view, node).is_none()) {
+            let copy = DivergedCopy::due(view.server(node).ok_or_else(outdated)?, elected);
+            let request = Proposal::Diverged { transaction: view.transaction.id, node: node.clone(), copy };
+            self.mesh.propose(request).await.map_err(|_| outdated())?;
+        }
+        Ok(())
+    }
+
     async fn promote(&self, before: &View, master: &PeerName) -> Result {
         let (driver, transaction) = (self.driver, &before.transaction);
         if *master == self.node.name && roles::silent_successor(before).is_some() && self.node.saves_roles() {
@@ -171,10 +205,13 @@ impl RoleLoop<'_> {
         let transaction = &view.transaction;
         let action = Action::Promote(master.clone());
         require(transaction.term() == term && roles::still_holds(&view, &self.memory, &action))?;
+        require(divergence::unkept(&view, &self.memory, master).is_empty())?;
         self.roles.appoint_elected(&view, master).await?;
         require(self.node.is_within_lease(view.at))?;
         self.park_held_successors(&view, master, &mut sessions).await?;
-        let diverged = roles::diverged(&view, &self.memory, master);
+        // Only older sidecars leave any of these copies unkept.
+        let mut diverged = divergence::diverged(&view, &self.memory, master);
+        diverged.retain(|node| divergence::recorded_copy(&view, node).is_none());
         let Some(session) = sessions.get_mut(master) else {
             return self.promote_unfenced(master, diverged).await;
         };
@@ -319,7 +356,7 @@ impl RoleLoop<'_> {
             Situation::Abandoned => format!("the switchover from {agreed} was abandoned"),
             Situation::Unfinished => format!("the switchover to {agreed} is unfinished"),
             Situation::ManagerBusy => "a manager is replacing the master".to_owned(),
-            _ => "all that answer are replicas".to_owned(),
+            _ => awaited_copy(view).unwrap_or_else(|| "all that answer are replicas".to_owned()),
         };
         let is_out = peer.is_some() || *situation != Situation::Steady && self.outage.length() >= TIMERS.poll;
         let reason = NodeProblem::NO_MASTER.into();
@@ -332,6 +369,19 @@ impl RoleLoop<'_> {
         report.is_urgent = matches!(situation, Situation::Ring(_));
         report.has_ended_ring &= view.transaction.phase.is_over() && self.memory.is_in_aftercare(view.at);
     }
+}
+
+/// Describes a copy that an election is waiting for, if there is one.
+fn awaited_copy(view: &View) -> Option<String> {
+    view.servers.keys().find_map(|node| {
+        let DivergedCopy { elected, keeping, .. } = divergence::recorded_copy(view, node)?;
+        let doubt = format!("{elected} is elected, but the server of {node} may have writes that it lacks");
+        match keeping {
+            Keeping::Due => Some(format!("{doubt}, which the sidecar of {node} has yet to keep in files")),
+            Keeping::Failed(why) => Some(format!("{doubt}, and they can't be kept in files: {why}")),
+            Keeping::Done(_) => None,
+        }
+    })
 }
 
 fn log_promotion(master: &PeerName, diverged: &[PeerName]) {

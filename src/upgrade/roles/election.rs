@@ -6,13 +6,9 @@ use segue_core::PeerName;
 
 use super::{Action, Memory, Restarts, RoleDiagnosis, Server, Situation, View, tenure::Tenure};
 use crate::compat::Feature;
-use crate::rollback::queries::RepairQueries;
 
 /// A server that answers and has loaded its data.
 type Candidate<'a> = (&'a PeerName, &'a Server);
-
-/// Depending on the release, a replica that has never synced reports 0 or 1.
-const EMPTY_OFFSET_MAX: u64 = 1;
 
 /// Chooses a new master when no server accepts writes, because each is either a replica or still blocked by a switchover.
 pub(super) fn elect(
@@ -46,33 +42,17 @@ pub(super) fn elect(
     (kind(None), action.map(|action| (action, wait)))
 }
 
-/// Returns the nodes whose servers may have writes that `elected` lacks, and will lose them when they sync from it. Replication
-/// can't merge two histories, and their offsets aren't comparable.
-#[must_use]
-pub fn diverged(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerName> {
-    let Some(winner) = view.server(elected) else { return Vec::new() };
-    // Servers that a switchover has held or parked have the same writes.
-    if winner.is_parked || view.masters().next().is_some() {
-        return Vec::new();
-    }
-    // A rollback has compared the copies, and keeps those that may be newer.
-    if view.transaction.is_due_for_promotion(elected) {
-        return Vec::new();
-    }
-    let recent = [view.transaction.topology.master(), view.decided(), view.possible_successor.as_ref()];
-    let has_diverged = |(node, server): &Candidate<'_>| {
-        let may_be_ahead = if memory.restarts.from_log.contains(*node) {
-            // Every server that loads its log gets a history of its own, and no offset.
-            recent.contains(&Some(node))
-        } else {
-            server.offset > EMPTY_OFFSET_MAX && winner.branch_offset < Some(server.offset)
-        };
-        server.history != winner.history && may_be_ahead
+/// Returns whether the agreed master has restarted without a log, and another server may have writes that it has lost.
+pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool {
+    let Restarts { has_master_restarted, from_log, empty, .. } = &memory.restarts;
+    let Some(master) = view.server(agreed) else { return false };
+    let may_be_ahead = |(node, server): Candidate<'_>| {
+        !empty.contains(node) && (server.history != master.history || server.offset > master.offset)
     };
-    candidates(view).into_iter().filter(has_diverged).map(|(node, _)| node.clone()).collect()
+    *has_master_restarted && !from_log.contains(agreed) && candidates(view).into_iter().any(may_be_ahead)
 }
 
-fn candidates(view: &View) -> Vec<Candidate<'_>> {
+pub(super) fn candidates(view: &View) -> Vec<Candidate<'_>> {
     let answering = view.servers.iter().filter_map(|(node, server)| Some((node, server.as_ref()?)));
     answering.filter(|(_, server)| !server.is_loading).collect()
 }
@@ -104,7 +84,9 @@ fn choose<'a>(
 ) -> Option<&'a PeerName> {
     // The last master's append-only file may have writes that no replica received. Without an upgrade, that server would have
     // restarted as the master anyway.
-    let has_log = |node: &&PeerName| masters.last() == Some(node) && memory.restarts.from_log.contains(*node);
+    let Restarts { from_log, is_master_forgotten, .. } = &memory.restarts;
+    let has_log =
+        |node: &&PeerName| masters.last() == Some(node) && from_log.contains(*node) && !is_master_forgotten;
     // The agreed master's histories are outdated if another server may have replaced it.
     let is_undisputed = masters.iter().all(|node| view.transaction.topology.is_master(node));
     let tenure = if is_undisputed { view.transaction.tenure() } else { Tenure::UNKNOWN };

@@ -3,6 +3,8 @@
 //! Every sidecar calls [`decide`] after each poll of its server. That function classifies the situation and returns at most one
 //! action. `docs/switchover.md` lists the situations. None of this applies to a sharded cluster, which elects its own masters.
 
+#[doc(hidden)]
+pub mod divergence;
 mod election;
 pub mod outage;
 #[doc(hidden)]
@@ -17,8 +19,6 @@ use segue_core::PeerName;
 
 use super::{rollback::repairs::ServerOutage, steps::Timestamp, transaction::Transaction};
 use crate::rollback::queries::RepairQueries;
-#[doc(hidden)]
-pub use election::diverged;
 use election::elect;
 
 /// The intervals and timeouts used by the role logic.
@@ -169,6 +169,14 @@ pub struct Restarts {
     pub deposed: Option<PeerName>,
     /// The servers that have loaded a log of their writes, and therefore report no offset.
     pub from_log: BTreeSet<PeerName>,
+    /// Whether the agreed master's server has the role with which it has started.
+    pub has_master_restarted: bool,
+    /// The servers that are known to have no data.
+    pub empty: BTreeSet<PeerName>,
+    /// The replication ID that each server had before its present one, if it has kept its data across that change.
+    pub earlier_histories: BTreeMap<PeerName, String>,
+    /// Whether the upgrade has been over for so long that the operator may have chosen another master since.
+    pub is_master_forgotten: bool,
 }
 
 /// State that [`decide`] keeps between calls.
@@ -381,7 +389,8 @@ fn without_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagno
                 .is_some_and(|authority| authority.held.get(agreed) == Some(&master.run));
             let may_restore = view.is_fenced || view.node == *agreed;
             let promote = Some((Action::Promote(agreed.clone()), TIMERS.takeover));
-            if master.is_parked && view.named().is_none_or(|named| named == agreed) {
+            let is_abandoned = master.is_parked && !election::is_outrun(view, memory, agreed);
+            if is_abandoned && view.named().is_none_or(|named| named == agreed) {
                 if let Some(successor) = silent_successor(view).filter(|_| view.node != *agreed) {
                     return (Situation::NoMaster(Some(successor.clone())), None);
                 }

@@ -10,13 +10,17 @@ use super::{
     },
     Action::{Appoint, Follow, Promote},
     Situation::*,
+    divergence::{DivergedCopy, Keeping, diverged, unkept},
     outage::Outage,
     tenure::{HISTORIES_MAX, ServedHistory, StrayHistory},
     *,
 };
 use crate::{
     rollback::repairs::{Repairs, Revival},
-    state::authority::{Authority, RoleChange},
+    state::{
+        State,
+        authority::{Authority, RoleChange},
+    },
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -512,25 +516,82 @@ fn without_fencing_only_the_successor_of_a_failed_switchover_gets_time_as_a_seco
     assert_eq!(restarted.outcome("M M 1").1, Some((Follow(n(1)), 5)));
 }
 
+/// Returns the servers that have diverged from `elected`, for a sidecar that has lost track of a switchover from n1 to n2.
+fn diverged_from(elected: usize, servers: &str, restarts: Restarts) -> Vec<PeerName> {
+    let mut sidecar = Sidecar { possible_successor: Some(n(2)), ..Sidecar::of(1, 3) };
+    sidecar.memory.set_restarts(restarts);
+    diverged(&sidecar.view(servers), &sidecar.memory, &n(elected))
+}
+
 #[test]
-fn an_election_identifies_the_servers_that_may_have_other_writes() {
-    let diverged_from = |elected, servers, from_log: &[usize]| {
-        let mut sidecar = Sidecar { possible_successor: Some(n(2)), ..Sidecar::of(1, 3) };
-        sidecar
-            .memory
-            .set_restarts(Restarts { from_log: from_log.iter().copied().map(n).collect(), deposed: None });
-        diverged(&sidecar.view(servers), &sidecar.memory, &n(elected))
+fn a_server_has_diverged_unless_it_is_empty_or_the_elected_one_continues_its_history() {
+    let known = || Restarts {
+        empty: [n(1)].into(),
+        earlier_histories: [(n(3), "h".to_owned())].into(),
+        ..Restarts::default()
     };
-    assert_eq!(diverged_from(3, "2x5 1x5 1h90", &[]), [n(1), n(2)], "n1 has served after restarting empty");
-    for servers in ["2h7 1h7 1x9", "2h7 1h7 1x5"] {
-        assert_eq!(diverged_from(1, servers, &[]), [n(3)], "n3 has served in isolation");
+    for (servers, expected, case) in [
+        ("2h7 1h7 1h9", &[][..], "one history"),
+        ("2x0 1h50 1b90", &[], "n3 was promoted with all that n2 has"),
+        ("2x0 1h51 1b90", &[n(2)], "that failover has lost a write"),
+        ("2x0 1x5 1b90", &[n(2)], "n2 has followed a master that had restarted empty"),
+        ("2x0 1y0 1b90", &[n(2)], "n2 has loaded a snapshot without an offset"),
+    ] {
+        assert_eq!(diverged_from(3, servers, known()), expected, "{case}");
     }
-    assert_eq!(diverged_from(1, "2x0 1y0 1z0", &[1, 2, 3]), [n(2)], "n2 may have been master");
-    for (elected, servers) in
-        [(3, "2h7 1h7 1h9"), (3, "2x1 1h7 1h9"), (3, "2h40 1h50 1b90"), (1, "Ph7 Mx9 1h7")]
+    assert_eq!(diverged_from(3, "2x0 1h50 1b90", Restarts::default()), [n(1), n(2)], "nothing is known");
+    assert_eq!(diverged_from(1, "Ph7 Mx9 1y7", known()), [], "that is no election");
+}
+
+#[test]
+fn a_log_has_diverged_unless_that_of_the_last_master_is_elected() {
+    let from_log = |nodes: &[usize]| Restarts {
+        from_log: nodes.iter().copied().map(n).collect(),
+        ..Restarts::default()
+    };
+    assert_eq!(diverged_from(1, "2x0 1y0 1z0", from_log(&[1, 2, 3])), [n(2)], "n2 may have been master");
+    assert_eq!(diverged_from(1, "2h7 1h7 1z0", from_log(&[3])), [n(3)]);
+    let long_after = Restarts { is_master_forgotten: true, ..from_log(&[1, 2, 3]) };
+    assert_eq!(diverged_from(1, "2x0 1y0 1z0", long_after), [n(2), n(3)]);
+}
+
+#[test]
+fn an_election_waits_until_the_present_data_of_a_diverged_server_is_kept() {
+    const SERVERS: &str = "2h7 1h7 1x5";
+    assert_eq!(unkept(&Sidecar::of(1, 3).view(SERVERS), &Memory::default(), &n(1)), [], "older sidecars");
+    for (mut sidecar, results) in
+        [(Sidecar::of(1, 3).served(&[]), 1), (Sidecar::of(1, 3).served(&[]).ended(60), 0)]
     {
-        assert_eq!(diverged_from(elected, servers, &[]), [], "{servers}");
+        let mut state = State::default();
+        state.transaction = Some(sidecar.transaction.clone());
+        let due = DivergedCopy::due(sidecar.view(SERVERS).server(&n(3)).unwrap(), &n(1));
+        let mut awaited_after = |keeping, servers| {
+            state.note_diverged_copy(1, n(3), DivergedCopy { keeping, ..due.clone() }, Timestamp(0));
+            sidecar.transaction = state.transaction.clone().unwrap();
+            unkept(&sidecar.view(servers), &sidecar.memory, &n(1))
+        };
+        assert_eq!(awaited_after(Keeping::Due, SERVERS), [n(3)]);
+        assert_eq!(awaited_after(Keeping::Failed("full".to_owned()), SERVERS), [n(3)]);
+        assert_eq!(awaited_after(Keeping::Done("kept".to_owned()), SERVERS), []);
+        assert_eq!(awaited_after(Keeping::Due, SERVERS), [], "that request is late");
+        assert_eq!(awaited_after(Keeping::Due, "2h7 1h7 1x6"), [n(3)], "it has served again");
+        assert_eq!(state.journal.len(), 3);
+        let kept_files = &sidecar.transaction.repairs().unwrap().kept_files;
+        assert_eq!(kept_files.len(), results, "the result of a finished upgrade stands");
     }
+}
+
+#[test]
+fn a_master_that_has_restarted_parked_is_restored_only_if_no_replica_is_ahead() {
+    let restarted = || Restarts { has_master_restarted: true, ..Restarts::default() };
+    let promoted = |servers, restarts| action_after_restarts(1, servers, restarts);
+    assert_eq!(promoted("Ph5 1h9 1h7", restarted()), Some(Promote(n(2))));
+    assert_eq!(promoted("Px0 1h7 1h9", restarted()), Some(Promote(n(3))));
+    assert_eq!(promoted("Ph9 1h9 -", restarted()), Some(Promote(n(1))));
+    assert_eq!(
+        promoted("Px0 1h9 -", Restarts { from_log: [n(1)].into(), ..restarted() }),
+        Some(Promote(n(1)))
+    );
 }
 
 #[test]

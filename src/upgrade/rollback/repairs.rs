@@ -6,7 +6,7 @@ use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
 use super::relief::Relief;
-use crate::roles::tenure::Tenure;
+use crate::roles::{divergence::DivergedCopy, tenure::Tenure};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -61,6 +61,9 @@ pub struct Repairs {
     /// What an election needs to know about the latest master that was seen to serve.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenure: Option<Tenure>,
+    /// The latest copy of each node that an election has waited for.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub diverged: BTreeMap<PeerName, DivergedCopy>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

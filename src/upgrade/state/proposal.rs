@@ -18,6 +18,7 @@ use crate::{
     health::HealthReport,
     journal::{Line, Measurement},
     plan::hand_over::HandOverStage,
+    roles::divergence::DivergedCopy,
     rollback::{
         consent::{Terms, Verdict},
         outages::ServerReport,
@@ -69,8 +70,10 @@ pub enum Proposal {
     /// Adds the typed parts of a message that a step is about to report.
     Message(Message),
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
-    /// writes.
+    /// writes that are not kept.
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
+    /// Records that an election waits for a node to keep its copy of the data, or how that has turned out.
+    Diverged { transaction: u64, node: PeerName, copy: DivergedCopy },
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     Demoted { node: PeerName, writes: Option<u64> },
     /// Records what a sidecar has found out about a node's server.
@@ -159,6 +162,9 @@ impl Proposal {
             Self::Promoted { master, by, diverged } => {
                 state.journal_promotion(&master, &by, diverged, at);
                 EntryResponse::Done
+            }
+            Self::Diverged { transaction, node, copy } => {
+                state.note_diverged_copy(transaction, node, copy, at)
             }
             Self::Demoted { node, writes } => {
                 state.journal_demotion(node, writes, at);

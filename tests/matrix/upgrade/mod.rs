@@ -1,6 +1,7 @@
 //! Tests sidecars upgrading, rolling back and finalizing whole clusters.
 
 mod adopted;
+mod diverged;
 mod failure_samples;
 mod files;
 mod finalize;

@@ -28,9 +28,15 @@ impl Node<'_> {
     }
 
     pub(super) async fn keep_newer_files(&self) -> Result<()> {
-        let record = self.record().await?;
-        let Server { dir, service, .. } = record.server()?;
-        if let Some(kept) = service.account.run(|| record.data.keep(dir))? {
+        let (Server { dir, service, .. }, data) = match self.stored_record()? {
+            Some(record) => (record.server()?.clone(), record.data),
+            // An election may follow the upgrade's end, after which nothing would remove a new record.
+            None => {
+                let running = self.observe().await?;
+                (running.server.clone(), running.data())
+            }
+        };
+        if let Some(kept) = service.account.run(|| data.keep(&dir))? {
             self.reporter.newer_files(kept);
         }
         Ok(())

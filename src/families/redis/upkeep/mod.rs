@@ -27,6 +27,7 @@ use segue_core::Release;
 use segue_store::{
     cause::StepError,
     control::StartRole,
+    dataset::Dataset,
     driver::{ConnectOptions, DriverError},
     finding::Finding,
     switchover::parking_address,
@@ -305,6 +306,10 @@ impl Upkeep for RedisDriver {
     async fn reconnect_to_master(&self) -> Result<(), DriverError> {
         self.on_own(async |mut own| own.ask(redis::cmd("CLIENT").arg(&["KILL", "TYPE", "master"])).await)
             .await
+    }
+
+    async fn dataset(&self, server: Option<&StoreAddress>) -> Option<Dataset> {
+        pool::info(&self.options_of(server).await.ok()?, "default").await.ok()?.dataset()
     }
 
     async fn usage(&self, server: Option<&StoreAddress>) -> Result<Usage, DriverError> {

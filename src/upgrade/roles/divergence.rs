@@ -1,0 +1,134 @@
+//! Keeps an election from discarding writes.
+//!
+//! Replication can't merge two histories, so a server that has diverged from the elected one loses its own writes when it syncs. The
+//! promoting sidecar therefore records each such copy, and waits until that server's own sidecar has kept its files.
+
+use segue_core::PeerName;
+use serde::{Deserialize, Serialize};
+
+use super::{Memory, Server, Situation, View, diagnose, election::candidates};
+use crate::{
+    journal::Line,
+    rollback::queries::RepairQueries,
+    state::{EntryResponse, State},
+    steps::Timestamp,
+};
+
+/// The data of a running server, which may have writes that the elected one lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DivergedCopy {
+    /// The server's replication ID and offset, which identify the data for as long as there is no master.
+    pub position: (String, u64),
+    /// The node whose promotion waits for this copy.
+    pub elected: PeerName,
+    /// What the server's own sidecar has done about it.
+    pub keeping: Keeping,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Keeping {
+    Due,
+    /// The files are in this directory.
+    Done(String),
+    /// The last attempt has failed for this reason.
+    Failed(String),
+}
+
+impl DivergedCopy {
+    #[must_use]
+    pub fn due(server: &Server, elected: &PeerName) -> Self {
+        let position = (server.history.clone(), server.offset);
+        Self { position, elected: elected.clone(), keeping: Keeping::Due }
+    }
+
+    #[must_use]
+    pub const fn is_kept(&self) -> bool {
+        matches!(self.keeping, Keeping::Done(_))
+    }
+}
+
+/// Returns the nodes whose servers may have writes that `elected` lacks, and will lose them when they sync from it.
+#[must_use]
+pub fn diverged(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerName> {
+    let Some(winner) = view.server(elected) else { return Vec::new() };
+    // The servers of a switchover that is being finished or undone have the same writes.
+    if !matches!(diagnose(view, memory).0, Situation::NoMaster(_) | Situation::Ring(_)) {
+        return Vec::new();
+    }
+    // A rollback has compared the copies, and keeps those that may be newer.
+    if view.transaction.is_due_for_promotion(elected) {
+        return Vec::new();
+    }
+    let restarts = &memory.restarts;
+    let recent = [view.transaction.topology.master(), view.decided(), view.possible_successor.as_ref()];
+    let has_master_s_log = restarts.from_log.contains(elected) && !restarts.is_master_forgotten;
+    let is_continued = |server: &Server| {
+        restarts.earlier_histories.get(elected) == Some(&server.history)
+            && winner.branch_offset >= Some(server.offset)
+    };
+    let may_be_ahead = |node: &PeerName, server: &Server| {
+        if restarts.from_log.contains(node) {
+            // Every server that loads its log gets a history of its own, and no offset.
+            !has_master_s_log || recent.contains(&Some(node))
+        } else {
+            !restarts.empty.contains(node) && !is_continued(server)
+        }
+    };
+    // In an election, only a held successor can be a master, and that has accepted no write.
+    let others = candidates(view).into_iter().filter(|(_, it)| !it.is_master && it.history != winner.history);
+    others.filter(|(node, server)| may_be_ahead(node, server)).map(|(node, _)| node.clone()).collect()
+}
+
+/// Returns the record of the data that a node's server has now.
+#[must_use]
+pub fn recorded_copy<'a>(view: &'a View, node: &PeerName) -> Option<&'a DivergedCopy> {
+    let (server, copy) = view.server(node).zip(view.transaction.repairs()?.diverged.get(node))?;
+    let (history, offset) = &copy.position;
+    (*history == server.history && *offset == server.offset).then_some(copy)
+}
+
+/// Returns the diverged nodes that the promotion of `elected` has to wait for. Older sidecars keep no files.
+#[must_use]
+pub fn unkept(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerName> {
+    if view.transaction.repairs().is_none() {
+        return Vec::new();
+    }
+    let mut nodes = diverged(view, memory, elected);
+    nodes.retain(|node| !recorded_copy(view, node).is_some_and(DivergedCopy::is_kept));
+    nodes
+}
+
+impl State {
+    /// Records a diverged copy, or what has become of it. The sidecars also hold elections after an upgrade.
+    pub(crate) fn note_diverged_copy(
+        &mut self,
+        id: u64,
+        node: PeerName,
+        copy: DivergedCopy,
+        at: Timestamp,
+    ) -> EntryResponse {
+        let Some(transaction) = self.transaction.as_mut().filter(|transaction| transaction.id == id) else {
+            return EntryResponse::Stale;
+        };
+        let is_over = transaction.phase.is_over();
+        let Some(repairs) = transaction.repairs_mut() else { return EntryResponse::Stale };
+        let is_known = repairs.diverged.get(&node).is_some_and(|known| known.position == copy.position);
+        let doubt = format!("the server may have writes that {} lacks", copy.elected);
+        let notice = match &copy.keeping {
+            // Another sidecar has been quicker.
+            Keeping::Due if is_known => return EntryResponse::Done,
+            Keeping::Due => format!("{doubt}, so the election waits until its files are kept"),
+            Keeping::Done(directory) => {
+                if !is_over {
+                    repairs.kept_files.entry(node.clone()).or_default().insert(directory.clone());
+                }
+                format!("{doubt}; its files are kept in {directory}")
+            }
+            Keeping::Failed(why) => format!("{doubt}, and its files can't be kept: {why}"),
+        };
+        repairs.diverged.insert(node.clone(), copy);
+        self.journal(at, Some(node), None, Line::Notice(&notice));
+        EntryResponse::Done
+    }
+}

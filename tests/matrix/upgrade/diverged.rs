@@ -1,0 +1,87 @@
+//! Tests elections among servers that each have writes that the others lack.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use segue_lab::{
+    cluster::{Cluster, Plan, Site},
+    command,
+};
+
+use super::await_condition;
+
+/// A value that the servers store as it is, so that it can be found in their files.
+const STRAY_VALUE: &str = "only-on-the-loser";
+
+fn upgraded() -> Result<Cluster> {
+    let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
+    lab.command(&["start", "--to", lab.plan.to])?;
+    lab.await_phase("upgraded")?;
+    Ok(lab)
+}
+
+/// Leaves the servers in a ring, in which the master and one replica each have a write of their own. Returns that replica.
+fn diverge(lab: &Cluster) -> Result<&Site> {
+    let master = lab.await_in_sync()?;
+    let loser = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    redis::pipe()
+        .add_command(command!("CLIENT", "KILL", "TYPE", "replica").clone())
+        .add_command(command!("SET", "rightful", 1).clone())
+        .add_command(command!("REPLICAOF", "127.0.0.1", 2).clone())
+        .exec(&mut master.connect()?)?;
+    // In one pipeline, so that its sidecar never sees it as a second master.
+    let upstream = master.dial_address();
+    redis::pipe()
+        .add_command(command!("REPLICAOF", "NO", "ONE").clone())
+        .add_command(command!("SET", "stray", STRAY_VALUE).clone())
+        .add_command(command!("REPLICAOF", upstream.ip().to_string(), upstream.port()).clone())
+        .exec(&mut loser.connect()?)?;
+    master.replicate_from(loser.dial_address())?;
+    Ok(loser)
+}
+
+/// Waits until the loser has synced, and checks that the journal identifies a snapshot with its write.
+fn assert_kept(lab: &Cluster, loser: &Site) -> Result<()> {
+    await_condition("the loser has synced", || {
+        Ok(!command!("EXISTS", "stray").query::<bool>(&mut loser.connect()?)?)
+    })?;
+    ensure!(command!("EXISTS", "rightful").query::<bool>(&mut lab.await_in_sync()?.connect()?)?);
+    let report = lab.command(&["report"])?;
+    let (_, rest) = report.split_once("its files are kept in ").with_context(|| report.clone())?;
+    let directory = Path::new(rest.split_whitespace().next().context("no directory")?);
+    let snapshot = std::fs::read(directory.join("dump.rdb"))?;
+    ensure!(String::from_utf8_lossy(&snapshot).contains(STRAY_VALUE), "the write is not in {directory:?}");
+    Ok(())
+}
+
+#[test]
+fn an_election_waits_until_the_loser_can_save_and_the_rollback_lists_its_files() -> Result<()> {
+    let lab = upgraded()?;
+    // A snapshot can't replace a directory.
+    let mut obstacles = Vec::new();
+    for site in lab.sites() {
+        let (_, dir): (String, String) = command!("CONFIG", "GET", "dir").query(&mut site.connect()?)?;
+        let snapshot = Path::new(&dir).join("dump.rdb");
+        let _may_be_missing = std::fs::remove_file(&snapshot);
+        std::fs::create_dir(&snapshot)?;
+        obstacles.push(snapshot);
+    }
+    let loser = diverge(&lab)?;
+    await_condition("the status shows the cause", || {
+        Ok(lab.command(&["status"])?.contains("they can't be kept in files"))
+    })?;
+    ensure!(lab.masters().next().is_none(), "a server has been promoted");
+    obstacles.iter().try_for_each(std::fs::remove_dir)?;
+
+    assert_kept(&lab, loser)?;
+    let result = lab.command(&["rollback", "--wait"])?;
+    ensure!(result.contains("Files that may have newer writes are kept"), "{result}");
+    Ok(())
+}
+
+#[test]
+fn an_election_after_the_upgrade_keeps_the_loser_s_files_too() -> Result<()> {
+    let lab = upgraded()?;
+    lab.command(&["finalize", "--wait"])?;
+    assert_kept(&lab, diverge(&lab)?)
+}
