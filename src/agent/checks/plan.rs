@@ -2,6 +2,7 @@
 
 use segue_api::{
     cause_code::CauseCode,
+    code::Code,
     remarks::{PlannedCheck, Remarks},
 };
 use segue_config::Config;
@@ -18,21 +19,32 @@ use crate::{mesh::supplement::HostReport, node::Node, routes::Routes};
 /// The rate of new connections from which a plan mentions it. The sidecars' own checks stay below it.
 const NOTABLE_CONNECTIONS_PER_S: u64 = 20;
 
-/// Makes this node's quick checks for a plan, and returns those that don't pass.
+/// Makes this node's quick checks for a plan, and returns those that don't pass, along with the other nodes that are silent.
 pub async fn failing_checks(node: &Node, plan: &Transaction, waived: &[CauseCode]) -> Vec<PlannedCheck> {
     let config = node.config();
-    let (Some(driver), Some(upgrade)) = (node.driver.as_deref(), &config.upgrade) else {
-        return Vec::new();
-    };
+    let is_silent = |other: &&PeerName| **other != node.name && !plan.topology.answers(other);
+    let mut found: Vec<_> = plan.nodes.keys().filter(is_silent).map(silent_node).collect();
+    let (Some(driver), Some(upgrade)) = (node.driver.as_deref(), &config.upgrade) else { return found };
     let own = driver.status().await;
     let server = own.as_ref().map(|own| Server::in_plan(plan, &node.name, driver, own)).map_err(Clone::clone);
     let subject = Subject::new(CheckStage::Plan, (&config, upgrade), &*node.host, Some(&plan.to), server);
-    let mut found = Vec::new();
     for (check, method) in Check::of(subject.stage) {
         let findings = check.with_waiver(check.run(method, &subject).await, |code| waived.contains(code));
-        found.extend(planned_check(&config, &node.name, findings, waived));
+        let planned = planned_check(&config, &node.name, findings, waived);
+        // A silent server fails many checks in the same way.
+        found.extend(planned.filter(|planned| found.iter().all(|other| other.problem != planned.problem)));
     }
     found
+}
+
+fn silent_node(node: &PeerName) -> PlannedCheck {
+    PlannedCheck {
+        node: node.to_string(),
+        code: Some(Code::StoreSilent.into()),
+        problem: "its server or its sidecar does not answer".to_owned(),
+        unchecked: true,
+        waived: false,
+    }
 }
 
 /// Adds the routes of every server to a plan. In a large cluster, that is left to the preflight.

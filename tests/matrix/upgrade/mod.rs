@@ -365,3 +365,18 @@ fn preflight_reports_a_full_disk_before_any_node_is_touched() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn a_plan_lists_a_silent_server_once_whichever_node_is_asked() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    ensure!(lab.stores[2].kill());
+    let plan_on = |node| lab.command(node, &["plan", "--to", "redis-8.0"]);
+    await_condition("n1 knows that n3 is silent", || Ok(plan_on(0)?.contains("[store-silent]")))?;
+    for plan in [plan_on(0)?, plan_on(2)?] {
+        ensure!(
+            plan.matches("[store-silent]").count() == 1 && plan.contains("First fix the checks"),
+            "{plan}"
+        );
+    }
+    Ok(())
+}
