@@ -1,11 +1,12 @@
 //! Tests elections among servers that each have writes that the others lack.
 
-use std::path::Path;
+use std::{net::SocketAddr, path::Path};
 
 use anyhow::{Context, Result, ensure};
+use redis::Connection;
 use segue_lab::{
     cluster::{Cluster, Plan, Site},
-    command,
+    command, inited,
 };
 
 use super::await_condition;
@@ -20,33 +21,37 @@ fn upgraded() -> Result<Cluster> {
     Ok(lab)
 }
 
-/// Leaves the servers in a ring, in which the master and one replica each have a write of their own. Returns that replica.
-fn diverge(lab: &Cluster) -> Result<&Site> {
-    let master = lab.await_in_sync()?;
-    let loser = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+/// Leaves the servers in a ring, in which the master and the loser each have a write of their own. Each comes with the address from
+/// which it is replicated.
+fn diverge([(mut master, to_master), (mut loser, to_loser)]: [(Connection, SocketAddr); 2]) -> Result<()> {
+    let replicate_from =
+        |source: SocketAddr| command!("REPLICAOF", source.ip().to_string(), source.port()).clone();
     redis::pipe()
         .add_command(command!("CLIENT", "KILL", "TYPE", "replica").clone())
         .add_command(command!("SET", "rightful", 1).clone())
         .add_command(command!("REPLICAOF", "127.0.0.1", 2).clone())
-        .exec(&mut master.connect()?)?;
+        .exec(&mut master)?;
     // In one pipeline, so that its sidecar never sees it as a second master.
-    let upstream = master.dial_address();
     redis::pipe()
         .add_command(command!("REPLICAOF", "NO", "ONE").clone())
         .add_command(command!("SET", "stray", STRAY_VALUE).clone())
-        .add_command(command!("REPLICAOF", upstream.ip().to_string(), upstream.port()).clone())
-        .exec(&mut loser.connect()?)?;
-    master.replicate_from(loser.dial_address())?;
+        .add_command(replicate_from(to_master))
+        .exec(&mut loser)?;
+    Ok(replicate_from(to_loser).exec(&mut master)?)
+}
+
+/// Returns the loser.
+fn diverge_in(lab: &Cluster) -> Result<&Site> {
+    let master = lab.await_in_sync()?;
+    let loser = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    diverge([(master.connect()?, master.dial_address()), (loser.connect()?, loser.dial_address())])?;
     Ok(loser)
 }
 
-/// Waits until the loser has synced, and checks that the journal identifies a snapshot with its write.
-fn assert_kept(lab: &Cluster, loser: &Site) -> Result<()> {
-    await_condition("the loser has synced", || {
-        Ok(!command!("EXISTS", "stray").query::<bool>(&mut loser.connect()?)?)
-    })?;
-    ensure!(command!("EXISTS", "rightful").query::<bool>(&mut lab.await_in_sync()?.connect()?)?);
-    let report = lab.command(&["report"])?;
+/// Waits until the loser has synced, and checks that the journal in the `report` identifies a snapshot with its write.
+fn assert_kept(loser: impl Fn() -> Result<Connection>, report: impl Fn() -> Result<String>) -> Result<()> {
+    await_condition("the loser has synced", || Ok(command!("EXISTS", "rightful").query(&mut loser()?)?))?;
+    let report = report()?;
     let (_, rest) = report.split_once("its files are kept in ").with_context(|| report.clone())?;
     let directory = Path::new(rest.split_whitespace().next().context("no directory")?);
     let snapshot = std::fs::read(directory.join("dump.rdb"))?;
@@ -66,14 +71,14 @@ fn an_election_waits_until_the_loser_can_save_and_the_rollback_lists_its_files()
         std::fs::create_dir(&snapshot)?;
         obstacles.push(snapshot);
     }
-    let loser = diverge(&lab)?;
+    let loser = diverge_in(&lab)?;
     await_condition("the status shows the cause", || {
         Ok(lab.command(&["status"])?.contains("they can't be kept in files"))
     })?;
     ensure!(lab.masters().next().is_none(), "a server has been promoted");
     obstacles.iter().try_for_each(std::fs::remove_dir)?;
 
-    assert_kept(&lab, loser)?;
+    assert_kept(|| loser.connect(), || lab.command(&["report"]))?;
     let result = lab.command(&["rollback", "--wait"])?;
     ensure!(result.contains("Files that may have newer writes are kept"), "{result}");
     Ok(())
@@ -83,5 +88,22 @@ fn an_election_waits_until_the_loser_can_save_and_the_rollback_lists_its_files()
 fn an_election_after_the_upgrade_keeps_the_loser_s_files_too() -> Result<()> {
     let lab = upgraded()?;
     lab.command(&["finalize", "--wait"])?;
-    assert_kept(&lab, diverge(&lab)?)
+    let loser = diverge_in(&lab)?;
+    assert_kept(|| loser.connect(), || lab.command(&["report"]))
+}
+
+/// The record of `segue host` is gone by then.
+#[test]
+fn an_election_after_an_upgrade_without_hooks_keeps_the_loser_s_files() -> Result<()> {
+    let mut site = inited::Site::new(Path::new(env!("CARGO_BIN_EXE_segue")), &["redis-7.0", "redis-8.0"], 3)?;
+    site.replicate()?;
+    site.start("redis-7.0", &[])?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    site.upgrade("finalize")?;
+    site.await_links()?;
+    let at = *site.masters().first().context("no master")?;
+    let (master, loser) = (&site.nodes[at], &site.nodes[(at + 1) % 3]);
+    diverge([(master.connect()?, master.address()), (loser.connect()?, loser.address())])?;
+    assert_kept(|| loser.connect(), || site.segue(0, "upgrade report"))
 }
