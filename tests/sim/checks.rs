@@ -498,7 +498,10 @@ impl World {
                 && self.sentinels.as_ref().is_none_or(|sentinels| sentinels.is_known_to(node))
         };
         let server = &self.servers[from];
+        let is_ahead = |other: &Server| self.ledger.common(other.data, server.data) != other.data;
+        let has_lost_writes = server.has_configured_role && self.servers.iter().any(is_ahead);
         self.setup.is_fenced()
+            && !has_lost_writes
             && self.is_agreed(from)
             && server.answers(self.now)
             && !matches!(server.role, Role::ReplicaOf(_))

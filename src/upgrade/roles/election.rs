@@ -44,10 +44,12 @@ pub(super) fn elect(
 
 /// Returns whether the agreed master has restarted without a log, and another server may have writes that it has lost.
 pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool {
-    let Restarts { has_master_restarted, from_log, empty, .. } = &memory.restarts;
+    let Restarts { has_master_restarted, from_log, empty, earlier_histories, .. } = &memory.restarts;
     let Some(master) = view.server(agreed) else { return false };
     let may_be_ahead = |(node, server): Candidate<'_>| {
-        !empty.contains(node) && (server.history != master.history || server.offset > master.offset)
+        let is_related =
+            server.history == master.history || earlier_histories.get(node) == Some(&master.history);
+        !empty.contains(node) && (!is_related || server.offset > master.offset)
     };
     *has_master_restarted && !from_log.contains(agreed) && candidates(view).into_iter().any(may_be_ahead)
 }
