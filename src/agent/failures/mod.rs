@@ -336,9 +336,11 @@ impl Round<'_> {
             // The former master has left the shard in this server's view, so any silent node may be that one.
             topology.members.values().any(|member| !member.reachable)
         } else {
-            // A revival promotes the copy that it chooses.
-            topology.master_of(&node.name).is_some_and(|master| !topology.answers(master))
-                && transaction.revival_of(&node.name).is_none()
+            // A master that has returned stays marked as failed for a while. In a revival, that decides on the successor.
+            let is_standby = transaction.facts().is_some_and(|facts| facts.standbys.contains_key(&node.name));
+            let misses_master =
+                topology.master_of(&node.name).is_some_and(|master| !topology.answers(master));
+            (is_standby || misses_master) && transaction.revival_of(&node.name).is_none()
         };
         if !(topology.has_shards() && may_be_needed) {
             return;

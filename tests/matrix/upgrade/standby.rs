@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use segue_lab::{
+    child::Frozen,
     cluster::{Cluster, Plan, Site},
     command, shard_writes,
 };
@@ -202,12 +203,11 @@ fn a_standby_that_replaces_a_crashed_master_with_its_old_votes_keeps_its_writes(
     history.assert_nothing_lost().map(drop)
 }
 
-#[test]
-fn a_standby_that_cannot_begin_another_election_yet_replaces_its_crashed_master() -> Result<()> {
-    // The standby's votes expire after two node timeouts, and it begins no election for as long again.
+/// Returns an upgraded cluster in which the votes of the first standby have just expired. That takes two node timeouts, and it begins
+/// no election for as long again.
+fn with_stalled_standby() -> Result<(Cluster, shard_writes::Writers)> {
     const VOTES_LAST: Duration = Duration::from_secs(30);
     let (lab, writers) = upgrade_shards_from("redis-6.0")?;
-    let history = writers.finish()?;
     let (master, standby) = (&lab.stores[0], &lab.stores[3]);
     // The master was restarted right after the standby's election.
     let since_election = || -> Result<Duration> {
@@ -218,15 +218,41 @@ fn a_standby_that_cannot_begin_another_election_yet_replaces_its_crashed_master(
     std::thread::sleep(VOTES_LAST.saturating_sub(since_election()?));
     let node_timeout_ms = u64::try_from(since_election()?.as_millis() / 2)?;
     command!("CONFIG", "SET", "cluster-node-timeout", node_timeout_ms).exec(&mut standby.connect()?)?;
-    let elections = elections_of(standby)?;
-    ensure!(master.kill());
+    Ok((lab, writers))
+}
 
+/// Checks that the first standby takes over without an election, once `fail` has made its master fail.
+fn assert_takes_over(lab: &Cluster, fail: impl FnOnce(&Site) -> Result<()>) -> Result<()> {
+    let standby = &lab.stores[3];
+    let elections = elections_of(standby)?;
+    fail(&lab.stores[0])?;
     await_condition("the cluster serves again", || {
         Ok(standby.info("replication")?.get("role") == Some("master")
             && lab.stores[1].cluster::<String>(&["INFO"])?.contains("cluster_state:ok"))
     })?;
     ensure!(elections_of(standby)? == elections, "the standby has waited for a proper election");
     ensure!(standby.log().contains("Taking over the master"), "{}", standby.log());
+    Ok(())
+}
+
+#[test]
+fn a_standby_that_cannot_begin_another_election_yet_replaces_a_master_that_has_just_returned() -> Result<()> {
+    let (lab, writers) = with_stalled_standby()?;
+    let history = writers.finish()?;
+    assert_takes_over(&lab, |master| {
+        let _frozen = Frozen::new(master.info("server")?.get("process_id").context("no pid")?.parse()?)?;
+        await_condition("the master is marked as failed", || {
+            Ok(lab.stores[3].cluster::<String>(&["NODES"])?.contains("master,fail "))
+        })
+    })?;
+    history.assert_nothing_lost().map(drop)
+}
+
+#[test]
+fn a_standby_that_cannot_begin_another_election_yet_replaces_its_crashed_master() -> Result<()> {
+    let (lab, writers) = with_stalled_standby()?;
+    let history = writers.finish()?;
+    assert_takes_over(&lab, |master| master.kill().then_some(()).context("the master isn't running"))?;
     println!("{}", lab.command(&["rollback", "--wait"])?);
     lab.assert_all_run("6.0.")?;
     history.assert_nothing_lost().map(drop)

@@ -5,9 +5,9 @@
 //! failed master is started, its successor discards every write and syncs from it.
 
 use futures_util::future::join_all;
-use segue_store::driver::{ConnectOptions, DriverError};
+use segue_store::driver::ConnectOptions;
 
-use super::{View, read_view, read_view_of, view::NodeLine, votes::VOTERS_ASKED_MAX};
+use super::{View, read_view_of, view::NodeLine, votes::VOTERS_ASKED_MAX};
 
 /// How the other masters regard a master's claim to its slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,15 +21,15 @@ pub enum Claim {
 }
 
 impl Claim {
-    pub async fn of(master: &ConnectOptions) -> Result<Self, DriverError> {
-        let own = read_view(master).await?;
-        if outranking(&own).next().is_none() {
-            return Ok(Self::Uncontested);
+    /// Judges the claim of the server at `master`, whose `own` view this is.
+    pub async fn of(master: &ConnectOptions, own: &View) -> Self {
+        if outranking(own).next().is_none() {
+            return Self::Uncontested;
         }
         let others = own.masters().into_iter().filter(|node| !node.is_myself);
         let queries: Vec<_> = others.take(VOTERS_ASKED_MAX).map(|node| read_view_of(node, master)).collect();
         let views = join_all(queries).await;
-        Ok(Self::judge(&own, &views))
+        Self::judge(own, &views)
     }
 
     /// `others` has the view of each other master that was queried, if that has answered.

@@ -175,7 +175,8 @@ impl RedisCluster {
     }
 
     pub async fn objection_to_start(&self, master: &StoreAddress) -> Result<Option<String>, DriverError> {
-        let claim = Claim::of(&self.directory.connect_options(master).await).await?;
+        let options = self.directory.connect_options(master).await;
+        let claim = Claim::of(&options, &read_view(&options).await?).await;
         Ok((claim != Claim::Uncontested).then(|| {
             format!(
                 "{master} may have taken over with an outdated epoch, and would then lose its data to the former master: if this \

@@ -5,45 +5,50 @@
 
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use segue_store::driver::{ConnectOptions, DriverError};
 use tokio::time::timeout;
 
 use super::{
-    View, read_view, read_view_of,
+    View, read_view_of,
     view::NodeLine,
     votes::{self, VOTERS_ASKED_MAX},
 };
 use crate::{
-    connection::{Connection, connect, not_yet, pool},
+    connection::{Connection, connect, not_yet},
     info::Info,
 };
 
-/// Timeout for another node's answer. It is short because the failed master may hang, and the others' answers must still be fresh.
+/// Timeout for another node's answer. It is short because one that hangs would make the others' answers outdated.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
 const VALIDITY_FACTOR_DEFAULT: u32 = 10;
 const PING_PERIOD_DEFAULT_S: u32 = 10;
 
-/// Returns whether the server at `own` is such a replica, and a majority of the masters would vote for it.
-pub async fn is_stalled(own: &ConnectOptions) -> Result<bool, DriverError> {
-    let view = read_view(own).await?;
-    let Some(replica) = view.myself() else { return Ok(false) };
-    let Some(master) = vacated_master(&view, &replica.id) else { return Ok(false) };
+/// Returns the master of the server at `own` if that is such a replica, and a majority of the masters would vote for it.
+///
+/// The master may have returned. The others then keep it marked as failed for two node timeouts, and refuse their own clients too, and
+/// the replica would still replace it within that time.
+pub async fn master_to_replace<'a>(
+    own: &ConnectOptions,
+    view: &'a View,
+) -> Result<Option<&'a NodeLine>, DriverError> {
+    let Some(replica) = view.myself() else { return Ok(None) };
+    let Some(master) = vacated_master(view, &replica.id) else { return Ok(None) };
     let mut server = connect(own).await?;
     let data_age = data_age(&server.info().await.map_err(not_yet(own))?);
     let age_max = data_age_max(&mut server).await;
     if data_age.is_none_or(|age| age > age_max) || !votes::has_held_election(&mut server).await {
-        return Ok(false);
+        return Ok(None);
     }
 
     let mut voters = view.masters();
     voters.truncate(VOTERS_ASKED_MAX);
     let query = |voter| timeout(ANSWER_TIME_MAX, read_view_of(voter, own));
     let queries: Vec<_> = voters.iter().copied().filter(|voter| voter.id != master.id).map(query).collect();
-    let (views, has_recovered) = join(join_all(queries), serves(master, own)).await;
+    let views = join_all(queries).await;
     let agrees = |view: &View| vacated_master(view, &replica.id).is_some_and(|it| it.id == master.id);
     let in_favour = views.into_iter().flatten().flatten().filter(agrees).count();
-    Ok(in_favour * 2 > voters.len() && !has_recovered)
+    Ok((in_favour * 2 > voters.len()).then_some(master))
 }
 
 /// Returns the master of `replica` if the cluster has agreed that it has failed, and no other replica can replace it.
@@ -53,14 +58,6 @@ fn vacated_master<'a>(view: &'a View, replica: &str) -> Option<&'a NodeLine> {
         |node: &&NodeLine| node.follows.as_ref() == Some(&master.id) && !node.is_failing && !node.is_barred;
     let candidates: Vec<_> = view.nodes.iter().filter(can_take_over).map(|node| &*node.id).collect();
     (master.has_failed && master.first_slot.is_some() && candidates == [replica]).then_some(master)
-}
-
-/// The others keep a master marked as failed for a while after its return.
-async fn serves(master: &NodeLine, own: &ConnectOptions) -> bool {
-    let Some(address) = master.address.clone() else { return false };
-    let (options, mut command) = (ConnectOptions { address, ..own.clone() }, redis::cmd("CLUSTER"));
-    let answer = timeout(ANSWER_TIME_MAX, pool::ask::<String>(&options, command.arg("INFO"))).await;
-    answer.is_ok_and(|info| info.is_ok_and(|info| Info::from(info).get("cluster_state") == Some("ok")))
 }
 
 /// Returns how long ago a replica last heard from its master, or `None` if it hasn't synced since its start.
